@@ -15,7 +15,10 @@ from pathlib import Path
 from unittest import mock
 
 import psycopg2
+from twisted.internet.defer import Deferred
 
+from sora.admin.server_operation_caller import connect_to_server
+from sora.front.http.api.accounts import get_account
 from sora.observe import metrics
 from sora.service.embedded import find_running_server
 from tests.integration.clients.programs import free_ports
@@ -648,3 +651,11 @@ class ApiTests(WorkerTests):
             client.sendall(b"GET /api/v1/accounts HTTP/1.1\r\nHost: x\r\nAuthorization: Bearer sesame\r\n\r\n")
             self.assertTrue(client.recv(100).startswith(b"HTTP/1.1 200 OK\r\n"))
             self.assertEqual(server_of(client, process.pid), "jobs")
+
+    def test_the_jobs_run_commands_of_sora_admin_although_no_server_offers_the_api(self) -> None:
+        self.configure()
+        self.serve()
+        caller = connect_to_server(self.config, None, is_recorded=True)
+        assert caller is not None, "the command would open the database itself"
+        account = self.successResultOf(Deferred.fromCoroutine(caller(get_account, email=DEMO)))
+        self.assertEqual(account.email, DEMO)

@@ -9,6 +9,7 @@ import os
 import signal
 import socket
 from collections.abc import Sequence
+from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -73,8 +74,8 @@ class ChildServer:
         self._figures = ProcessFigures("")
         self._sent_metrics: Snapshot = {}
         """The names of the metrics that the parent knows."""
-        self._pending_configuration: Configuration | None = None
-        """Messages that arrived while the child was starting."""
+        self._new_configuration: Configuration | None = None
+        """The last configuration that the parent has sent after the orders."""
         self._starting: Deferred[None] | None = None
         self._is_draining = False
         self._is_orphaned = False
@@ -113,8 +114,8 @@ class ChildServer:
 
     def _apply_configuration(self, configuration: Configuration) -> None:
         """Apply changed settings at once, or as soon as the servers are built."""
+        self._new_configuration = configuration
         if self._starting is not None:
-            self._pending_configuration = configuration
             return
         lines.apply_settings(configuration.logging, find_hostname(configuration))
         for served in (self._servers, self._apis, self._background):
@@ -153,8 +154,9 @@ class ChildServer:
         """Run an operation of the HTTP API for `sora-admin`, and send its result."""
         try:
             if self._apis is None:
-                raise ValueError("this process runs no operations")
-            answer = await self._apis.run_operation(request)
+                # The import would block the reactor for a fifth of a second.
+                await aio.run_in_own_thread(self._reactor, import_module, "sora.service.api")
+            answer = await self._ensure_apis({}).run_operation(request)
         except (ValueError, SoraError) as error:
             self._send_json(process_channel.REQUEST, {**outcome, "error": str(error)})
         except Exception:  # noqa: BLE001  the boundary: nothing above it would answer the request
@@ -165,6 +167,23 @@ class ChildServer:
             if len(content) > process_channel.CONTENT_MAX:
                 content = json.dumps({**outcome, "error": "the answer is too long: ask for less at once"}).encode()
             self.channel.send_message(process_channel.REQUEST, content)
+
+    def _ensure_apis(self, sockets: dict[str, socket.socket]) -> "HttpApiServers":
+        """Return the HTTP API of the jobs process, started if necessary. Raises `ValueError` if it cannot be started.
+
+        A server that does not offer the API over HTTP needs it only from the first command of `sora-admin` on.
+        """
+        if self._apis is None:
+            from sora.service.api import HttpApiServers
+
+            if self._orders is None or self._storage is None or self._parsing is None or self._is_draining:
+                raise ValueError("this process runs no operations")
+            configuration = self._new_configuration or self._orders.configuration
+            self._apis = HttpApiServers(
+                configuration, self._storage, self._reactor, sockets=sockets, parsing=self._parsing
+            )
+            self._apis.start()
+        return self._apis
 
     def _send_json(self, word: bytes, content: Any) -> None:
         self.channel.send_message(word, json.dumps(content).encode())
@@ -195,8 +214,8 @@ class ChildServer:
         else:
             self._starting = None
             self.channel.send_message(process_channel.READY)
-            if self._pending_configuration is not None:
-                self._apply_configuration(self._pending_configuration)
+            if self._new_configuration is not None:
+                self._apply_configuration(self._new_configuration)
 
     async def _start_services(self, orders: process_channel.ChildOrders) -> None:
         lines.apply_settings(orders.configuration.logging, find_hostname(orders.configuration))
@@ -240,12 +259,7 @@ class ChildServer:
             parsing = self._parsing = self._make_parsing_pool(orders)
             self._background = BackgroundJobs(orders.configuration, self._storage, self._reactor, parsing=parsing)
             if sockets:
-                from sora.service.api import HttpApiServers
-
-                self._apis = HttpApiServers(
-                    orders.configuration, self._storage, self._reactor, sockets=sockets, parsing=parsing
-                )
-                self._apis.start()
+                self._ensure_apis(sockets)
             self._background.start(mail=orders.configuration.uses_mail_storage())
         else:
             from sora.service.servers import MailListeners
