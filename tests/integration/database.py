@@ -11,7 +11,6 @@ import itertools
 import os
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import tempfile
@@ -295,10 +294,3 @@ class DatabaseTests(unittest.TestCase):
     def sql(self, statement: str, params: Any = None) -> list[tuple[Any, ...]]:
         """Run a statement on the test's database beside the program, blocking."""
         return server().execute(self.settings.name, statement, params)
-
-
-def free_port() -> int:
-    """Return a TCP port of the loopback address that nothing listens on."""
-    with socket.socket() as listener:
-        listener.bind(("127.0.0.1", 0))
-        return int(listener.getsockname()[1])

@@ -1,8 +1,6 @@
 """Real nodes, real sockets: they find each other, and only each other."""
 
-import contextlib
 import os
-import secrets
 import time
 from collections.abc import Callable
 
@@ -17,20 +15,10 @@ from sora.cluster.node import ClusterSettings, LocalNode
 from sora.cluster.seal import MessageSeal, SealFlaw
 from sora.cluster.sockets import MESSAGE_MAX, ClusterSockets
 from sora.core.errors import ConfigurationInvalid
-from sora.core.listening import TcpAddress
-from sora.net import listeners
 from sora.observe import metrics
+from tests.integration.clients.programs import free_ports
 
 KEY, OTHER = bytes(range(32)), bytes(32)
-
-
-def free_port(host: str) -> int:
-    """Return a port that nobody has, below those that the system gives to outgoing connections."""
-    while True:
-        port = 20_000 + secrets.randbelow(12_000)
-        with contextlib.suppress(ConfigurationInvalid):
-            listeners.bind_socket(TcpAddress(host, port)).close()
-            return port
 
 
 class ClusterTests(unittest.TestCase):
@@ -59,7 +47,7 @@ class ClusterTests(unittest.TestCase):
         """Start a node that knows where the first is."""
         peers = [(one.settings.bind_addr, one.settings.bind_port) for one in self.nodes[:1]]
         settings = ClusterSettings(
-            node_id=name, bind_addr=host, bind_port=free_port(host), peers=peers, keys=keys, cluster_name=cluster
+            node_id=name, bind_addr=host, bind_port=free_ports(1, host)[0], peers=peers, keys=keys, cluster_name=cluster
         )
         node = LocalNode(settings, default_reactor)
         self.told[name] = []

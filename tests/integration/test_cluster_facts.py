@@ -10,11 +10,11 @@ from sora.proxy.backend import Backend
 from sora.proxy.backend_connection import BackendUnavailable
 from sora.service import control_requests
 from sora.service.single_process import SingleProcessServer
+from tests.integration.clients.programs import free_ports
 from tests.integration.proxying import ProxyTests
 from tests.integration.serving import ANNA, HOST, TIMEOUT, Answers, ServiceTests, in_thread
 from tests.integration.test_api import KEY as API_KEY
 from tests.integration.test_api import TABLE as API
-from tests.integration.test_cluster import free_port
 from tests.integration.test_proxy_routing import signed_in
 
 KEY = "AAECAwQFBgcICQoLDA0ODxAREhMUFRYXGBkaGxwdHh8="
@@ -43,9 +43,9 @@ class ClusterFactTests(ServiceTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
-        self.first = free_port(HOST)
+        self.first = free_ports(1, HOST)[0]
         self.one, self.at_one = await self.node("node-1", self.first)
-        self.two, self.at_two = await self.node("node-2", free_port(HOST))
+        self.two, self.at_two = await self.node("node-2", free_ports(1, HOST)[0])
         await self.until(lambda: self.one.nodes.other_node_count == self.two.nodes.other_node_count == 1)
 
     async def node(self, name: str, port: int) -> tuple[SingleProcessServer, Answers]:
@@ -134,10 +134,10 @@ class ProxyFactTests(ProxyTests):
 
     async def nodes(self, *backends: int) -> list[SingleProcessServer]:
         """Start them."""
-        first = free_port(HOST)
+        first = free_ports(1, HOST)[0]
         places = ", ".join(f'"{HOST}:{port}"' for port in backends)
         found = []
-        for name, port in (("node-1", first), ("node-2", free_port(HOST))):
+        for name, port in (("node-1", first), ("node-2", free_ports(1, HOST)[0])):
             text = f'[process]\nhostname = "localhost"\n[embedded]\nstate = "{self.state / name}"\n'
             text += f'[servers.imap_proxy]\naddr = "{HOST}:0"\nremote_addrs = [{places}]\n'
             sora, _ = await self.start(text + cluster(name, port, first))

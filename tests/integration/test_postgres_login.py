@@ -22,7 +22,8 @@ from sora.postgres import trust
 from sora.postgres.opening import ConnectionOpener
 from sora.postgres.server_checks import examine_server
 from sora.postgres.settings import DatabaseSettings
-from tests.integration.database import Server, free_port
+from tests.integration.clients.programs import free_ports
+from tests.integration.database import Server
 from tests.integration.tls_front import listen
 
 PASSWORD = 'it\'s a\\ 100% "strange" pass=wörd; ключ $1'
@@ -73,7 +74,7 @@ class Authority:
 @cache
 def guarded() -> Server:
     """Start a server on the loopback addresses and a socket, with `RULES`; once for all tests."""
-    server = Server(listen_addresses="127.0.0.1,::1", port=str(free_port()))
+    server = Server(listen_addresses="127.0.0.1,::1", port=str(free_ports(1)[0]))
     atexit.register(server.stop)
     server.execute("postgres", "CREATE ROLE scram LOGIN PASSWORD %s", (PASSWORD,))
     (server.directory / "data" / "pg_hba.conf").write_text(RULES)

@@ -62,8 +62,8 @@ def run(
     return subprocess.CompletedProcess(command, done.returncode, stdout, stderr)
 
 
-def free_ports(count: int) -> list[int]:
-    """Return ports of 127.0.0.1 that nobody listens on.
+def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
+    """Return ports of a loopback address that nobody listens on.
 
     Drawn at random from below those that systems give to clients: whoever else starts servers now draws others.
     """
@@ -71,7 +71,7 @@ def free_ports(count: int) -> list[int]:
     while len(found) < count:
         port = secrets.choice(PORTS)
         with socket.socket() as one, contextlib.suppress(OSError):
-            one.bind(("127.0.0.1", port))
+            one.bind((host, port))
             if port not in found:
                 found.append(port)
     return found

@@ -18,7 +18,8 @@ from sora.core.flags import FLAGGED, SEEN
 from sora.disk.object_store import DirectoryObjectStore
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
-from tests.integration.database import DatabaseTests, free_port
+from tests.integration.clients.programs import free_ports
+from tests.integration.database import DatabaseTests
 from tests.integration.issuer_server import IssuerServer
 from tests.integration.serving import HOST, in_thread, message
 from tests.integration.test_maildir import Opened
@@ -69,7 +70,7 @@ class DovecotPullTests(DatabaseTests):
         self.addCleanup(self.issuer.__exit__)
         tokens = self.folder / "tokens.conf"
         tokens.write_text(TOKENS.format(port=self.issuer.url.rpartition(":")[2].partition("/")[0]))
-        self.ports = {protocol: free_port() for protocol in SERVICES}
+        self.ports = dict(zip(SERVICES, free_ports(len(SERVICES)), strict=True))
         start(self, self.folder / "dovecot", self.ports, more=MASTER.format(tokens=tokens))
         self.account = await self.store.accounts.create(ANNA, None, DEFAULT_MAILBOXES)
         await in_thread(self.fill)
