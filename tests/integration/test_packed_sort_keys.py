@@ -14,11 +14,17 @@ from tests.contract.mail import described, message, new_body, new_message
 from tests.integration.database import DatabaseTests
 
 COUNT = 2 * UIDS_IN_PAGE + 9
+ADDRESS_KEYS = (SortKey.FROM, SortKey.TO, SortKey.CC, SortKey.DISPLAYFROM, SortKey.DISPLAYTO)
+PACKED = (SortKey.SUBJECT, *ADDRESS_KEYS, NumberColumn.SENT_TIME, NumberColumn.ARRIVAL_TIME)
+PER_PAGE = 1 + len(PACKED)
+"""The number of values that `read` returns for each page."""
 COPIES = """
 INSERT INTO messages (mailbox_id, uid, body_id, modseq, email_id, thread_id, internal_date, size, flags, trace)
 SELECT mailbox_id, n, body_id, modseq, email_id, thread_id, internal_date + n * interval '1 hour', size, flags, trace
   FROM messages, generate_series(4, %(count)s) AS n WHERE uid = 1 + n %% 3;
-UPDATE mailboxes SET messages = %(count)s, uid_next = %(count)s + 1
+UPDATE mailboxes SET messages = %(count)s, uid_next = %(count)s + 1;
+UPDATE bodies SET sort_from = 'f' || id, sort_to = 't' || id, sort_cc = repeat('ç', id::integer %% 2),
+       display_from = 'df' || id, display_to = 'dt' || id
 """
 
 
@@ -42,7 +48,7 @@ class PackedSortKeyTests(DatabaseTests):
         for after in range(0, COUNT, UIDS_IN_PAGE):
             part: Any = {"after": after, "uid_max": min(after + UIDS_IN_PAGE, COUNT), "limit": COUNT}
             found += [await self.store.messages.read_thread_rows(self.inbox, None, **part)]
-            for name in (SortKey.SUBJECT, NumberColumn.SENT_TIME, NumberColumn.ARRIVAL_TIME):
+            for name in PACKED:
                 found += [await read(self.inbox, name, **part)]
         return found
 
@@ -57,14 +63,25 @@ class PackedSortKeyTests(DatabaseTests):
         before = await self.read()
         self.assertEqual(await self.pack(), 2)
         self.assertEqual(await self.read(), before)
-        self.sql("UPDATE bodies SET base_subject = 'unread'")
+        self.sql("UPDATE bodies SET base_subject = 'x', sort_from = 'x', sort_to = 'x', sort_cc = 'x'")
+        self.sql("UPDATE bodies SET display_from = 'x', display_to = 'x'")
         after = await self.read()
-        self.assertEqual(after[:8], before[:8])
-        self.assertNotEqual(after[8:], before[8:])
+        self.assertEqual(after[: 2 * PER_PAGE], before[: 2 * PER_PAGE])
+        self.assertNotEqual(after[2 * PER_PAGE :], before[2 * PER_PAGE :])
         both = await self.store.messages.read_thread_rows(
             self.inbox, None, after=0, uid_max=2 * UIDS_IN_PAGE, limit=COUNT
         )
-        self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[4].subjects)
+        self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[PER_PAGE].subjects)
+
+    async def test_a_page_that_an_older_program_packed_without_addresses_is_packed_again(self) -> None:
+        before = await self.read()
+        await self.pack()
+        self.sql("UPDATE packed_sort_keys SET sort_from = NULL, sort_to = NULL, sort_cc = NULL WHERE page = 1")
+        self.sql("UPDATE packed_sort_keys SET display_from = NULL, display_to = NULL WHERE page = 1")
+        self.assertEqual(await self.read(), before)
+        self.assertEqual(await self.pack(), 2)
+        self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
+        self.assertEqual(await self.read(), before)
 
     async def test_a_page_without_messages_is_packed_once_and_adds_nothing(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant

@@ -1,6 +1,7 @@
 """Parsing processes and the pool that a worker has of them; here they are forked from the test."""
 
 import errno
+import hashlib
 import os
 import signal
 import socket
@@ -21,7 +22,7 @@ from sora.mail.programs import compile_outline, compile_source, run_scripts, str
 from sora.mail.script_facts import SpamVerdictReader
 from sora.observe import metrics
 from sora.service import parsing_pool, parsing_process
-from sora.service.parsing_pool import IDLE_MAX, WAIT_MAX, ParsingPool
+from sora.service.parsing_pool import COPY_PIECE_MAX, IDLE_MAX, WAIT_MAX, ParsingPool
 from sora.sieve.actions import FactsUnanswered, MailboxExistsFact
 from sora.sieve.parse import ScriptInvalid
 from sora.sieve.run import ScriptRunContext, ScriptSource, execute_scripts
@@ -68,12 +69,15 @@ class _Reactor:
     def __init__(self) -> None:
         self.clock = Clock()
         self.seconds = self.clock.seconds
+        self.pause_count = 0
+        """How often a caller has waited for the next turn."""
 
     def __getattr__(self, name: str) -> Any:
         return getattr(reactor, name)
 
     def callLater(self, delay: float, call: Callable[..., Any], *arguments: Any) -> Any:  # noqa: N802  Twisted's name
         """Call in the next turn, or when the clock says so."""
+        self.pause_count += not delay
         return (self.clock if delay else reactor).callLater(delay, call, *arguments)
 
 
@@ -85,6 +89,11 @@ def process_of(data: bytes) -> int:
 def scheduling_of(data: bytes) -> int:
     """Return the scheduling policy of the process that does the work."""
     return os.sched_getscheduler(0)
+
+
+def hash_arguments(data: bytes, *others: bytes) -> bytes:
+    """Return a digest of all arguments."""
+    return hashlib.sha256(b"".join((data, *others))).digest()
 
 
 def replaced(data: bytes, result: bytes | None) -> bytes:
@@ -159,6 +168,11 @@ class ParsingTests(unittest.TestCase):
         for result in (b"", LARGE * 10):
             self.assertEqual(await self.pool.run(replaced, LARGE, result), result)
         self.assertIs(await self.pool.run(replaced, LARGE, None), LARGE)
+
+    async def test_many_small_arguments_are_pickled_and_copied_in_several_turns(self) -> None:
+        pages = [bytes([number]) * (COPY_PIECE_MAX // 4) for number in range(40)]
+        self.assertEqual(await self.pool.run(hash_arguments, LARGE, *pages), hash_arguments(LARGE, *pages))
+        self.assertEqual(self.reactor.pause_count, 10 + 10)
 
     async def test_a_process_runs_scripts_as_the_worker_does(self) -> None:
         program = await self.pool.run(compile_outline, SCRIPT, None, False)

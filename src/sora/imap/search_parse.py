@@ -358,6 +358,9 @@ def format_threads(forest: ThreadForest, labels: Sequence[int]) -> bytes:
             if node < 0:
                 pieces.append(")")
                 continue
+            if node not in children:
+                pieces.append(f"({labels[node]})")
+                continue
             pieces.append("(")
             while True:
                 below = children.get(node, none)

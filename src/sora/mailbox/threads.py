@@ -5,9 +5,9 @@ limited. Messages are numbered from 0 in mailbox order; dummies have higher numb
 """
 
 from array import array
+from collections import defaultdict
 from collections.abc import Callable, Sequence
 from enum import Enum
-from itertools import groupby
 from typing import Final
 
 import attrs
@@ -57,29 +57,34 @@ class ThreadForest:
 
 def ordered_subject(columns: ThreadColumns) -> ThreadForest:
     """Make threads of messages with equal base subjects (ORDEREDSUBJECT)."""
-    sent, subjects = columns.sent, columns.subjects
-    order = sorted(range(len(sent)), key=lambda number: (subjects[number], sent[number], number))
-    threads = [list(group) for _, group in groupby(order, key=subjects.__getitem__)]
-    threads.sort(key=lambda thread: (sent[thread[0]], thread[0]))
-    return ThreadForest(
-        [thread[0] for thread in threads], {thread[0]: thread[1:] for thread in threads if len(thread) > 1}, len(sent)
-    )
+    threads: defaultdict[bytes, list[int]] = defaultdict(list)
+    for number, subject in enumerate(columns.subjects):
+        threads[subject].append(number)
+    get_key = _make_time_keys(columns.sent).__getitem__
+    forest = ThreadForest([], {}, len(columns.sent))
+    for thread in threads.values():
+        first, *others = sorted(thread, key=get_key)
+        forest.top.append(first)
+        if others:
+            forest.children[first] = others
+    forest.top.sort(key=get_key)
+    return forest
 
 
 def references(columns: ThreadColumns) -> ThreadForest:
     """Make threads by references, then merge threads with equal subjects (REFERENCES)."""
     forest = _link_messages(columns)
-    order = _rank_by_time(columns.sent)
-    _sort_top(forest, order)
+    keys = _make_time_keys(columns.sent)
+    _sort_top(forest, keys)
     _SubjectMerge(columns, forest).merge_threads()
-    _sort_siblings(forest, order)
+    _sort_siblings(forest, keys)
     return forest
 
 
 def refs(columns: ThreadColumns) -> ThreadForest:
     """Make threads by references only; the thread with the latest arrival is the last (REFS)."""
     forest = _link_messages(columns)
-    _sort_siblings(forest, _rank_by_time(columns.sent))
+    _sort_siblings(forest, _make_time_keys(columns.sent))
     newest = {top: max(columns.arrived[number] for number in _list_members(forest, top)) for top in forest.top}
     # Sorting is stable, so threads with equal arrivals stay in the order of their sent dates.
     forest.top.sort(key=newest.__getitem__)
@@ -212,30 +217,27 @@ def _prune_dummies(parents: Sequence[int], count: int) -> ThreadForest:
     return ThreadForest(top, children, count)
 
 
-def _rank_by_time(moments: Sequence[int]) -> list[int]:
-    """Return the rank of each message by time; equal times are in mailbox order."""
-    moments = list(moments)  # An array would make a new integer for each comparison.
-    ranks = [0] * len(moments)
-    for rank, number in enumerate(sorted(range(len(moments)), key=moments.__getitem__)):
-        ranks[number] = rank
-    return ranks
+def _make_time_keys(moments: Sequence[int]) -> list[int]:
+    """Return a number for each message that sorts it by time; equal times are in mailbox order."""
+    count = len(moments)
+    return [moment * count + number for number, moment in enumerate(moments)]
 
 
-def _sort_top(forest: ThreadForest, ranks: Sequence[int]) -> None:
-    """Sort the top messages; a dummy has the rank of its first child (step 4)."""
+def _sort_top(forest: ThreadForest, keys: Sequence[int]) -> None:
+    """Sort the top messages; a dummy has the key of its first child (step 4)."""
     count, children = forest.count, forest.children
     for top_node in forest.top:
         if top_node >= count:
-            children[top_node].sort(key=ranks.__getitem__)
-    forest.top.sort(key=lambda top_node: ranks[top_node if top_node < count else children[top_node][0]])
+            children[top_node].sort(key=keys.__getitem__)
+    forest.top.sort(key=lambda top_node: keys[top_node if top_node < count else children[top_node][0]])
 
 
-def _sort_siblings(forest: ThreadForest, ranks: Sequence[int]) -> None:
+def _sort_siblings(forest: ThreadForest, keys: Sequence[int]) -> None:
     """Sort all siblings (step 6)."""
     for siblings in forest.children.values():
         if len(siblings) > 1:
-            siblings.sort(key=ranks.__getitem__)
-    _sort_top(forest, ranks)
+            siblings.sort(key=keys.__getitem__)
+    _sort_top(forest, keys)
 
 
 class _SubjectMerge:

@@ -3,7 +3,7 @@
 # ruff: noqa: S608  the pieces are constants of this folder
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from typing import Final
 
 from sora.aio import returns_deferred
@@ -32,14 +32,15 @@ _PAGE: Final = """
 """
 _JOIN_BODY: Final = " JOIN LATERAL (SELECT * FROM bodies AS x WHERE x.id = m.body_id OFFSET 0) AS y ON true"
 """Reads the bodies one by one. Otherwise PostgreSQL sometimes reads those of the whole database."""
-_TEXT_COLUMNS: Final = {
-    SortKey.SUBJECT: "base_subject",
+_ADDRESS_COLUMNS: Final = {
     SortKey.FROM: "sort_from",
     SortKey.TO: "sort_to",
     SortKey.CC: "sort_cc",
     SortKey.DISPLAYFROM: "display_from",
     SortKey.DISPLAYTO: "display_to",
 }
+"""Columns that have the same name in `bodies` and `packed_sort_keys`."""
+_TEXT_COLUMNS: Final = {SortKey.SUBJECT: "base_subject", **_ADDRESS_COLUMNS}
 _FIELD: Final = OctetStatement(
     """
 SELECT string_agg(uid_octets(uid), ''), string_agg(convert_to(kind, 'SQL_ASCII'), ''),
@@ -103,38 +104,48 @@ _THREADING: Final = """
 SELECT string_agg(uid_octets(uid), ''), string_agg(timestamptz_send(sent), ''),
        string_agg(timestamptz_send(arrived), ''), string_agg(convert_to(ids, 'UTF8'), {nothing}),
        string_agg(convert_to(base_subject, 'UTF8'), {nothing}), string_agg(convert_to(marked, 'UTF8'), {nothing})
+       {more_joined}
   FROM (SELECT m.uid, coalesce(y.sent_at, m.internal_date) AS sent, m.internal_date AS arrived, y.base_subject,
                CASE WHEN lower(y.subject COLLATE "C") <> y.base_subject THEN y.subject ELSE '' END AS marked,
                coalesce(array_to_string(
                    CASE WHEN cardinality(y.refs) > {most} THEN y.refs[1] || y.refs[cardinality(y.refs) - {most} + 2:]
-                        ELSE y.refs END, '{between}') || '{between}', '') || coalesce(y.message_id, '') AS ids
+                        ELSE y.refs END, '{between}') || '{between}', '') || coalesce(y.message_id, '') AS ids{more}
           FROM messages AS m{body}
          WHERE m.mailbox_id = %(mailbox)s AND m.uid > %(after)s::bigint AND m.uid <= %(uid_max)s::bigint{named}
          ORDER BY m.uid LIMIT %(limit)s::integer) AS x
 """
 
 
-def _make_thread_statement(named: str) -> OctetStatement:
-    return OctetStatement(
-        _THREADING.format(body=_JOIN_BODY, named=named, most=REFERENCES_MAX, between=ID_SEPARATOR, nothing=_SEPARATOR)
+def _write_thread_query(named: str = "", more: Collection[str] = ()) -> str:
+    """Return the query for the thread data of messages, followed by `more` text columns of their bodies."""
+    return _THREADING.format(
+        body=_JOIN_BODY,
+        named=named,
+        most=REFERENCES_MAX,
+        between=ID_SEPARATOR,
+        nothing=_SEPARATOR,
+        more="".join(f", y.{column}" for column in more),
+        more_joined="".join(f", string_agg(convert_to({column}, 'UTF8'), {_SEPARATOR})" for column in more),
     )
 
 
-_ALL_THREADS: Final = _make_thread_statement("")
-_SOME_THREADS: Final = _make_thread_statement(_NAMED)
+_ALL_THREADS: Final = OctetStatement(_write_thread_query())
+_SOME_THREADS: Final = OctetStatement(_write_thread_query(_NAMED))
 
 
 _PACKED_COLUMNS: Final[dict[ColumnName, str]] = {
     NumberColumn.SENT_TIME: "sent_times",
     NumberColumn.ARRIVAL_TIME: "arrival_times",
     SortKey.SUBJECT: "subjects",
+    **_ADDRESS_COLUMNS,
 }
 _THREAD_COLUMNS: Final = ("sent_times", "arrival_times", "ids", "subjects", "marked_subjects")
+_PAGE_COLUMNS: Final = ("uids", *_THREAD_COLUMNS, *_ADDRESS_COLUMNS.values())
 
 
 def _make_packed_statement(columns: Sequence[str]) -> OctetStatement:
     """Return the statement that reads packed columns, without a row unless all pages of a range are packed."""
-    separators = {column: _SEPARATOR for column in _THREAD_COLUMNS[2:]}
+    separators = {column: _SEPARATOR for column in _PAGE_COLUMNS[3:]}
     joined = [
         f"string_agg({column}, {separators.get(column, _NOTHING)} ORDER BY page) FILTER (WHERE uids <> '')"
         for column in ("uids", *columns)
@@ -144,7 +155,7 @@ def _make_packed_statement(columns: Sequence[str]) -> OctetStatement:
 SELECT {", ".join(joined)}
   FROM packed_sort_keys
  WHERE mailbox_id = %(mailbox)s::bigint AND page >= %(first)s::bigint AND page < %(end)s::bigint
-HAVING count(*) = %(end)s::bigint - %(first)s::bigint
+HAVING count({columns[0]}) = %(end)s::bigint - %(first)s::bigint
 """
     )
 
@@ -154,7 +165,7 @@ _PACKED_THREADS: Final = _make_packed_statement(_THREAD_COLUMNS)
 _UNPACKED: Final = SqlStatement(f"""
 SELECT b.id, n FROM mailboxes AS b CROSS JOIN LATERAL generate_series(0, (b.uid_next - 1) / {UIDS_IN_PAGE} - 1) AS n
  WHERE b.messages >= %(messages)s AND b.uid_next < 4 * b.messages::bigint AND b.account_id <> 0
-   AND NOT EXISTS (SELECT FROM packed_sort_keys AS p WHERE p.mailbox_id = b.id AND p.page = n)
+   AND NOT EXISTS (SELECT FROM packed_sort_keys AS p WHERE p.mailbox_id = b.id AND p.page = n AND p.sort_from IS NOT NULL)
  LIMIT 1
 """)
 # `delete_packed_sort_keys` takes this lock. The second statement therefore reads what its caller has committed, or the
@@ -163,11 +174,12 @@ _LOCK: Final = """
 SELECT set_config('sora.packs', pg_try_advisory_xact_lock(hashtextextended('sora packed sort keys', 0))::text, true)
 """
 _PACK: Final = f"""
-INSERT INTO packed_sort_keys (mailbox_id, page, uids, {", ".join(_THREAD_COLUMNS)})
-SELECT b.id, %(page)s, coalesce(p.uids, ''), {", ".join(f"coalesce(p.{column}, '')" for column in _THREAD_COLUMNS)}
-  FROM mailboxes AS b CROSS JOIN ({_ALL_THREADS.text}) AS p (uids, {", ".join(_THREAD_COLUMNS)})
+INSERT INTO packed_sort_keys (mailbox_id, page, {", ".join(_PAGE_COLUMNS)})
+SELECT b.id, %(page)s, {", ".join(f"coalesce(p.{column}, '')" for column in _PAGE_COLUMNS)}
+  FROM mailboxes AS b
+ CROSS JOIN ({_write_thread_query(more=_ADDRESS_COLUMNS.values())}) AS p ({", ".join(_PAGE_COLUMNS)})
  WHERE b.id = %(mailbox)s AND current_setting('sora.packs') = 'true'
-    ON CONFLICT DO NOTHING
+    ON CONFLICT (mailbox_id, page) DO UPDATE SET {", ".join(f"{column} = excluded.{column}" for column in _PAGE_COLUMNS)}
 """
 
 

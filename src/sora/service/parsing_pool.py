@@ -251,11 +251,8 @@ class ParsingPool:
         settings = self._settings
         shared = create_memory(0)
         try:
-            call_size = 0
-            for piece in call:
-                await self._write_shared(shared, piece, call_size)
-                call_size += len(piece)
-            await self._write_shared(shared, data, call_size)
+            await self._write_shared(shared, [*call, data])
+            call_size = sum(map(len, call))
             process, began = self._take_process(), self._reactor.seconds()
             order = ParsingOrder(call_size, len(data), settings.max_time, settings.max_memory, self._is_lowest_priority)
             try:
@@ -278,11 +275,13 @@ class ParsingPool:
         return answer.outcome, ResultUnpickler(io.BytesIO(result), data).load()
 
     async def _pickle_call(self, *things: Any) -> list[bytes]:
-        """Pickle the objects one after the other, and let the reactor run after large ones."""
-        pieces = []
+        """Pickle the objects one after the other, and let the reactor run in between if they are large together."""
+        pieces, octets_in_turn = [], 0
         for thing in things:
             pieces.append(pickle.dumps(thing, protocol=5))
-            if len(pieces[-1]) > COPY_PIECE_MAX:
+            octets_in_turn += len(pieces[-1])
+            if octets_in_turn > COPY_PIECE_MAX:
+                octets_in_turn = 0
                 await aio.sleep(self._reactor, 0.0)
         return pieces
 
@@ -292,14 +291,16 @@ class ParsingPool:
 
     # ------------------------------------------------------------ shared memory
 
-    async def _write_shared(self, descriptor: int, data: bytes, at: int) -> None:
-        """Copy data into shared memory, and let the reactor run between pieces."""
-        left = memoryview(data)
-        while left:
-            written = os.pwrite(descriptor, left[:COPY_PIECE_MAX], at)
-            left, at = left[written:], at + written
-            if left:
-                await aio.sleep(self._reactor, 0.0)
+    async def _write_shared(self, descriptor: int, pieces: Sequence[bytes]) -> None:
+        """Copy pieces into shared memory, one after the other, and let the reactor run after each `COPY_PIECE_MAX`."""
+        at = 0
+        for piece in pieces:
+            left = memoryview(piece)
+            while left:
+                if at and not at % COPY_PIECE_MAX:
+                    await aio.sleep(self._reactor, 0.0)
+                written = os.pwrite(descriptor, left[: COPY_PIECE_MAX - at % COPY_PIECE_MAX], at)
+                left, at = left[written:], at + written
 
     async def _read_shared(self, descriptor: int, size: int) -> bytes:
         """Copy data out of shared memory, and let the reactor run between pieces."""

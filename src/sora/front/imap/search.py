@@ -257,7 +257,7 @@ async def handle_sort(session: ImapSession, command: commands.SortCommand) -> Co
         command = await prepare_search(session, command)
         found = await _find_messages(session, command.criteria)
         if command.returns is None and not command.modseq and not _sorts_by_relevancy(command):
-            session.send(commands.format_search(b"SORT", await _format_sorted(session, command, found)))
+            await session.send_paced(commands.format_search(b"SORT", await _format_sorted(session, command, found)))
             return CommandDone("SORT completed", expunges=choose_expunge_policy(command))
         uids = await sort_uids(session, command, found)
         if command.returns is None:
@@ -349,7 +349,7 @@ async def handle_thread(session: ImapSession, command: commands.ThreadCommand) -
         by_uid=command.by_uid,
         write=commands.format_threads,
     )
-    session.send(b"* THREAD %b\r\n" % text if text else b"* THREAD\r\n")
+    await session.send_paced(b"* THREAD %b\r\n" % text if text else b"* THREAD\r\n")
     return CommandDone("THREAD completed", expunges=choose_expunge_policy(command))
 
 
