@@ -133,13 +133,29 @@ class SegmentCache:
 
     @aio.returns_deferred
     async def open(self) -> None:
-        """Load the segments of an earlier run. Before that, and after an error, the cache is empty."""
+        """Open the cache, and find the bodies of an earlier run, the newest first.
+
+        The cache can be used before the Deferred fires, which takes seconds if it is full. Until then, and after an
+        error, some earlier bodies are missing.
+        """
+        self._open = True
         try:
-            self._segments = await self._threads.run(_open_segments, self._path)
+            self._segments = _open_segments(self._path)
+            self._evict(0)
+            for segment in self._segments[::-1]:
+                await self._load_index(segment)
         except OSError as error:
             self._log_error(error)
-        self._open = True
-        self._evict(0)
+
+    async def _load_index(self, segment: _CacheSegment) -> None:
+        """Find the bodies of a segment, unless it is dropped or the cache is closed meanwhile."""
+        if not self._open or segment not in self._segments:
+            return
+        locations = await self._threads.run(_read_locations, segment)
+        if self._open and segment in self._segments:
+            segment.live = locations
+            if not locations:
+                self._drop_segment(segment)
 
     @aio.returns_deferred
     async def close(self) -> None:
@@ -284,11 +300,8 @@ class SegmentCache:
             log.warn("body cache: {reason}; bodies are read without the cache", reason=str(error))
 
 
-# ---------------------------------------------------------------- in a thread
-
-
 def _open_segments(path: Path) -> list[_CacheSegment]:
-    """Open all segments, the oldest first, and read the headers of their records."""
+    """Open all segments, the oldest first, without reading them."""
     path.mkdir(mode=0o700, parents=True, exist_ok=True)
     segments = []
     for file in sorted(path.glob("*" + _SUFFIX)):
@@ -297,24 +310,25 @@ def _open_segments(path: Path) -> list[_CacheSegment]:
         except FileNotFoundError:
             continue
         segment.size = os.fstat(segment.descriptor).st_size
-        _index_segment(segment)
-        if segment.live:
-            segments.append(segment)
-        else:
-            file.unlink(missing_ok=True)
+        segments.append(segment)
     return segments
 
 
-def _index_segment(segment: _CacheSegment) -> None:
-    """Fill `live` up to the first damaged header. Later records cannot be found."""
+# ---------------------------------------------------------------- in a thread
+
+
+def _read_locations(segment: _CacheSegment) -> dict[int, int]:
+    """Return the value for `live`, up to the first damaged header. Later records cannot be found."""
+    locations: dict[int, int] = {}
     offset = 0
     while len(header := os.pread(segment.descriptor, _HEADER.size, offset)) == _HEADER.size:
         magic, length, hash, check = _HEADER.unpack(header)
         offset += _HEADER.size
         if magic != _MAGIC or check != zlib.crc32(header[:-4]) or offset + length > segment.size:
-            return
-        segment.live[_make_key(hash)] = _pack_location(offset - _HEADER.size, length)
+            break
+        locations[_make_key(hash)] = _pack_location(offset - _HEADER.size, length)
         offset += length
+    return locations
 
 
 def _append_records(

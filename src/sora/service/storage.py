@@ -184,7 +184,8 @@ async def _open_objects_and_cache(
             max_object_size=configuration.local_cache.max_object_size,
         )
         closers.append(cache.close)
-        await cache.open()
+        # Clients do not wait for the cache: after a reboot, reading a full one can take minutes.
+        cache.open()
     reader = CachedBodyReader(store.bodies, objects, cache, clock=reactor, memory_max=configuration.local_cache.memory)
     packs = configuration.storage.packs is not False and await store.bodies.may_pack()
     return OpenStorage(store, objects, reader, closers, cache, packs)

@@ -64,6 +64,39 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertEqual(await self.found(cache, large), large)
 
     @aio.returns_deferred
+    async def test_it_takes_new_bodies_while_it_looks_for_earlier_ones(self) -> None:
+        await self.written(b"earlier")
+        cache = SegmentCache(self.path, reactor=reactor)
+        self.addCleanup(cache.close)
+        opening = cache.open()
+        self.assertIsNone(cache.get(named(b"earlier")))
+        cache.put(named(b"new"), b"new")
+        await opening
+        self.assertEqual([cache.get(named(body)) for body in (b"earlier", b"new")], [b"earlier", b"new"])
+
+    @aio.returns_deferred
+    async def test_earlier_bodies_do_not_return_after_a_purge_during_the_search_for_them(self) -> None:
+        await self.written(b"first")
+        await self.written(b"second")
+        cache = SegmentCache(self.path, reactor=reactor)
+        opening = cache.open()
+        cache.purge()
+        await opening
+        self.assertEqual(cache.bodies, 0)
+        await cache.close()
+        self.assertEqual(self.segments(), [])
+
+    @aio.returns_deferred
+    async def test_closing_it_during_the_search_for_earlier_bodies_keeps_them(self) -> None:
+        await self.written(b"first")
+        await self.written(b"second")
+        cache = SegmentCache(self.path, reactor=reactor)
+        opening = cache.open()
+        await cache.close()
+        await opening
+        self.assertEqual((await self.opened()).bodies, 2)
+
+    @aio.returns_deferred
     async def test_of_two_hashes_that_begin_alike_only_the_one_that_is_there_is_found(self) -> None:
         body = b"one" * 50
         await self.written(body)
