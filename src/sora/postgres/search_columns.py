@@ -32,7 +32,7 @@ _PAGE: Final = """
 """
 _JOIN_BODY: Final = " JOIN LATERAL (SELECT * FROM bodies AS x WHERE x.id = m.body_id OFFSET 0) AS y ON true"
 """Reads the bodies one by one. Otherwise PostgreSQL sometimes reads those of the whole database."""
-_ADDRESS_COLUMNS: Final = {
+_ADDRESS_COLUMNS: Final[dict[ColumnName, str]] = {
     SortKey.FROM: "sort_from",
     SortKey.TO: "sort_to",
     SortKey.CC: "sort_cc",
@@ -40,7 +40,7 @@ _ADDRESS_COLUMNS: Final = {
     SortKey.DISPLAYTO: "display_to",
 }
 """Columns that have the same name in `bodies` and `packed_sort_keys`."""
-_TEXT_COLUMNS: Final = {SortKey.SUBJECT: "base_subject", **_ADDRESS_COLUMNS}
+_TEXT_COLUMNS: Final[dict[ColumnName, str]] = {SortKey.SUBJECT: "base_subject", **_ADDRESS_COLUMNS}
 _FIELD: Final = OctetStatement(
     """
 SELECT string_agg(uid_octets(uid), ''), string_agg(convert_to(kind, 'SQL_ASCII'), ''),
@@ -84,7 +84,7 @@ SELECT string_agg(uid_octets(uid), ''), string_agg(convert_to(value, 'UTF8'), '\
 _MICROSECONDS_OF_2000: Final = 946_684_800_000_000
 """Microseconds from 1970 to 2000, where PostgreSQL's timestamps begin."""
 
-_KEYS: Final[dict[SortKey, str]] = {
+_KEYS: Final[dict[ColumnName, str]] = {
     SortKey.ARRIVAL: "m.internal_date",
     SortKey.DATE: "coalesce(y.sent_at, m.internal_date)",
     SortKey.SIZE: "m.size",
@@ -165,7 +165,8 @@ _PACKED_THREADS: Final = _make_packed_statement(_THREAD_COLUMNS)
 _UNPACKED: Final = SqlStatement(f"""
 SELECT b.id, n FROM mailboxes AS b CROSS JOIN LATERAL generate_series(0, (b.uid_next - 1) / {UIDS_IN_PAGE} - 1) AS n
  WHERE b.messages >= %(messages)s AND b.uid_next < 4 * b.messages::bigint AND b.account_id <> 0
-   AND NOT EXISTS (SELECT FROM packed_sort_keys AS p WHERE p.mailbox_id = b.id AND p.page = n AND p.sort_from IS NOT NULL)
+   AND NOT EXISTS (SELECT FROM packed_sort_keys AS p WHERE p.mailbox_id = b.id AND p.page = n
+                      AND p.sort_from IS NOT NULL)
  LIMIT 1
 """)
 # `delete_packed_sort_keys` takes this lock. The second statement therefore reads what its caller has committed, or the
@@ -179,7 +180,8 @@ SELECT b.id, %(page)s, {", ".join(f"coalesce(p.{column}, '')" for column in _PAG
   FROM mailboxes AS b
  CROSS JOIN ({_write_thread_query(more=_ADDRESS_COLUMNS.values())}) AS p ({", ".join(_PAGE_COLUMNS)})
  WHERE b.id = %(mailbox)s AND current_setting('sora.packs') = 'true'
-    ON CONFLICT (mailbox_id, page) DO UPDATE SET {", ".join(f"{column} = excluded.{column}" for column in _PAGE_COLUMNS)}
+    ON CONFLICT (mailbox_id, page) DO UPDATE
+   SET {", ".join(f"{column} = excluded.{column}" for column in _PAGE_COLUMNS)}
 """
 
 
