@@ -8,8 +8,10 @@ BIN    := $(VENV)/bin
 # All that tests start and write is gone when they end, however they end.
 ALONE  := $(BIN)/python -m tests.contained
 WARN   := -W error::DeprecationWarning:sora
-TRIAL  := $(ALONE) $(BIN)/python $(WARN) -m twisted.trial --temp-directory={logs}
-TESTS  := $(ALONE) env PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python -m tests.run --temp-directory={logs}
+# With CI set, Hypothesis draws its examples from fixed seeds and has no time limits.
+SEEDED := env CI=true
+TRIAL  := $(ALONE) $(SEEDED) $(BIN)/python $(WARN) -m twisted.trial --temp-directory={logs}
+TESTS  := $(ALONE) $(SEEDED) PYTHONWARNINGS=error::DeprecationWarning:sora $(BIN)/python -m tests.run --temp-directory={logs}
 
 .PHONY: help venv build run test test-integration test-openapi check format docs wheel sdist image clean
 
