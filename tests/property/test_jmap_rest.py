@@ -3,7 +3,7 @@
 import html
 from typing import Any
 
-from hypothesis import assume, given
+from hypothesis import assume, example, given
 from hypothesis import strategies as some
 from twisted.trial import unittest
 
@@ -47,8 +47,9 @@ class RestTests(unittest.SynchronousTestCase):
             self.assertEqual(html.unescape(plain), " ".join(subject.replace("\0", "").split()))
 
     @given(TEXTS, TEXTS, TEXTS)
+    @example("", "rock \N{ACUTE ACCENT}n roll", "")
     def test_a_word_is_always_marked_in_a_preview_that_fits(self, before: str, word: str, after: str) -> None:
-        sought = " ".join(fold_text(word).split())
+        sought = " ".join(fold_text(word.replace("\0", "")).split())
         assume(sought)
         preview = mark_preview(f"{before * 20} {word} {after * 20}", [sought]) or ""
         self.assertIn("<mark>", preview)

@@ -71,6 +71,9 @@ def _find_matches(text: str, sought: Iterable[str]) -> list[tuple[int, int]]:
     # Folding can change the length of a text, so each piece is folded by itself to find the way back.
     pieces = [text] if text.isascii() else _PIECE.findall(text)
     folded = list(map(fold_text, pieces))
+    if "  " in "".join(folded):
+        pieces = _PIECE.findall(_hide_spaces_before_accents(text))
+        folded = list(map(fold_text, pieces))
     starts = list(accumulate(map(len, pieces), initial=0))
     folded_starts = list(accumulate(map(len, folded), initial=0))
 
@@ -92,6 +95,17 @@ def _find_matches(text: str, sought: Iterable[str]) -> list[tuple[int, int]]:
             start, end = joined[-1][0], max(end, joined.pop()[1])
         joined.append((start, end))
     return [(find_place(start, is_end=False), find_place(end, is_end=True)) for start, end in joined]
+
+
+def _hide_spaces_before_accents(text: str) -> str:
+    """Replace a space by NUL, which folding removes, if an accent follows that folds to a space and a mark.
+
+    Sought texts have no two spaces in a row.
+    """
+    for character in set(text) - {" "}:
+        if fold_text(character).startswith(" "):
+            text = text.replace(f" {character}", f"\0{character}")
+    return text
 
 
 def _unfold_offset(piece: str, offset: int, *, is_end: bool) -> int:
