@@ -6,7 +6,6 @@ import socket
 import tracemalloc
 from array import array
 from collections.abc import Callable
-from functools import partial
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,7 +19,7 @@ from twisted.python.failure import Failure
 from twisted.trial import unittest
 
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
-from sora.disk.cache import _append_records, _open_segments
+from sora.disk.cache import _append_records, _open_segments, _read_locations
 from sora.imap.flag_texts import format_flags_column
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.message_text_cache import MessageTextCache
@@ -224,8 +223,8 @@ class CacheTests(unittest.SynchronousTestCase):
         for _ in range(CACHED // 10_000):
             bodies = {blake3(os.urandom(16)).digest(): b"" for _ in range(10_000)}
             _append_records(path, None, bodies)
-        octets, segments = held(partial(_open_segments, path))
-        self.assertEqual(sum(len(segment.live) for segment in segments), CACHED)
+        octets, indexes = held(lambda: [_read_locations(segment) for segment in _open_segments(path)])
+        self.assertEqual(sum(map(len, indexes)), CACHED)
         self.assertLess(octets / CACHED, CACHED_BODY)
 
     def test_what_was_told_of_a_message_holds_little_more_than_its_octets(self) -> None:

@@ -194,7 +194,7 @@ class LifeTests(ServiceTests):
         await in_thread(answers.deliver, message("large", BIG))
         self.assertEqual(await in_thread(idler.next_exists), 1)
         await self.uploaded()
-        self.assertEqual(threads(before), {"cache", "hashing", "objects"})
+        await self.until(lambda: threads(before) == {"cache", "hashing", "objects"})
         await sora.stopService()
         self.assertRegex((await in_thread(idler.rest))[-1].decode(), r"\* BYE ")
         self.assertIsNone(sora.storage)

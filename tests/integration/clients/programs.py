@@ -1,7 +1,7 @@
 """Running other people's programs: a home of their own, a limit in time, and all they said when they fail."""
 
-import contextlib
 import ctypes
+import errno
 import os
 import secrets
 import signal
@@ -70,10 +70,15 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     found: list[int] = []
     while len(found) < count:
         port = secrets.choice(PORTS)
-        with socket.socket() as one, contextlib.suppress(OSError):
-            one.bind((host, port))
-            if port not in found:
-                found.append(port)
+        with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
+            try:
+                probe.bind((host, port))
+            except OSError as error:
+                if error.errno != errno.EADDRINUSE:
+                    raise
+            else:
+                if port not in found:
+                    found.append(port)
     return found
 
 
