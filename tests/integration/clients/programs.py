@@ -2,6 +2,7 @@
 
 import ctypes
 import errno
+import itertools
 import os
 import secrets
 import signal
@@ -17,6 +18,8 @@ CHECKOUT = Path(__file__).parents[3]
 TIMEOUT = 60.0
 START_TIMEOUT = 60.0
 PORTS = range(20_000, 32_000)
+_SHUFFLED_PORTS = itertools.cycle(secrets.SystemRandom().sample(PORTS, len(PORTS)))
+"""No port comes twice in a test, although nobody listens yet on those that were drawn before."""
 _PAUSE = 0.02
 _PR_SET_PDEATHSIG = 1
 
@@ -69,7 +72,7 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
     """
     found: list[int] = []
     while len(found) < count:
-        port = secrets.choice(PORTS)
+        port = next(_SHUFFLED_PORTS)
         with socket.socket(socket.AF_INET6 if ":" in host else socket.AF_INET) as probe:
             try:
                 probe.bind((host, port))
@@ -77,8 +80,7 @@ def free_ports(count: int, host: str = "127.0.0.1") -> list[int]:
                 if error.errno != errno.EADDRINUSE:
                     raise
             else:
-                if port not in found:
-                    found.append(port)
+                found.append(port)
     return found
 
 
