@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.core import limits
+from sora.front.imap.protocol import ImapProtocol
 from sora.mail.change import MessageChanger
 from sora.mail.searching.searcher import Searcher
 from tests.dialogs.connections import MemoryClient
@@ -114,6 +115,19 @@ class InProgressTests(unittest.TestCase):
         self.assertIn(b"c NO [LIMIT] ", (await self.until(client, b"c "))[-1])
         await client.send(b"d UID SEARCH FLAGGED\r\n")
         self.assertIn(b"* SEARCH 1 2", await self.until(client, b"d OK"))
+
+    async def test_a_sort_or_thread_is_not_given_up_in_the_middle_of_its_answer(self) -> None:
+        client = await self.begin(messages=3)
+        self.world.factory.services.command_timeout = 10.0  # type: ignore[union-attr]
+        self.patch(limits, "WRITE_PIECE_MAX", 4)
+        self.hold_back(ImapProtocol, "wait_until_drained")
+        for command, answer in ((b"SORT (ARRIVAL)", b"* SORT 1 2 3"), (b"THREAD REFS", b"* THREAD (1)(2)(3)")):
+            await client.send(b"c %b UTF-8 ALL\r\n" % command)
+            while not self.held.called:
+                self.world.advance(12)
+                self.held.callback(None)
+                client._turn()
+            self.assertEqual((await self.until(client, b"c "))[:-1], [answer])
 
     async def test_reading_is_as_slow_as_the_reader_and_is_not_given_up(self) -> None:
         client = await self.begin()

@@ -257,7 +257,9 @@ async def handle_sort(session: ImapSession, command: commands.SortCommand) -> Co
         command = await prepare_search(session, command)
         found = await _find_messages(session, command.criteria)
         if command.returns is None and not command.modseq and not _sorts_by_relevancy(command):
-            await session.send_paced(commands.format_search(b"SORT", await _format_sorted(session, command, found)))
+            await _send_long_line(
+                session, commands.format_search(b"SORT", await _format_sorted(session, command, found))
+            )
             return CommandDone("SORT completed", expunges=choose_expunge_policy(command))
         uids = await sort_uids(session, command, found)
         if command.returns is None:
@@ -272,6 +274,12 @@ async def handle_sort(session: ImapSession, command: commands.SortCommand) -> Co
         else:
             await send_esearch(session, command, command.returns, uids)
     return CommandDone("SORT completed", expunges=choose_expunge_policy(command))
+
+
+async def _send_long_line(session: ImapSession, line: bytes) -> None:
+    """Send a result in pieces. The command is not cancelled any more, because its NO would land inside the line."""
+    session.progress.remove_deadline()
+    await session.send_paced(line)
 
 
 async def _find_messages(session: ImapSession, criteria: SearchCriteria) -> Sequence[int]:
@@ -349,7 +357,7 @@ async def handle_thread(session: ImapSession, command: commands.ThreadCommand) -
         by_uid=command.by_uid,
         write=commands.format_threads,
     )
-    await session.send_paced(b"* THREAD %b\r\n" % text if text else b"* THREAD\r\n")
+    await _send_long_line(session, b"* THREAD %b\r\n" % text if text else b"* THREAD\r\n")
     return CommandDone("THREAD completed", expunges=choose_expunge_policy(command))
 
 
