@@ -10,10 +10,10 @@ from twisted.internet.defer import CancelledError, Deferred, fail
 
 from sora.aio import gather, sleep
 from sora.core.criteria import AllMessages, SearchCriteria
-from sora.core.errors import Busy, DatabaseUnavailable, NoSuchMailbox
+from sora.core.errors import Busy, DatabaseUnavailable, LimitReached, NoSuchAccount, NoSuchMailbox
 from sora.core.events import FeedLost, MailboxChanged
 from sora.core.flags import ANSWERED, DELETED, FLAGGED, SEEN, FlagChangeMode
-from sora.core.ids import MailboxId, ModSeq, Uid
+from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.postgres.database_client import DatabaseTransaction
 from sora.postgres.store import PostgresStore
 from sora.store.model import Actor, FetchWant, FlagChange, InsertedMessage, MailboxByName, MailboxChanges, NewMailbox
@@ -128,6 +128,45 @@ class RoundTripTests(StoreTests):
         with self.assertRaisesRegex(Exception, 'null value in column "hash"'):
             await broken
         await self.clean()
+
+
+class ScriptUploadTests(StoreTests):
+    """Scripts that are stored at the same moment."""
+
+    async def create_accounts(self, count: int) -> list[AccountId]:
+        """Create accounts, and return them with the highest id first."""
+        return [await self.store.accounts.create(f"user{n}@example.org", "hash", BOXES) for n in range(count)][::-1]
+
+    async def test_different_accounts_share_a_statement_and_each_gets_its_script(self) -> None:
+        scripts, accounts = self.store.scripts, await self.create_accounts(8)
+        texts = {(account, f'"ü" {account}'): b"keep; # \0\xff %d" % account for account in accounts}
+        before = self.store.pool.counters.round_trips
+        await gather([scripts.store_script(*key, text, count_max=1) for key, text in texts.items()])
+        self.assertEqual(self.store.pool.counters.round_trips - before, 1)
+        self.assertEqual(await scripts.read_scripts(list(texts)), texts)
+
+    async def test_only_the_account_without_room_is_refused(self) -> None:
+        scripts, (full, *others) = self.store.scripts, await self.create_accounts(3)
+        refused = scripts.store_script(full, "a", b"keep;", count_max=0)
+        await gather([scripts.store_script(account, "a", b"keep;", count_max=1) for account in others])
+        with self.assertRaises(LimitReached):
+            await refused
+        found = await scripts.read_scripts([(account, "a") for account in (full, *others)])
+        self.assertEqual(set(found), {(account, "a") for account in others})
+
+    async def test_an_account_that_does_not_exist_fails_alone(self) -> None:
+        broken = self.store.scripts.store_script(AccountId(10**9), "a", b"keep;", count_max=1)
+        await self.store.scripts.store_script(self.account, "a", b"keep;", count_max=1)
+        with self.assertRaises(NoSuchAccount):
+            await broken
+        self.assertEqual(await self.store.scripts.read_script(self.account, "a"), b"keep;")
+
+    async def test_two_scripts_of_one_account_are_separate_transactions(self) -> None:
+        scripts = self.store.scripts
+        before = self.store.pool.counters.round_trips
+        await gather([scripts.store_script(self.account, name, b"keep;", count_max=2) for name in "ab"])
+        self.assertEqual(self.store.pool.counters.round_trips - before, 2)
+        self.assertEqual([row.name for row in await scripts.list_script_rows(self.account)], ["a", "b"])
 
 
 class ParallelTests(StoreTests):

@@ -6,7 +6,7 @@ Each request has its own Deferred, and cancelling it does not affect the others.
 
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Generic, TypeVar
+from typing import Any, Final, Generic, TypeVar
 
 from twisted.internet.defer import Deferred
 
@@ -15,6 +15,19 @@ from sora.core.errors import Temporary
 
 Q = TypeVar("Q")
 A = TypeVar("A")
+
+_COMMITS_IN_FLIGHT_MAX: Final = 2
+"""Batches at the same time. NOTIFY serialises commits, so more batches would only be smaller."""
+_COMMIT_PATIENCE: Final = 0.05
+"""Seconds for which a batch that is not full waits for the running one.
+
+A batch costs PostgreSQL some 0.3 ms before its first row, so one batch of twice the size is faster than two at the
+same time. The limit keeps a batch that waits for a lock from delaying the others.
+"""
+_COMMIT_GATHERED_MIN: Final = 4
+"""Requests below which a batch waits while more arrive: clients often send the next one right after an answer."""
+_COMMIT_COUNT_MAX: Final = 64
+_COMMIT_OCTETS_MAX: Final = 4_194_304
 
 
 class _BatchEntry(QuickDeferred[A], Generic[Q, A]):
@@ -153,3 +166,16 @@ class RequestBatcher(Generic[Q, A]):
         else:
             if not entry.called:
                 entry.callback(answer)
+
+
+def make_commit_batcher(send: Callable[[list[Q]], Awaitable[list[A]]], reactor: Any) -> RequestBatcher[Q, A]:
+    """Return a batcher for changes whose commit waits for the disk. The weight of a request is its octets."""
+    return RequestBatcher(
+        send,
+        reactor=reactor,
+        in_flight_max=_COMMITS_IN_FLIGHT_MAX,
+        count_max=_COMMIT_COUNT_MAX,
+        weight_max=_COMMIT_OCTETS_MAX,
+        patience=_COMMIT_PATIENCE,
+        gathered_min=_COMMIT_GATHERED_MIN,
+    )

@@ -18,7 +18,7 @@ from sora.core.quota import QuotaFillChange
 from sora.mime.description import BodyDescription
 from sora.postgres.adapter import Rows
 from sora.postgres.audit_trail import PostgresAuditTrail
-from sora.postgres.batch import RequestBatcher
+from sora.postgres.batch import RequestBatcher, make_commit_batcher
 from sora.postgres.binary import BinaryStatement, make_octet_array, make_text_array
 from sora.postgres.database_client import DatabaseClient, DatabaseTransaction
 from sora.postgres.rows import clean_text, make_actor_parameters, write_json
@@ -129,19 +129,6 @@ _MAKE_ROOM: Final = """make_room(%(source)s, %(uid)s, %(target)s, %(target_accou
 _REPLACE: Final = _make_statement(_ALL, before=_MAKE_ROOM, boxes="ARRAY[room.box]")
 _REPLACE_SEEN: Final = _make_statement(_ALL, _SEEN, before=_MAKE_ROOM, boxes="ARRAY[room.box]")
 
-IN_FLIGHT_MAX: Final = 2
-"""Batches at the same time. NOTIFY serialises commits, so more batches would only be smaller."""
-BATCH_WAIT: Final = 0.05
-"""Seconds for which a batch that is not full waits for the running one.
-
-A batch costs PostgreSQL some 0.3 ms before its first message, so one batch of twice the size is faster than two at the
-same time. The limit keeps a batch that waits for a locked mailbox from delaying the others.
-"""
-GATHERED_MIN: Final = 4
-"""Messages below which a batch waits while more arrive: clients often send the next one right after an answer."""
-BATCH_MAX: Final = 64
-BATCH_OCTETS_MAX: Final = 4_194_304
-
 InsertOutcome = InsertedMessage | Exception
 
 
@@ -152,14 +139,8 @@ class MessageInserter(SqlStore):
         super().__init__(database, policy, trail)
         self._has_quota = bool(policy.quota)
         self._quota_parameters = policy.make_quota_parameters()
-        self._insertions: RequestBatcher[Sequence[NewMessage], list[InsertOutcome]] = RequestBatcher(
-            self._insert_batch,
-            reactor=database.pool.reactor,
-            in_flight_max=IN_FLIGHT_MAX,
-            count_max=BATCH_MAX,
-            weight_max=BATCH_OCTETS_MAX,
-            patience=BATCH_WAIT,
-            gathered_min=GATHERED_MIN,
+        self._insertions: RequestBatcher[Sequence[NewMessage], list[InsertOutcome]] = make_commit_batcher(
+            self._insert_batch, database.pool.reactor
         )
 
     def insert(self, messages: Sequence[NewMessage]) -> "Deferred[list[InsertOutcome]]":

@@ -10,10 +10,14 @@ from sora.aio import returns_deferred
 from sora.core.errors import LimitReached, NoSuchScript, ScriptActive, ScriptExists
 from sora.core.events import get_account_feed_id, get_objects_feed_id
 from sora.core.ids import AccountId, MailboxId
-from sora.postgres.binary import BinaryStatement, make_octet_array
+from sora.core.value import value
+from sora.postgres.audit_trail import PostgresAuditTrail
+from sora.postgres.batch import RequestBatcher, make_commit_batcher
+from sora.postgres.binary import BinaryStatement, make_octet_array, make_text_array
+from sora.postgres.database_client import DatabaseClient
 from sora.postgres.rows import clean_text, make_value
-from sora.postgres.sql_store import SqlStore
-from sora.postgres.statement import SqlStatement
+from sora.postgres.sql_store import SqlStore, StoragePolicy
+from sora.postgres.statement import SqlStatement, format_integers
 from sora.store.scripts import ScriptRow
 
 _LISTING: Final = SqlStatement("""
@@ -25,8 +29,15 @@ SELECT s.account_id, s.name, s.text
   FROM unnest(%(accounts)s::bigint[], %(names)s::text[]) AS u (account, name)
   JOIN scripts AS s ON s.account_id = u.account AND s.name = u.name
 """)
-_STORE: Final = BinaryStatement("""
-SELECT put_script(%(account)s, %(name)s, %(text)s, %(hash)s, %(most)s)::text
+# A single upload takes a tenth less time without arrays.
+_STORE_ONE: Final = BinaryStatement("""
+SELECT put_script(%(account)s, %(name)s, %(text)s, %(hash)s, %(count_max)s)::text
+""")
+# The subquery hides the size of the array, so that PostgreSQL plans the statement only once.
+_STORE_EACH: Final = BinaryStatement("""
+SELECT put_script(asked.account, (%(names)s::text[])[n], (%(texts)s::bytea[])[n], (%(hashes)s::bytea[])[n],
+                  (%(counts_max)s::integer[])[n])::text
+  FROM unnest((SELECT %(accounts)s::bigint[])) WITH ORDINALITY AS asked (account, n)
 """)
 _RENAME: Final = SqlStatement("""
 UPDATE scripts SET name = %(new)s WHERE account_id = %(account)s AND name = %(old)s RETURNING 1
@@ -44,8 +55,23 @@ SELECT key FROM remembered WHERE account_id = %(account)s AND key = ANY (%(keys)
 """)
 
 
+@value
+class _ScriptUpload:
+    account: AccountId
+    name: str
+    text: bytes
+    count_max: int
+
+
 class PostgresScripts(SqlStore):
-    """`store.scripts.ScriptStore` on PostgreSQL."""
+    """`store.scripts.ScriptStore` on PostgreSQL. Uploads of the same moment share a statement and a commit."""
+
+    def __init__(self, database: DatabaseClient, policy: StoragePolicy, trail: PostgresAuditTrail) -> None:
+        super().__init__(database, policy, trail)
+        self._uploads: RequestBatcher[_ScriptUpload, bool] = make_commit_batcher(
+            self._store_batch, database.pool.reactor
+        )
+        self._uploading_accounts: set[AccountId] = set()
 
     @returns_deferred
     async def list_script_rows(self, account: AccountId) -> list[ScriptRow]:
@@ -67,16 +93,48 @@ class PostgresScripts(SqlStore):
 
     @returns_deferred
     async def store_script(self, account: AccountId, name: str, text: bytes, *, count_max: int) -> None:
-        values = {
-            "account": str(account),
-            "name": clean_text(name),
-            "text": text,
-            "hash": blake3(text).digest(),
-            "most": str(count_max),
-        }
-        rows = await self._database.change(_STORE, values, mailboxes=_list_changed_ids(account))
-        if rows != [("true",)]:
+        upload = _ScriptUpload(account, name, text, count_max)
+        if account in self._uploading_accounts:
+            # A batch with two scripts of an account could deadlock with another process that stores the second one.
+            is_stored = await self._store_alone(upload)
+        else:
+            self._uploading_accounts.add(account)
+            try:
+                is_stored = await self._uploads.add(upload, len(text))
+            finally:
+                self._uploading_accounts.remove(account)
+        if not is_stored:
             raise LimitReached(f"the account already has {count_max} scripts")
+
+    async def _store_alone(self, upload: _ScriptUpload) -> bool:
+        """Store a script; return whether its account had room for it."""
+        values = {
+            "account": str(upload.account),
+            "name": clean_text(upload.name),
+            "text": upload.text,
+            "hash": blake3(upload.text).digest(),
+            "count_max": str(upload.count_max),
+        }
+        rows = await self._database.change(_STORE_ONE, values, mailboxes=_list_changed_ids(upload.account))
+        return rows == [("true",)]
+
+    async def _store_batch(self, uploads: list[_ScriptUpload]) -> list[bool]:
+        """Store scripts in one transaction; return for each whether its account had room for it."""
+        if len(uploads) == 1:
+            return [await self._store_alone(uploads[0])]
+        # All processes lock accounts in the same order, which avoids deadlocks.
+        order = sorted(range(len(uploads)), key=lambda index: uploads[index].account)
+        ordered = [uploads[index] for index in order]
+        values = {
+            "accounts": format_integers([upload.account for upload in ordered]),
+            "names": make_text_array([upload.name for upload in ordered]),
+            "texts": make_octet_array([upload.text for upload in ordered]),
+            "hashes": make_octet_array([blake3(upload.text).digest() for upload in ordered]),
+            "counts_max": format_integers([upload.count_max for upload in ordered]),
+        }
+        changed = [feed_id for upload in uploads for feed_id in _list_changed_ids(upload.account)]
+        rows = await self._database.change(_STORE_EACH, values, mailboxes=changed)
+        return [answer == "true" for _, (answer,) in sorted(zip(order, rows, strict=True))]
 
     @returns_deferred
     async def rename(self, account: AccountId, old: str, new: str) -> None:

@@ -54,7 +54,7 @@ class ScriptStore(Protocol):
     def store_script(self, account: AccountId, name: str, text: bytes, *, count_max: int) -> "Deferred[None]":
         """Create or replace a script. A replaced script stays active or inactive.
 
-        Raises `LimitReached` if the account would have more than `count_max` scripts.
+        Raises `LimitReached` if the account would have more than `count_max` scripts, and `NoSuchAccount`.
         """
 
     def rename(self, account: AccountId, old: str, new: str) -> "Deferred[None]":

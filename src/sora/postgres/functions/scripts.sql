@@ -21,6 +21,9 @@ BEGIN
         RETURN true;
     END IF;
     PERFORM FROM accounts WHERE id = account FOR NO KEY UPDATE;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION USING ERRCODE = 'SO008', MESSAGE = 'the account does not exist';
+    END IF;
     IF (SELECT count(*) FROM scripts WHERE account_id = account AND name <> named) >= most THEN
         RETURN false;
     END IF;
