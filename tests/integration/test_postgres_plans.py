@@ -1,10 +1,12 @@
 """What statements read where PostgreSQL's statistics are of yesterday: a mailbox filled since they were taken."""
 
+from sora.aio import gather
 from sora.core.flags import FLAGGED, FlagChangeMode
 from sora.core.ids import MailboxId, ModSeq
+from sora.postgres.message_columns import FEW_MESSAGES_MAX
 from sora.postgres.statement import format_runs
 from sora.postgres.store import PostgresStore
-from sora.store.model import FlagChange, NewMailbox
+from sora.store.model import FetchWant, FlagChange, NewMailbox
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server
 
@@ -82,22 +84,61 @@ class KeptPlanTests(DatabaseTests):
     # Plans are kept by each connection.
     pool_max = 1
 
-    async def test_nobody_waits_for_a_new_plan(self) -> None:
+    async def read_plan_counts(self) -> list[tuple[int, ...]]:
+        """Return for each statement that ran 20 times how often a kept plan was used, and how often a new one."""
+        return await self.store.pool.query(
+            "SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE generic_plans + custom_plans >= 20"
+        )
+
+    def create_many_accounts(self) -> None:
         self.sql(
             "INSERT INTO accounts (id) SELECT generate_series(1, 3000);"
             "INSERT INTO addresses SELECT 'u' || id || '@example.org', id, true FROM accounts;"
             "INSERT INTO secrets (account_id, hash) SELECT id, 'x' FROM accounts;"
             "INSERT INTO mailboxes (id, account_id, name) SELECT id, id, 'INBOX' FROM accounts; ANALYZE"
         )
+
+    async def test_nobody_waits_for_a_new_plan(self) -> None:
+        self.create_many_accounts()
         for number in range(1, 21):
             address = f"u{number}@example.org"
             self.assertEqual((await self.store.accounts.find_login_account(address)).address, address)
             self.assertEqual(set(await self.store.accounts.find_recipients([address])), {address})
             await self.store.mailboxes.read_changes(MailboxId(number), ModSeq(1))
-        plans = await self.store.pool.query(
-            "SELECT generic_plans, custom_plans FROM pg_prepared_statements WHERE generic_plans + custom_plans >= 20"
-        )
-        self.assertEqual(plans, [(15, 5)] * 3)
+        self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
+
+    async def test_lookups_of_several_addresses_keep_their_plans(self) -> None:
+        self.create_many_accounts()
+        for number in range(1, 21):
+            known = [f"u{number}@example.org", f"u{number + 100}@example.org"]
+            found = await gather([self.store.accounts.find_login_account(address) for address in known])
+            self.assertEqual([account.address for account in found], known)
+            self.assertEqual(set(await self.store.accounts.find_recipients([*known, "x@example.org"])), set(known))
+        self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 2)
+
+    async def test_reading_a_few_messages_keeps_its_plans(self) -> None:
+        self.create_many_accounts()
+        messages, small, large = self.store.messages, MailboxId(1), MailboxId(2)
+        await messages.insert([new_message(small) for _ in range(20)] + [new_message(large)])
+        self.sql(COPIES + "; ANALYZE", (COUNT, large))
+        for uid in range(1, 21):
+            await messages.locate_bodies(small, [uid])
+            await messages.fetch_columns(small, [uid], FetchWant.ENVELOPE)
+            await messages.fetch(small, [uid], FetchWant.HEADER)
+        self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
+
+    async def test_the_statements_for_few_and_for_many_messages_give_the_same_answers(self) -> None:
+        self.create_many_accounts()
+        messages, mailbox = self.store.messages, MailboxId(1)
+        await messages.insert([new_message(box) for box in (mailbox, MailboxId(2)) for _ in range(9)])
+        few = [7, 2, 99, 7, 3]
+        many = [*few, *range(100, 100 + FEW_MESSAGES_MAX)]
+        located = await messages.locate_bodies(mailbox, few)
+        self.assertEqual(list(located.uids), [2, 3, 7])
+        self.assertEqual(located, await messages.locate_bodies(mailbox, many))
+        for want in (FetchWant.SIZE, FetchWant.ENVELOPE | FetchWant.HEADER):
+            for read in (messages.fetch, messages.fetch_columns):
+                self.assertEqual(await read(mailbox, few, want), await read(mailbox, many, want))
 
     def test_functions_that_change_messages_keep_theirs(self) -> None:
         """Each says so for all that it calls, as PostgreSQL tells of no statement inside of a function."""

@@ -29,18 +29,22 @@ from sora.store.accounts import (
 from sora.store.scripts import ActiveScript
 from sora.store.vacations import VacationRow
 
+_FOR_EACH_ADDRESS: Final = """
+SELECT found.* FROM unnest((SELECT %(addresses)s::text[])) AS asked (address) CROSS JOIN LATERAL ({} OFFSET 0) AS found
+"""
+
 
 class _ByAddress:
     """A lookup by address, as one statement for a single address and another for several.
 
-    PostgreSQL plans the statement for several addresses each time, which takes much longer than running it. Most
-    lookups are for a single address.
+    Several addresses are looked up one by one, from an array that a subquery hides. PostgreSQL would plan `= ANY` each
+    time, which takes much longer than running it.
     """
 
     def __init__(self, text: str) -> None:
         """`text` contains `{named}` where addresses are compared."""
         self.for_one = SqlStatement(text.replace("{named}", "= %(address)s"))
-        self._for_several = SqlStatement(text.replace("{named}", "= ANY (%(addresses)s::text[])"))
+        self._for_several = SqlStatement(_FOR_EACH_ADDRESS.format(text.replace("{named}", "= asked.address")))
 
     async def fetch(self, database: DatabaseClient, addresses: Iterable[str]) -> Rows:
         """Return the rows for some addresses."""

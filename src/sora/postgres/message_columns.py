@@ -83,40 +83,58 @@ COLUMNS: Final[dict[FetchWant, tuple[str, str, _ColumnKind]]] = {
 """
 
 
-def join_bodies(columns: Sequence[str]) -> str:
-    """Return the tables that a statement with these columns reads."""
-    needed = any(column.startswith("b.") for column in columns)
-    return "messages AS m" + (" JOIN bodies AS b ON b.id = m.body_id" if needed else "")
+FEW_MESSAGES_MAX: Final = 50
+"""Messages up to which each is looked up alone. For more, one scan of the index saves more than its planning costs."""
+
+
+def write_message_query(columns: Sequence[str], *, are_few: bool) -> str:
+    """Return a query for columns of the messages `uids` in `mailbox` (m) and their bodies (b), ascending by UID.
+
+    PostgreSQL plans `= ANY` of a short array each time, which takes six times as long as reading a message. The form
+    for few messages hides the parameters in subqueries, so it is planned only once.
+    """
+    has_body = any(column.startswith("b.") for column in columns)
+    select = f"SELECT {', '.join(columns)} FROM messages AS m{' JOIN bodies AS b ON b.id = m.body_id' * has_body}"
+    if not are_few:
+        return f"{select} WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY (%(uids)s::bigint[]) ORDER BY m.uid"
+    return f"""
+SELECT found.* FROM (SELECT DISTINCT uid FROM unnest((SELECT %(uids)s::bigint[])) AS uid ORDER BY uid) AS asked
+ CROSS JOIN LATERAL ({select} WHERE m.mailbox_id = (SELECT %(mailbox)s::bigint) AND m.uid = asked.uid OFFSET 0) AS found
+ ORDER BY asked.uid"""
 
 
 @cache
-def _make_statement(want: FetchWant) -> tuple[OctetStatement, tuple[tuple[str, _ColumnKind], ...]]:
+def _make_statement(want: FetchWant, *, are_few: bool) -> tuple[OctetStatement, tuple[tuple[str, _ColumnKind], ...]]:
     """Return the statement that reads columns, and for each its attribute and kind."""
     chosen = [row for item, row in COLUMNS.items() if item & want]
     read = ["m.uid", *(column for column, _, _ in chosen), *(["m.trace"] if want & FetchWant.HEADER else [])]
     packed = ["string_agg(uid_octets(uid), '')"]
     packed += [kind.packed.format(column.partition(".")[2]) for column, _, kind in chosen]
-    return OctetStatement(
-        f"SELECT {', '.join(packed)} FROM ("
-        f"SELECT {', '.join(read)} FROM {join_bodies(read)}"
-        " WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY (%(uids)s::bigint[]) ORDER BY m.uid) AS x"
-    ), tuple((name, kind) for _, name, kind in chosen)
+    statement = OctetStatement(f"SELECT {', '.join(packed)} FROM ({write_message_query(read, are_few=are_few)}) AS x")
+    return statement, tuple((name, kind) for _, name, kind in chosen)
 
 
-_FIRST: Final = FetchWant.INTERNAL_DATE | FetchWant.SIZE | FetchWant.ENVELOPE | FetchWant.STRUCTURE
-_LOCATE: Final = OctetStatement(f"""
+@cache
+def _make_locating_statement(*, are_few: bool) -> OctetStatement:
+    """Return the statement that reads the trace headers of messages and the locations of their bodies."""
+    read = ("m.uid", "m.internal_date", "m.trace", "b.id", "b.size", "b.stored", "b.hash", "b.object_key")
+    return OctetStatement(f"""
 SELECT string_agg(uid_octets(uid), ''), string_agg(int8send(id), ''), string_agg(int8send(size), ''),
        string_agg(boolsend(stored), ''), string_agg(hash, ''), {_TEXTS.packed.format("object_key")},
        string_agg(int4send(octet_length(trace)), ''), string_agg(trace, ''),
        string_agg(timestamptz_send(internal_date), '')
-  FROM (SELECT m.uid, m.internal_date, m.trace, b.id, b.size, b.stored, b.hash, b.object_key
-          FROM messages AS m JOIN bodies AS b ON b.id = m.body_id
-         WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY (%(uids)s::bigint[]) ORDER BY m.uid) AS x
+  FROM ({write_message_query(read, are_few=are_few)}) AS x
 """)
+
+
+_FIRST: Final = FetchWant.INTERNAL_DATE | FetchWant.SIZE | FetchWant.ENVELOPE | FetchWant.STRUCTURE
 _HASH: Final = 32
 """Octets of a body's hash."""
 _NO_MESSAGES: Final = {"mailbox": 0, "uids": "{}"}
-WARM_UP_STATEMENTS: Final = ((_make_statement(_FIRST)[0], _NO_MESSAGES), (_LOCATE, _NO_MESSAGES))
+WARM_UP_STATEMENTS: Final = (
+    (_make_statement(_FIRST, are_few=True)[0], _NO_MESSAGES),
+    (_make_locating_statement(are_few=True), _NO_MESSAGES),
+)
 
 
 class MessageColumnReader(SqlStore):
@@ -124,7 +142,7 @@ class MessageColumnReader(SqlStore):
 
     @returns_deferred
     async def fetch_columns(self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant) -> ListedMessages:
-        statement, wanted = _make_statement(want)
+        statement, wanted = _make_statement(want, are_few=len(uids) <= FEW_MESSAGES_MAX)
         ((octets, *columns),) = await self._database.fetch(
             statement, {"mailbox": mailbox, "uids": format_integers(uids)}
         )
@@ -140,7 +158,10 @@ class MessageColumnReader(SqlStore):
 
     @returns_deferred
     async def locate_bodies(self, mailbox: MailboxId, uids: Sequence[int]) -> LocatedMessages:
-        ((octets, *columns),) = await self._database.fetch(_LOCATE, {"mailbox": mailbox, "uids": format_integers(uids)})
+        ((octets, *columns),) = await self._database.fetch(
+            _make_locating_statement(are_few=len(uids) <= FEW_MESSAGES_MAX),
+            {"mailbox": mailbox, "uids": format_integers(uids)},
+        )
         if octets is None:
             return LocatedMessages(array("I"))
         bodies, sizes, stored, hashes, keys, lengths, traces, dates = map(bytes, columns)

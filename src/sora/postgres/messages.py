@@ -15,7 +15,7 @@ from sora.core.quota import QuotaLimits as QuotaLimits
 from sora.core.uidset import NUMBERS_PER_TURN
 from sora.postgres.adapter import Rows
 from sora.postgres.flags import FlagChanger, get_mailbox
-from sora.postgres.message_columns import COLUMNS, MessageColumnReader, join_bodies
+from sora.postgres.message_columns import COLUMNS, FEW_MESSAGES_MAX, MessageColumnReader, write_message_query
 from sora.postgres.message_insertion import MessageInserter
 from sora.postgres.rows import clean_texts, make_actor_parameters, make_body_ref, read_numbers
 from sora.postgres.search import MessageSearcher
@@ -51,12 +51,9 @@ def _choose_columns(want: FetchWant) -> tuple[str, ...]:
 
 
 @cache
-def _make_fetch_statement(want: FetchWant) -> SqlStatement:
+def _make_fetch_statement(want: FetchWant, *, are_few: bool) -> SqlStatement:
     chosen = (*_choose_columns(want), *(_BODY_REF if want & FetchWant.BODY_REF else ()))
-    return SqlStatement(
-        f"SELECT {', '.join(chosen)} FROM {join_bodies(chosen)}"  # noqa: S608  constants
-        " WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY (%(uids)s::bigint[]) ORDER BY m.uid"
-    )
+    return SqlStatement(write_message_query(chosen, are_few=are_few))
 
 
 _OCTETS: Final = frozenset(("trace", "envelope", "structure", "body", "header"))
@@ -101,9 +98,8 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
 
     @returns_deferred
     async def fetch(self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant) -> list[FetchRow]:
-        rows = await self._database.fetch(
-            _make_fetch_statement(want), {"mailbox": mailbox, "uids": format_integers(uids)}
-        )
+        statement = _make_fetch_statement(want, are_few=len(uids) <= FEW_MESSAGES_MAX)
+        rows = await self._database.fetch(statement, {"mailbox": mailbox, "uids": format_integers(uids)})
         return _make_fetch_rows(rows, want)
 
     def copy(
