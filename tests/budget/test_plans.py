@@ -127,6 +127,8 @@ class PlanTests(DatabaseTests):
             "references": lambda: messages.fetch(self.inbox, uids, FetchWant.BODY_REF),
             "columns": lambda: messages.fetch_columns(self.inbox, uids, listing),
             "columns of many": lambda: messages.fetch_columns(self.inbox, range(1, 200), listing),
+            "references of many": lambda: messages.fetch(self.inbox, range(1, 200), FetchWant.BODY_REF),
+            "locations of many": lambda: messages.locate_bodies(self.inbox, range(1, 200)),
             "a location": lambda: messages.locate_bodies(self.inbox, [7]),
             "a header": lambda: messages.fetch(self.inbox, [7], FetchWant.HEADER),
             "staged bytes": lambda: bodies.read_staged([BodyId(n) for n in range(100, 120)]),

@@ -93,8 +93,9 @@ def write_message_query(columns: Sequence[str], *, are_few: bool) -> str:
     PostgreSQL plans `= ANY` of a short array each time, which takes six times as long as reading a message. The form
     for few messages hides the parameters in subqueries, so it is planned only once.
     """
-    has_body = any(column.startswith("b.") for column in columns)
-    select = f"SELECT {', '.join(columns)} FROM messages AS m{' JOIN bodies AS b ON b.id = m.body_id' * has_body}"
+    select = f"SELECT {', '.join(columns)} FROM messages AS m"
+    if any(column.startswith("b.") for column in columns):
+        select += " JOIN bodies AS b ON b.id = m.body_id"
     if not are_few:
         return f"{select} WHERE m.mailbox_id = %(mailbox)s AND m.uid = ANY (%(uids)s::bigint[]) ORDER BY m.uid"
     return f"""

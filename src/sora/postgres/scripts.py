@@ -119,12 +119,11 @@ class PostgresScripts(SqlStore):
         return rows == [("true",)]
 
     async def _store_batch(self, uploads: list[_ScriptUpload]) -> list[bool]:
-        """Store scripts in one transaction; return for each whether its account had room for it."""
+        """Store scripts of different accounts in one transaction; return for each whether there was room for it."""
         if len(uploads) == 1:
             return [await self._store_alone(uploads[0])]
         # All processes lock accounts in the same order, which avoids deadlocks.
-        order = sorted(range(len(uploads)), key=lambda index: uploads[index].account)
-        ordered = [uploads[index] for index in order]
+        ordered = sorted(uploads, key=lambda upload: upload.account)
         values = {
             "accounts": format_integers([upload.account for upload in ordered]),
             "names": make_text_array([upload.name for upload in ordered]),
@@ -134,7 +133,8 @@ class PostgresScripts(SqlStore):
         }
         changed = [feed_id for upload in uploads for feed_id in _list_changed_ids(upload.account)]
         rows = await self._database.change(_STORE_EACH, values, mailboxes=changed)
-        return [answer == "true" for _, (answer,) in sorted(zip(order, rows, strict=True))]
+        stored = {upload.account for upload, row in zip(ordered, rows, strict=True) if row == ("true",)}
+        return [upload.account in stored for upload in uploads]
 
     @returns_deferred
     async def rename(self, account: AccountId, old: str, new: str) -> None:

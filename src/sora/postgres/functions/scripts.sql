@@ -20,10 +20,8 @@ BEGIN
     IF FOUND THEN
         RETURN true;
     END IF;
-    PERFORM FROM accounts WHERE id = account FOR NO KEY UPDATE;
-    IF NOT FOUND THEN
-        RAISE EXCEPTION USING ERRCODE = 'SO008', MESSAGE = 'the account does not exist';
-    END IF;
+    -- This locks the account, so that no other transaction adds a script, and refuses one that does not exist.
+    PERFORM lock_mailbox_names(account);
     IF (SELECT count(*) FROM scripts WHERE account_id = account AND name <> named) >= most THEN
         RETURN false;
     END IF;
