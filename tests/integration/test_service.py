@@ -14,6 +14,7 @@ from sora.core.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.observe import metrics
+from sora.service import garbage
 from sora.service.single_process import SingleProcessServer
 from tests.integration.s3_server import make_bucket
 from tests.integration.s3_server import server as s3_server
@@ -257,6 +258,21 @@ class LifeTests(ServiceTests):
         with self.assertRaises(ConfigurationInvalid) as caught:
             await self.start(self.text().replace("allow_unsafe = true", ""))
         self.assertIn("fsync is off", str(caught.exception))
+
+    async def test_the_commands_to_try_are_printed_when_everything_answers(self) -> None:
+        self.patch(garbage, "freeze_objects", lambda: None)
+        sora = SingleProcessServer(parse_configuration(self.text()), reactor=reactor)
+        sora.with_demo_account = True
+        opened: list[tuple[bool, bool]] = []
+
+        def record_opened() -> None:
+            opened.append((sora.metrics_servers is not None, sora.control_server.path.exists()))
+
+        self.patch(sora, "print_demo_commands", record_opened)
+        self.addCleanup(sora.stopService)
+        sora.startService()
+        await self.until(lambda: bool(opened))
+        self.assertEqual(opened, [(True, True)])
 
     async def test_stopping_in_the_middle_of_starting_closes_what_was_opened(self) -> None:
         before = set(threading.enumerate())

@@ -125,10 +125,12 @@ class ParentServer(ServerService):
         for address in (*self.sockets.addresses, *self._api_sockets.addresses):
             self.log.info("listening on {address}", address=address)
         self.serve_metrics()
-        if self.with_demo_account:
-            from sora.service.demo_account import print_demo_commands
 
-            print_demo_commands(configuration, self.sockets)
+    def print_demo_commands(self) -> None:
+        """Print the commands to try, with the addresses of the workers."""
+        from sora.service import demo_account
+
+        demo_account.print_demo_commands(self.configuration, self.sockets)
 
     async def _open_database(self, configuration: Configuration) -> None:
         settings = await find_or_start_database(

@@ -96,6 +96,10 @@ class ServerService(MultiService):
     async def close(self) -> None:
         """Stop all parts that were started, from the listeners down."""
 
+    @abstractmethod
+    def print_demo_commands(self) -> None:
+        """Print the commands to try with the demonstration account."""
+
     async def handle_request(self, request: dict[str, Any]) -> list[Any]:
         """Run a request of `sora-admin` or the HTTP API. Raises `ValueError` and `SoraError`."""
         if request.get(COMMAND_KEY) == HEALTH_COMMAND:
@@ -262,6 +266,9 @@ class ServerService(MultiService):
             if self.configuration.list_started_servers(HTTP_API):
                 self.history.start()
             self.ready.callback(None)
+            if self.with_demo_account:
+                # Last, because people and scripts take these lines as the sign that everything answers.
+                self.print_demo_commands()
             if self.embedded is not None:
                 aio.start(self.embedded.remove_former_versions()).addErrback(
                     lambda failure: self.log.failure(

@@ -101,8 +101,11 @@ class SingleProcessServer(ServerService):
         await self.servers.start()
         self.apis.start()
         background_jobs.start(mail=configuration.uses_mail_storage(self.only))
-        if self.with_demo_account:
-            print_demo_commands(configuration, self.servers)
+
+    def print_demo_commands(self) -> None:
+        """Print the commands to try, unless this server has only proxies."""
+        if self.storage is not None and self.servers is not None:
+            print_demo_commands(self.configuration, self.servers)
 
     async def close(self) -> None:
         """Close the listeners, let the running work finish, stop the jobs, and close the storage."""
