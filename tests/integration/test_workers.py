@@ -204,6 +204,23 @@ class ServingTests(WorkerTests):
             other.noop()
             self.assertIn(b"Seen" if number % 2 else b"FLAGS", other.response("FETCH")[1][0], number)
 
+    def test_fetch_and_search_see_the_flags_that_another_worker_has_acknowledged(self) -> None:
+        process = self.serve()
+        one, other = self.client_in(process, "0"), self.client_in(process, "1")
+        one.append("INBOX", "", "", b"Subject: news\r\n\r\n")
+        for client in (one, other):
+            client.noop()
+        questions: dict[str, Callable[[], bool]] = {
+            "FETCH": lambda: b"Seen" in other.fetch("1", "(FLAGS)")[1][-1],
+            "SEARCH": lambda: other.search(None, "SEEN")[1] == [b"1"],
+            "SORT": lambda: other.sort("(DATE)", "UTF-8", "SEEN")[1] == [b"1"],
+            "THREAD": lambda: other.thread("REFERENCES", "UTF-8", "SEEN")[1] == [b"(1)"],
+        }
+        for name, is_seen in questions.items():
+            for number in range(1, 21):
+                one.store("1", "-+"[number % 2] + "FLAGS.SILENT", r"(\Seen)")
+                self.assertEqual(is_seen(), bool(number % 2), (name, number))
+
     def test_what_a_worker_has_told_it_tells_again_for_as_long_as_it_is_true(self) -> None:
         process = self.serve()
         one, other = self.client_in(process, "0"), self.client_in(process, "1")

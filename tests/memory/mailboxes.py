@@ -257,6 +257,10 @@ class MemoryMailboxes:
     def make_unchanged_check(self, mailbox: MailboxId, owner: AccountId) -> None:
         """Return None: every caller has to read the messages."""
 
+    def has_changes_after(self, mailbox: MailboxId, modseq: int) -> bool:
+        """Return False: only the change feed reports changes."""
+        return False
+
     @returns_fired_deferred
     def read_changes(
         self,

@@ -125,6 +125,10 @@ class MailboxState:
             and self._is_unchanged(self.version.modseq)
         )
 
+    def is_behind(self) -> bool:
+        """Return whether a change is known to be committed that `version` lacks."""
+        return self._mailboxes.has_changes_after(self.row.id, self.version.modseq)
+
     def _watch_for_changes(self) -> UnchangedCheck | None:
         """Return a check for whether the answer to the next query is still up to date."""
         return None if self.reader is not None else self._mailboxes.make_unchanged_check(self.row.id, self._owner)

@@ -108,6 +108,13 @@ class ChangePage:
         cells[offset + 1] = mailbox
         cells[offset + 3] = self._slot
 
+    def find_modseq(self, mailbox: int) -> int:
+        """Return the newest modseq that was written for a mailbox; 0 if its cell has none."""
+        cells, offset = self._cells, _get_cell_offset(mailbox)
+        # Another mailbox can take the cell between two reads.
+        modseq = cells[offset + 2] if cells[offset + 1] == mailbox else 0
+        return modseq if cells[offset + 1] == mailbox else 0
+
     def find_writer_slot(self, mailbox: int) -> int:
         """Return the slot of the process that wrote the newest modseq of a mailbox; 0 if unknown."""
         offset = _get_cell_offset(mailbox)

@@ -69,6 +69,11 @@ class DatabaseClient:
             and self._change_page.is_unchanged_since(mark, about)
         )
 
+    def is_modseq_outdated(self, mailbox: int, modseq: int) -> bool:
+        """Return whether the change page has a newer modseq of a mailbox; False while PostgreSQL does not answer."""
+        page = self._change_page
+        return page is not None and page.find_modseq(mailbox) > modseq and self._is_feed_current()
+
     def announce_change(self, about: Iterable[int]) -> None:
         """Note changes of mailboxes and accounts on the change page, after a `change` with `mailboxes=()`."""
         if self._change_page is not None:

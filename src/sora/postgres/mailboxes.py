@@ -301,6 +301,9 @@ class PostgresMailboxes(SqlStore):
         # Mailboxes of account 0 show messages deleted from other mailboxes, whose changes affect them too.
         return None if mark is None or not owner else lambda modseq: holds(mark, ((mailbox_, modseq), (names, 0)))
 
+    def has_changes_after(self, mailbox_: MailboxId, modseq: int) -> bool:
+        return self._database.is_modseq_outdated(mailbox_, modseq)
+
     @returns_deferred
     async def read_changes(
         self,

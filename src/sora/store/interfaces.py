@@ -173,6 +173,9 @@ class MailboxStore(Protocol):
         Call this before reading the mailbox. None: only a query can tell.
         """
 
+    def has_changes_after(self, mailbox: MailboxId, modseq: int) -> bool:
+        """Return whether it is known without a query that a mailbox has a newer modseq."""
+
     def read_changes(
         self,
         mailbox: MailboxId,

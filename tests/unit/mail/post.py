@@ -26,7 +26,7 @@ class Held:
         """Errors raised once a method has done its work: the answer was lost."""
 
     def __getattr__(self, name: str) -> Any:
-        if name == "make_unchanged_check":
+        if name in ("make_unchanged_check", "has_changes_after"):
             return getattr(self._inner, name)
 
         def call(*args: Any, **kwargs: Any) -> Any:

@@ -33,6 +33,22 @@ class BoardTests(unittest.SynchronousTestCase):
         self.one.write_all_changed()
         self.assertNotEqual(self.other.read_mark((8,)), beside)
 
+    def test_the_newest_modseq_is_found_only_for_the_mailbox_that_has_the_cell(self) -> None:
+        same_cell = 7 + CELLS - 1
+        self.one.write_modseq(7, 5)
+        self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_cell)), (5, 0))
+        self.one.write_modseq(same_cell, 9)
+        self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_cell)), (0, 9))
+
+    def test_a_modseq_is_outdated_only_while_the_database_could_be_asked(self) -> None:
+        is_feed_current = True
+        pool: Any = None
+        database = DatabaseClient(pool, self.other, is_feed_current=lambda: is_feed_current)
+        self.one.write_modseq(7, 5)
+        self.assertEqual([database.is_modseq_outdated(7, modseq) for modseq in (4, 5)], [True, False])
+        is_feed_current = False
+        self.assertFalse(database.is_modseq_outdated(7, 4))
+
     def test_two_who_change_the_same_never_leave_what_was_there(self) -> None:
         seen = {self.one.read_mark((7,))}
         for _ in range(100):

@@ -64,6 +64,8 @@ class CommandRow:
     """The rights beyond `r` that the command needs in a shared selected mailbox (RFC 4314 4)."""
     may_take_long: bool = attrs.field(kw_only=True, default=False)
     """Whether the command may take long: its progress is reported, and it has a time limit."""
+    reads_selected: bool = attrs.field(kw_only=True, default=False)
+    """Whether the command answers from the session view, and so must wait for changes that other workers have made."""
     quick_handler: QuickHandler | None = attrs.field(kw_only=True, default=None)
     """Answers small, frequent commands without a coroutine."""
     stores_messages: bool = attrs.field(kw_only=True, default=False)

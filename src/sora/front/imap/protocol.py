@@ -207,12 +207,19 @@ class ImapProtocol(ImapSession):
             self.progress.begin(
                 math.inf if row.command_class is fetch_parse.FetchCommand else self.services.command_timeout
             )
+        if row.reads_selected and self.selected is not None and self.selected.mailbox.state.is_behind():
+            return self._run_after_refresh(row, command)
         if self.notify is None and (self.selected is None or not self.selected.is_foreign):
             return row.handler(self, command)
         return self._run_with_checks(row, command)
 
+    async def _run_after_refresh(self, row: CommandRow, command: Any) -> CommandDone | None:
+        """Read a change that another worker has acknowledged, without waiting for the feed, then run a command."""
+        await self.selected_mailbox.mailbox.refresh()
+        return await self._run_with_checks(row, command)
+
     async def _run_with_checks(self, row: CommandRow, command: Any) -> CommandDone | None:
-        """Run a command in a shared mailbox or under NOTIFY."""
+        """Run a command with the checks that a shared mailbox and NOTIFY need."""
         if self.selected is not None and self.selected.is_foreign:
             command = await self._restrict_command(row, command)
         if self.notify is None:

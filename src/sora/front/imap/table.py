@@ -88,6 +88,7 @@ _ROWS: Final = (
         search.handle_esearch,
         capability=b"MULTISEARCH",
         may_take_long=True,
+        reads_selected=True,
     ),
     CommandRow(b"GETQUOTA", SIGNED_IN, quota_parse.GetQuotaCommand, quota.handle_getquota, capability=b"QUOTA"),
     CommandRow(
@@ -138,6 +139,7 @@ _ROWS: Final = (
         search.handle_search,
         has_uid_form=True,
         may_take_long=True,
+        reads_selected=True,
     ),
     CommandRow(
         b"SORT",
@@ -147,6 +149,7 @@ _ROWS: Final = (
         has_uid_form=True,
         capability=b"SORT",
         may_take_long=True,
+        reads_selected=True,
     ),
     CommandRow(
         b"THREAD",
@@ -156,6 +159,7 @@ _ROWS: Final = (
         has_uid_form=True,
         capability=b"THREAD=REFERENCES",
         may_take_long=True,
+        reads_selected=True,
     ),
     CommandRow(
         b"CANCELUPDATE",
@@ -172,6 +176,7 @@ _ROWS: Final = (
         has_uid_form=True,
         quick_handler=fetch.handle_fetch_quickly,
         may_take_long=True,
+        reads_selected=True,
     ),
     CommandRow(b"STORE", MAILBOX_SELECTED, c.StoreCommand, store.handle_store, has_uid_form=True, may_take_long=True),
     CommandRow(
