@@ -144,13 +144,14 @@ class Browser:
 
     def wait(self, condition: str) -> None:
         """Wait until an expression in the page is true, also in the page that it leads to."""
+        complaint = json.dumps(f"{condition} is not true of a page with this text: ")
         script = f"""new Promise((done, late) => {{
             const until = Date.now() + {LIMIT * 800:.0f};
             const look = () => {{
                 let there = false;
                 try {{ there = {condition}; }} catch {{ }}
                 if (there) done();
-                else if (Date.now() > until) late(new Error({json.dumps(condition)}));
+                else if (Date.now() > until) late(new Error({complaint} + document.body.innerText));
                 else setTimeout(look, 20);
             }};
             look();

@@ -41,7 +41,7 @@ class DashboardTests(ServiceTests):
             browser.write(KEY)
             browser.press("Enter")
             browser.wait("document.querySelectorAll('#health li').length > 2 && document.querySelector('#accounts tr')")
-            self.assertEqual(browser.run("document.querySelectorAll('#charts svg[aria-label]').length"), 6)
+            browser.wait("document.querySelectorAll('#charts svg[aria-label]').length === 6")
             self.assertIn(ANNA, browser.run("document.getElementById('accounts').textContent"))
             self.suspend(browser)
             browser.look(360, 740, dark=True)
