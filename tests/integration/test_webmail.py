@@ -2,12 +2,16 @@
 
 import http.server
 import threading
+import time
 from typing import Any
 
+from tests.integration.browser import LIMIT
 from tests.integration.serving import ANNA, PASSWORD
 from tests.integration.webmail_user import WebmailTests, WebmailUser
 
 ONE = "Message-ID: <one@example.net>\r\n"
+END_SIGN_IN = "fetch('/webmail/session', { method: 'DELETE' }).then(() => 1)"
+IMPORT = "import(document.querySelector('script[type=module]').src.replace('main.js', '%s'))"
 INVITATION = """--x\r
 Content-Type: text/calendar; method=REQUEST\r
 \r
@@ -85,6 +89,12 @@ class ReadingTests(WebmailTests):
             client.select(mailbox, readonly=True)
             return [one for one in client.fetch("1:*", "(FLAGS)")[1] if one is not None]  # type: ignore[misc]
 
+    def wait_for_count(self, mailbox: str, count: int) -> None:
+        """Wait until a mailbox has a number of messages, because the page shows a change before the server has it."""
+        deadline = time.monotonic() + LIMIT
+        while len(self.list_flags(mailbox)) != count:
+            self.assertLess(time.monotonic(), deadline, f"{mailbox} never had {count} messages")
+
     async def test_who_signs_in_stays_signed_in_until_signing_out(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.wait("document.activeElement.name === 'address'")
@@ -102,7 +112,8 @@ class ReadingTests(WebmailTests):
             user.browser.go(user.url + "?again")
             user.click(ANNA)
             user.click("Sign out")
-            user.wait_for_text("Email address")
+            # The form may first cover the old page, which is about to be replaced.
+            user.wait("document.querySelector('.sign-in') && !document.querySelector('.app')")
             self.assertEqual(user.browser.run("fetch('/.well-known/jmap').then((answer) => answer.status)"), 401)
             user.browser.said.clear()
 
@@ -134,13 +145,9 @@ class ReadingTests(WebmailTests):
             self.answers.deliver(make_message("before"))
             user.sign_in()
             user.open_message("before")
-            user.browser.run("fetch('/webmail/session', { method: 'DELETE' }).then(() => 1)")
+            user.browser.run(END_SIGN_IN)
             user.browser.run("document.querySelector('.mailboxes a[href*=F]:not([aria-current=page])').click()")
-            user.wait("document.querySelector('.over input[name=password]')")
-            user.browser.run("document.querySelector('.over input[name=password]').focus()")
-            user.browser.write(PASSWORD)
-            user.browser.press("Enter")
-            user.wait("!document.querySelector('.over')")
+            user.sign_in_again()
             user.browser.press("g")
             user.browser.press("i")
             self.answers.deliver(make_message("after"))
@@ -162,12 +169,13 @@ class ReadingTests(WebmailTests):
             user.wait_for_subjects("first")
             user.wait_for_text("Conversation moved to Archive.")
             user.wait("document.querySelector('.reader .subject').innerText === 'first'")
+            self.wait_for_count("INBOX", 1)
             user.click("Undo")
             user.wait_for_subjects("second", "first")
             user.wait("document.querySelector('.reader .subject').innerText === 'second'")
+            self.wait_for_count("INBOX", 2)
             user.browser.go(user.url + "?again")
             user.wait_for_subjects("second", "first")
-            self.assertEqual(len(self.list_flags("INBOX")), 2)
 
         await self.visit(visit)
 
@@ -255,6 +263,57 @@ class ReadingTests(WebmailTests):
             user.browser.ask("Network.emulateNetworkConditions", offline=False, **offline)
             user.wait_for_subjects("meanwhile", "before")
             user.wait("!document.querySelector('.offline')")
+            user.browser.said.clear()
+
+        await self.visit(visit)
+
+
+class SlowNetworkTests(WebmailTests):
+    """Answers that arrive late, or never."""
+
+    async def test_mail_that_arrives_while_a_list_loads_appears(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.hold_answer("Email/query")
+            record_news = "(states) => { window.listens = true; window.hasNews ||= 'Email' in states; }"
+            user.browser.run(f"{IMPORT % 'mail/live.js'}.then((live) => live.onNews({record_news}))")
+            user.sign_in()
+            user.wait_until_held()
+            user.wait("window.listens")
+            self.answers.deliver(make_message("meanwhile"))
+            user.wait("window.hasNews")
+            user.release_answer()
+            user.wait_for_subjects("meanwhile")
+
+        await self.visit(visit)
+
+    async def test_a_failure_right_after_the_sign_in_leaves_the_form_usable(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.hold_answer("Identity/get")
+            user.sign_in()
+            user.wait_until_held()
+            user.release_answer(is_lost=True)
+            user.browser.run(END_SIGN_IN)
+            user.browser.run(f"{IMPORT % 'jmap/connection.js'}.then((jmap) => jmap.openSession()).catch(() => 1)")
+            user.sign_in_again()
+            user.browser.said.clear()
+
+        await self.visit(visit)
+
+    async def test_a_late_refusal_does_not_end_a_new_sign_in(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            jmap = IMPORT % "jmap/connection.js"
+            user.sign_in()
+            user.hold_answer("Core/echo")
+            user.browser.run(END_SIGN_IN)
+            user.browser.run(f"window.late = {jmap}.then((jmap) => jmap.call(['Core/echo', {{}}])).catch(() => 1), 1")
+            user.wait_until_held()
+            user.browser.run(f"{jmap}.then((jmap) => jmap.openSession()).catch(() => 1)")
+            user.sign_in_again()
+            user.release_answer()
+            user.browser.run("window.late")
+            self.assertEqual(
+                user.browser.run(f"{IMPORT % 'store.js'}.then(({{ state }}) => state.access)"), "signed-in"
+            )
             user.browser.said.clear()
 
         await self.visit(visit)

@@ -128,6 +128,21 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    async def test_a_message_that_is_begun_before_the_identities_have_arrived_is_sent(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.hold_answer("Identity/get")
+            user.sign_in()
+            user.wait_until_held()
+            user.click("Write")
+            user.wait("document.activeElement.id === 'write-to'")
+            user.release_answer()
+            user.browser.write("zoe@example.net,")
+            user.wait("document.querySelector('.chip')")
+            user.click("Send")
+            user.wait_for_text("Message sent.")
+
+        await self.visit(visit)
+
     async def test_mail_from_any_address_of_the_user_is_listed_by_its_recipients(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()

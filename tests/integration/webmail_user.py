@@ -27,6 +27,17 @@ _FIND = """(() => {
     one.checkVisibility() && !one.closest("[inert]") &&
       said(one).some((text) => text === wanted || text.startsWith(`${wanted} (`)));
 })()"""
+_HOLD = """(() => {
+  const ask = window.fetch;
+  const released = new Promise((resolve) => (window.release = resolve));
+  window.fetch = async (url, options) => {
+    const answer = await ask(url, options);
+    if (window.isHeld || !options?.body?.includes?.(%s)) return answer;
+    window.isHeld = true;
+    if (await released) throw new TypeError("the connection was lost");
+    return answer;
+  };
+})()"""
 _browsers: list[Browser] = []
 
 
@@ -59,9 +70,29 @@ class WebmailUser:
         self.browser.press("Enter")
         self.wait("document.querySelector('.menu')")
 
+    def sign_in_again(self) -> None:
+        """Enter the password in the form that covers the page when the sign-in has ended."""
+        self.wait("document.querySelector('.over button:enabled')")
+        self.browser.run("document.querySelector('.over input[name=password]').focus()")
+        self.browser.write(PASSWORD)
+        self.browser.press("Enter")
+        self.wait("!document.querySelector('.over')")
+
     def wait(self, condition: str) -> None:
         """Wait until an expression in the page is true."""
         self.browser.wait(condition)
+
+    def hold_answer(self, method: str) -> None:
+        """Keep the answer to the next request with a JMAP method from the page, as a slow network does."""
+        self.browser.run(_HOLD % json.dumps(method))
+
+    def wait_until_held(self) -> None:
+        """Wait until the server has sent the answer that is kept from the page."""
+        self.wait("window.isHeld")
+
+    def release_answer(self, *, is_lost: bool = False) -> None:
+        """Let the answer that was kept arrive, or let its request fail."""
+        self.browser.run(f"window.release({json.dumps(is_lost)})")
 
     def wait_for_text(self, text: str) -> None:
         """Wait until a text can be read somewhere on the page, except in frames."""

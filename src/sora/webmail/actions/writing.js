@@ -4,6 +4,7 @@ import { prepareParser } from "../content/parse-html.js";
 import { chosenThreads } from "../mail/conversations.js";
 import { describeFailure } from "../mail/changes.js";
 import { listThread } from "../mail/emails.js";
+import { listIdentities, loadIdentities } from "../mail/identities.js";
 import { notify } from "../notices.js";
 import { changed, state } from "../store.js";
 import { answerEmail, forwardEmail, openSavedDraft, writeToLink } from "../writing/answering.js";
@@ -14,7 +15,8 @@ import { closeDraft } from "../writing/saving.js";
 async function write(make) {
   if (!(await closeDraft())) return;
   try {
-    await prepareParser();
+    // Right after the sign-in, the identities may still be on their way.
+    await Promise.all([prepareParser(), listIdentities().length || loadIdentities()]);
     state.draft = await make();
   } catch (error) {
     notify({ text: describeFailure(error) });

@@ -69,6 +69,7 @@ export function capability(name) {
  * @param {RequestInit} [options]
  */
 export async function ask(url, options = {}) {
+  const askedIn = session;
   let answer;
   try {
     answer = await fetch(url, { signal: AbortSignal.timeout(PATIENCE), ...options });
@@ -77,7 +78,8 @@ export async function ask(url, options = {}) {
     throw new Unreachable(String(error));
   }
   if (answer.status === 401) {
-    state.access = "signed-out";
+    // A late answer must not end a sign-in that happened meanwhile.
+    if (session === askedIn) state.access = "signed-out";
     changed();
     throw new SignedOut();
   }

@@ -23,6 +23,13 @@ const SORT = [{ property: "receivedAt", isAscending: false }];
 
 /** @type {Map<string, MessageList>} */
 const lists = new Map();
+/** The requests for the first pages of lists that are on their way. @type {Set<Promise<void>>} */
+const firstLoads = new Set();
+
+/** Wait until new lists are loaded: news cannot be applied to them before, and may be newer than their answers. */
+export function waitForNewLists() {
+  return Promise.all(firstLoads);
+}
 
 /**
  * Open the list of what a filter finds. What is known of it is shown at once, and then brought up to date.
@@ -100,7 +107,9 @@ export function loadRange(list, first, end) {
       }
       return false;
     };
-    if (!list.loading.has(page) && isMissing()) loadPage(list, page);
+    if (list.loading.has(page) || !isMissing()) continue;
+    const load = loadPage(list, page).finally(() => firstLoads.delete(load));
+    if (!list.queryState) firstLoads.add(load);
   }
 }
 

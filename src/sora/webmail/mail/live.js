@@ -4,7 +4,7 @@ import { callEach, eventsUrl, from, MethodError, openSession, SignedOut } from "
 import { changed, state } from "../store.js";
 import { changeCount, waitForChanges } from "./changes.js";
 import { learnEmails, learnThreads, LIST_PROPERTIES } from "./emails.js";
-import { applyRefresh, forgetLists, refreshCalls, retryList } from "./lists.js";
+import { applyRefresh, forgetLists, refreshCalls, retryList, waitForNewLists } from "./lists.js";
 import { announceArrivals } from "./notifications.js";
 import { loadMailboxes } from "./mailboxes.js";
 
@@ -119,6 +119,7 @@ export async function synchronize() {
   try {
     while (isWanted) {
       isWanted = false;
+      await waitForNewLists();
       await waitForChanges();
       await readChanges();
     }

@@ -14,11 +14,15 @@ async function submit(event) {
   isBusy = true;
   complaint = "";
   changed();
-  complaint = await signIn(address.value.trim(), password.value, stay.checked);
-  isBusy = false;
-  password.value = "";
-  if (complaint) password.focus();
-  changed();
+  try {
+    complaint = await signIn(address.value.trim(), password.value, stay.checked);
+  } finally {
+    // Reading the mail can fail after the password was accepted, and the form may be needed again.
+    isBusy = false;
+    password.value = "";
+    if (complaint) password.focus();
+    changed();
+  }
 }
 
 export function signInPage() {

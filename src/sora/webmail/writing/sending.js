@@ -2,7 +2,7 @@
 
 import { call, from, MethodError, offers } from "../jmap/connection.js";
 import { changeEmails, describeFailure } from "../mail/changes.js";
-import { loadThread } from "../mail/emails.js";
+import { learnThreads, loadThread } from "../mail/emails.js";
 import { findIdentity } from "../mail/identities.js";
 import { onNews } from "../mail/live.js";
 import { closeNotice, notify } from "../notices.js";
@@ -115,7 +115,12 @@ async function takeBack(id, emailId, origin = null) {
     await changeEmails([emailId], back);
     if (origin) changeEmails([origin.emailId], { keywords: { [origin.keyword]: null } });
     waiting.delete(emailId);
-    const [found] = await call(["Email/get", { ids: [emailId], properties: ["threadId"] }]);
+    const [found, threads] = await call(
+      ["Email/get", { ids: [emailId], properties: ["threadId"] }],
+      ["Thread/get", { "#ids": from(0, "/list/*/threadId") }],
+    );
+    // The page may know the conversation only as it was before this message.
+    learnThreads(threads);
     const [email] = found.list;
     await loadThread(email.threadId);
     state.draft ??= await openSavedDraft(state.emails.get(emailId));
