@@ -7,11 +7,10 @@ from typing import Any
 
 from tests.integration.browser import LIMIT
 from tests.integration.serving import ANNA, PASSWORD
-from tests.integration.webmail_user import WebmailTests, WebmailUser
+from tests.integration.webmail_user import WebmailTests, WebmailUser, write_import
 
 ONE = "Message-ID: <one@example.net>\r\n"
 END_SIGN_IN = "fetch('/webmail/session', { method: 'DELETE' }).then(() => 1)"
-IMPORT = "import(document.querySelector('script[type=module]').src.replace('main.js', '%s'))"
 INVITATION = """--x\r
 Content-Type: text/calendar; method=REQUEST\r
 \r
@@ -114,6 +113,7 @@ class ReadingTests(WebmailTests):
             user.click("Sign out")
             # The form may first cover the old page, which is about to be replaced.
             user.wait("document.querySelector('.sign-in') && !document.querySelector('.app')")
+            user.wait_for_text("Email address")
             self.assertEqual(user.browser.run("fetch('/.well-known/jmap').then((answer) => answer.status)"), 401)
             user.browser.said.clear()
 
@@ -275,7 +275,7 @@ class SlowNetworkTests(WebmailTests):
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Email/query")
             record_news = "(states) => { window.listens = true; window.hasNews ||= 'Email' in states; }"
-            user.browser.run(f"{IMPORT % 'mail/live.js'}.then((live) => live.onNews({record_news}))")
+            user.browser.run(f"{write_import('mail/live.js')}.then((live) => live.onNews({record_news}))")
             user.sign_in()
             user.wait_until_held()
             user.wait("window.listens")
@@ -293,7 +293,7 @@ class SlowNetworkTests(WebmailTests):
             user.wait_until_held()
             user.release_answer(is_lost=True)
             user.browser.run(END_SIGN_IN)
-            user.browser.run(f"{IMPORT % 'jmap/connection.js'}.then((jmap) => jmap.openSession()).catch(() => 1)")
+            user.browser.run(f"{write_import('jmap/connection.js')}.then((jmap) => jmap.openSession()).catch(() => 1)")
             user.sign_in_again()
             user.browser.said.clear()
 
@@ -301,7 +301,7 @@ class SlowNetworkTests(WebmailTests):
 
     async def test_a_late_refusal_does_not_end_a_new_sign_in(self) -> None:
         def visit(user: WebmailUser) -> None:
-            jmap = IMPORT % "jmap/connection.js"
+            jmap = write_import("jmap/connection.js")
             user.sign_in()
             user.hold_answer("Core/echo")
             user.browser.run(END_SIGN_IN)
@@ -312,7 +312,7 @@ class SlowNetworkTests(WebmailTests):
             user.release_answer()
             user.browser.run("window.late")
             self.assertEqual(
-                user.browser.run(f"{IMPORT % 'store.js'}.then(({{ state }}) => state.access)"), "signed-in"
+                user.browser.run(f"{write_import('store.js')}.then(({{ state }}) => state.access)"), "signed-in"
             )
             user.browser.said.clear()
 

@@ -7,7 +7,7 @@ from sora.sieve.compile import compile_script
 from tests.faults.test_case_relay import Sink
 from tests.integration.test_webmail import make_message
 from tests.integration.test_webmail_writing import RELAY
-from tests.integration.webmail_user import TABLE, WebmailTests, WebmailUser
+from tests.integration.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
 
 EXTENSIONS = ["comparator-i;unicode-casemap", "mailboxid"]
 RULES: list[dict[str, Any]] = [
@@ -91,13 +91,11 @@ class SettingsTests(WebmailTests):
             user.sign_in()
             user.click("Settings")
             user.wait("document.querySelector('.settings')")
-            find = (
-                "performance.getEntriesByType('resource').find((one) => one.name.endsWith('/settings/rules.js')).name"
-            )
+            module = write_import("settings/rules.js")
 
             def call(function: str, *arguments: Any) -> Any:
                 given = ", ".join(map(json.dumps, arguments))
-                return user.browser.run(f"import({find}).then((rules) => rules.{function}({given}))")
+                return user.browser.run(f"{module}.then((rules) => rules.{function}({given}))")
 
             script = call("writeScript", RULES, 'other "one"', EXTENSIONS)
             compile_script(script.encode())

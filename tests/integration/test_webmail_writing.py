@@ -2,7 +2,7 @@
 
 from tests.faults.test_case_relay import Sink
 from tests.integration.test_webmail import ONE, make_message
-from tests.integration.webmail_user import TABLE, WebmailTests, WebmailUser
+from tests.integration.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
 
 RELAY = """
 [relay]
@@ -18,13 +18,12 @@ ATTACH = """(() => {
   input.dispatchEvent(new Event("change"));
 })()"""
 
-ADD_IDENTITY = """(async () => {
-  const folder = document.querySelector("script[type=module]").src.replace("main.js", "");
-  const { changeObjects } = await import(`${folder}jmap/connection.js`);
-  const { loadIdentities } = await import(`${folder}mail/identities.js`);
-  await changeObjects(["Identity/set", { create: { new: { email: "anna+club@example.org" } } }]);
+ADD_IDENTITY = f"""(async () => {{
+  const {{ changeObjects }} = await {write_import("jmap/connection.js")};
+  const {{ loadIdentities }} = await {write_import("mail/identities.js")};
+  await changeObjects(["Identity/set", {{ create: {{ new: {{ email: "anna+club@example.org" }} }} }}]);
   await loadIdentities();
-})()"""
+}})()"""
 
 
 class WritingTests(WebmailTests):

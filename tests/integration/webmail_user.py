@@ -41,6 +41,11 @@ _HOLD = """(() => {
 _browsers: list[Browser] = []
 
 
+def write_import(path: str) -> str:
+    """Return a JavaScript expression that imports a module of the page, such as `mail/live.js`."""
+    return f"import(document.querySelector('script[type=module]').src.replace('main.js', {json.dumps(path)}))"
+
+
 def _open_browser() -> Browser:
     if not _browsers:
         profile = Path(tempfile.mkdtemp(prefix="sora-browser-"))
