@@ -206,6 +206,22 @@ ACL_ENTRIES_MAX: Final = 1_000
 # JMAP
 JMAP_REQUEST_MAX: Final = 10_000_000
 """Octets of one request."""
+JMAP_RESPONSE_MAX: Final = 67_108_864
+"""Octets of the answer to one request: more than the text of the largest message."""
+JMAP_READ_MAX: Final = 2_147_483_648
+"""Octets of messages and blobs that one request reads: each attachment of a forward reads its whole message."""
+JMAP_STORED_MAX: Final = 1_073_741_824
+"""Octets of messages and blobs that one request stores: the uploads of a whole day can be imported at once."""
+JMAP_STEPS_MAX: Final = 200_000_000
+"""Steps of work in one request: some dozen searches in a million messages."""
+JMAP_SHOWN_VALUES_MAX: Final = 500_000
+"""Values in the properties of one message: a thousand parts with all their properties have 100,000."""
+JMAP_HEADER_PROPERTIES_MAX: Final = 200
+"""Header fields that one call names as properties: clients name up to 20."""
+JMAP_FILTER_SIZE_MAX: Final = 524_288
+"""Characters of one filter, in which each value counts as 32 more: enough for 10,000 mailboxes."""
+JMAP_STATE_RANGES_MAX: Final = 100
+"""Ranges of ids in a state: a client that reads changes piece by piece has two or three."""
 JMAP_CALLS_MAX: Final = 64
 """Method calls of one request: a webmail program asks for two counts of each label."""
 JMAP_OBJECTS_MAX: Final = 1_000
@@ -215,6 +231,8 @@ JMAP_CONCURRENT_REQUESTS_MAX: Final = 16
 JMAP_CONCURRENT_UPLOADS_MAX: Final = 8
 UPLOADED_BLOBS_SIZE_MAX: Final = 1_073_741_824
 """Octets that one account may upload within a day."""
+UPLOADED_BLOB_SIZE_MIN: Final = 10_000
+"""Octets for which a smaller upload counts, so that the number of uploads has a limit, too."""
 JMAP_JSON_DEPTH_MAX: Final = 64
 """Nesting depth of arrays and objects."""
 JMAP_JSON_MEMBERS_MAX: Final = 200_000

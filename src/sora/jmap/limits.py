@@ -43,6 +43,14 @@ class JmapLimits:
     """`maxObjectsInGet`."""
     max_objects_in_set: int = limits.JMAP_OBJECTS_MAX
     """`maxObjectsInSet`."""
+    max_size_response: int = limits.JMAP_RESPONSE_MAX
+    """Octets of all method responses."""
+    max_size_read: int = limits.JMAP_READ_MAX
+    """Octets of the messages and blobs that are read."""
+    max_size_stored: int = limits.JMAP_STORED_MAX
+    """Octets of the messages and blobs that are stored."""
+    max_steps_in_request: int = limits.JMAP_STEPS_MAX
+    """Steps of work."""
 
     def to_json(self) -> dict[str, object]:
         """Return the capability `urn:ietf:params:jmap:core`."""

@@ -49,11 +49,14 @@ class BlobKeeper:
         await self._blobs.add(account, blob, lasts=LIFETIME, size_max=self._size_max)
         return blob
 
-    async def read_blob(self, account: AccountId, id: str) -> bytes | None:
-        """Return the content of a blob; None if the account has no blob with this id."""
-        blob = await self._blobs.find(account, id)
-        if blob is None or blob.data is not None or blob.object_key is None:
-            return None if blob is None else blob.data
+    async def find_blob(self, account: AccountId, id: str) -> UploadedBlob | None:
+        """Return a blob of an account; None if it has no blob with this id."""
+        return await self._blobs.find(account, id)
+
+    async def read_blob(self, blob: UploadedBlob) -> bytes:
+        """Return the content of a blob. Raises `BodyUnavailable`, `ObjectStoreUnavailable`."""
+        if blob.object_key is None:
+            return blob.data or b""
         data = await self._objects.get(blob.object_key)
         if data is None:
             raise BodyUnavailable("the uploaded blob cannot be read now")

@@ -133,6 +133,10 @@ def make_user_api(servers: MailListeners, server: ServerSection, rules: Throttle
         limits=JmapLimits(
             max_size_upload=configuration.limits.message_max,
             max_size_request=server.max_size_request,
+            max_size_response=server.max_size_response,
+            max_size_read=server.max_size_read,
+            max_size_stored=server.max_size_stored,
+            max_steps_in_request=server.max_steps_in_request,
             max_concurrent_requests=server.max_concurrent_requests,
             max_calls_in_request=server.max_calls_in_request,
             max_objects_in_get=server.max_objects_in_get,

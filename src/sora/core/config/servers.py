@@ -427,6 +427,27 @@ class ServerSection:
     max_size_request: int = setting(
         in_range(SIZE, 100_000), limits.JMAP_REQUEST_MAX, "Size of a JMAP request.", types=(USER_API,)
     )
+    max_size_response: int = setting(
+        in_range(SIZE, 1_000_000), limits.JMAP_RESPONSE_MAX, "Size of the answer to a JMAP request.", types=(USER_API,)
+    )
+    max_size_read: int = setting(
+        in_range(SIZE, 1_000_000),
+        limits.JMAP_READ_MAX,
+        "Size of the messages and blobs that one JMAP request reads.",
+        types=(USER_API,),
+    )
+    max_size_stored: int = setting(
+        in_range(SIZE, 1_000_000),
+        limits.JMAP_STORED_MAX,
+        "Size of the messages and blobs that one JMAP request stores.",
+        types=(USER_API,),
+    )
+    max_steps_in_request: int = setting(
+        integer(1_000_000, 10**12),
+        limits.JMAP_STEPS_MAX,
+        "Work of one JMAP request. A step is about one condition for one message.",
+        types=(USER_API,),
+    )
     max_calls_in_request: int = setting(
         integer(16, 10_000), limits.JMAP_CALLS_MAX, "Method calls in one JMAP request.", types=(USER_API,)
     )

@@ -24,30 +24,45 @@ def choose_media_type(text: str) -> str:
 
 
 async def read_blob(context: JmapContext, blob_id: str) -> bytes | None:
-    """Return the octets of a blob; None if the account has no such blob.
+    """Return the octets of a blob; None if the account has no such blob. Raises `BudgetExceeded`.
 
     Blobs of a removed message can be read while it can be restored, because clients destroy a draft and then name its
     attachments in the next one.
     """
+    await context.budget.pause()
     source = read_blob_id(blob_id)
     if source is None:
         return None
     if source.upload:
-        data = await context.services.blobs.read_blob(context.user.account, source.upload)
+        data = await _read_upload(context, source.upload)
     elif source.script:
         data = await _read_script(context, source.script)
     else:
         data = await _read_message(context, source)
-    for number in source.parts:
+    for depth, number in enumerate(source.parts):
         if data is not None:
+            context.budget.reading.spend(len(data) if depth else 0)
             data = await context.services.user.run_parsing(cut_part, data, number)
     return data
+
+
+async def _read_upload(context: JmapContext, id: str) -> bytes | None:
+    blob = await context.services.blobs.find_blob(context.user.account, id)
+    if blob is None:
+        return None
+    context.budget.reading.spend(blob.size)
+    context.services.user.sending_memory.require(context.user.account, blob.size)
+    return await context.services.blobs.read_blob(blob)
 
 
 async def _read_script(context: JmapContext, hash: bytes) -> bytes | None:
     scripts = context.services.user.scripts
     names = {row.hash: row.name for row in await scripts.list_scripts(context.user.account)}
-    return await scripts.get_script(context.user.account, names[hash]) if hash in names else None
+    if hash not in names:
+        return None
+    data = await scripts.get_script(context.user.account, names[hash])
+    context.budget.reading.spend(len(data))
+    return data
 
 
 async def _read_message(context: JmapContext, source: BlobSource) -> bytes | None:
@@ -74,6 +89,7 @@ async def read_copy(context: JmapContext, copy: EmailCopy, body: BodyId | None =
 
 async def read_body(context: JmapContext, ref: BodyRef) -> bytes:
     """Return the octets of a stored message without its trace header. Raises an error if they cannot be read now."""
+    context.budget.reading.spend(ref.size)
     context.services.user.sending_memory.require(context.user.account, ref.size)
     found = (await context.services.bodies.read_bodies([ref])).get(ref.id)
     if isinstance(found, Exception):

@@ -2,15 +2,20 @@
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 import attrs
+from twisted.internet.defer import DeferredLock
 
 from sora.auth.tickets import ConnectionTickets
 from sora.core.ids import AccountId, MailboxId
+from sora.core.limits import PARSED_INLINE_MAX
 from sora.core.rights import WRITE_RIGHTS
+from sora.front.http.jmap.budget import RequestBudget
 from sora.front.http.jmap.kept_queries import KeptQueries
 from sora.front.http.user.caller import SignedInCaller, UserServices
 from sora.jmap.errors import MethodError, SetError
+from sora.jmap.json_text import show_within
 from sora.jmap.limits import JmapLimits, SendingLimits
 from sora.jmap.object_ids import ObjectKind, read_id, write_id
 from sora.jmap.requests import MethodCall
@@ -23,6 +28,7 @@ from sora.mail.quota import QuotaUseCases
 from sora.mail.sharing import SharedAccount
 from sora.mail.uploaded_blobs import BlobKeeper
 from sora.mailbox.version import MailboxPosition
+from sora.store.blobs import UploadedBlob
 from sora.store.departures import Departures
 from sora.store.identities import IdentityStore
 from sora.store.interfaces import BodyReader
@@ -89,6 +95,11 @@ class JmapServices:
     sending: SendingLimits = attrs.field(factory=SendingLimits)
     web_push: WebPushServices | None = None
     """None: Web Push is off."""
+    _turns: WeakValueDictionary[AccountId, DeferredLock] = attrs.field(factory=WeakValueDictionary, init=False)
+
+    def make_budget(self, account: AccountId) -> RequestBudget:
+        """Return the budget for a new request of an account."""
+        return RequestBudget(self.limits, self.user.clock, self._turns.setdefault(account, DeferredLock()))
 
     @property
     def tickets(self) -> ConnectionTickets:
@@ -113,6 +124,8 @@ class JmapContext:
 
     user: SignedInCaller
     services: JmapServices
+    budget: RequestBudget = attrs.Factory(lambda self: self.services.make_budget(self.user.account), takes_self=True)
+    """What the request may still spend, in all accounts together."""
     using: frozenset[str] = frozenset()
     """The capabilities that the request names."""
     capabilities: frozenset[str] = frozenset()
@@ -215,6 +228,27 @@ class JmapContext:
     def forget_view(self) -> None:
         """Let the next method read the account again."""
         self._view = None
+
+    async def show_content(self, show: Callable[..., Any], data: bytes, *arguments: Any, passes: int = 1) -> Any:
+        """Return `show(data, *arguments)` for a response, if the answer has room for it. Raises `BudgetExceeded`.
+
+        `passes` says how often `show` parses the same octets at most.
+        """
+        run = (
+            self.services.background
+            if passes > 1 and len(data) * passes > PARSED_INLINE_MAX
+            else self.services.user.run_parsing
+        )
+        await self.budget.spend_work(len(data) * (passes - 1))
+        shown, size = await run(show_within, data, self.budget.answer.left, show, *arguments)
+        self.budget.answer.spend(size)
+        return shown
+
+    async def store_blob(self, data: bytes, media_type: str) -> UploadedBlob:
+        """Store an upload of the caller. Raises `LimitReached`, `ObjectStoreUnavailable`."""
+        self.budget.storing.spend(len(data))
+        await self.budget.pause()
+        return await self.services.blobs.store_blob(self.user.account, data, media_type)
 
     def resolve_id(self, id: str) -> str:
         """Return the id that a creation id such as `#k1` stands for; an id stands for itself. Raises `SetError`."""

@@ -211,11 +211,12 @@ async def read_messages(
     if not uids:
         return
     async for page in context.services.user.reader.read_pages(mailbox, uids, FetchWant.BODY_REF):
-        for message in page:
+        async for message in context.budget.iterate(page):
             if isinstance(message.data, Exception):
                 raise message.data
             if message.data is None:
                 raise BodyUnavailable("the message cannot be read now")
+            context.budget.reading.spend(len(message.data))
             yield message.row.uid, (message.row.trace or b"") + message.data
 
 

@@ -1,0 +1,70 @@
+"""The budget of one JMAP request: what all its method calls together may read, compute, store and answer.
+
+Each cost is counted before it arises. Long work pauses, so that other connections continue.
+"""
+
+from collections.abc import AsyncIterator, Iterable
+from typing import TypeVar
+
+from twisted.internet.defer import DeferredLock
+from twisted.internet.interfaces import IReactorTime
+
+from sora import aio
+from sora.core.errors import LimitReached
+from sora.core.limits import TURN_TIME_MAX
+from sora.jmap.limits import JmapLimits
+
+T = TypeVar("T")
+
+
+class BudgetExceeded(LimitReached):
+    """A request has used up one of its limits. The same call or object may work in a request of its own."""
+
+
+class Allowance:
+    """What is left of one limit of a request."""
+
+    def __init__(self, limit: int, what: str, setting: str) -> None:
+        """`what` is the refusal's verb and unit, with `{}` for the limit; `setting` is the limit's name."""
+        self.left = self._limit = limit
+        self._what = what
+        self._setting = setting
+
+    def spend(self, amount: int) -> None:
+        """Count a cost. Raises `BudgetExceeded`, and counts nothing then."""
+        if amount > self.left:
+            what = self._what.format(self._limit)
+            raise BudgetExceeded(f"one request may {what} ({self._setting}); ask for less at a time")
+        self.left -= amount
+
+
+class RequestBudget:
+    """The limits of one request, and its pauses."""
+
+    def __init__(self, limits: JmapLimits, clock: IReactorTime, turns: DeferredLock) -> None:
+        """All requests of an account share `turns`: only one of them continues in each turn of the reactor."""
+        self.reading = Allowance(limits.max_size_read, "read {} octets of messages and blobs", "max_size_read")
+        self.storing = Allowance(limits.max_size_stored, "store {} octets", "max_size_stored")
+        self.answer = Allowance(limits.max_size_response, "be answered with {} octets", "max_size_response")
+        self._work = Allowance(limits.max_steps_in_request, "take {} steps", "max_steps_in_request")
+        self._clock = clock
+        self._turns = turns
+        self._resumed_at = clock.seconds()
+
+    async def pause(self) -> None:
+        """Let other connections continue if this request has not done so for some milliseconds."""
+        if self._clock.seconds() - self._resumed_at > TURN_TIME_MAX:
+            async with self._turns:
+                await aio.sleep(self._clock, 0)
+            self._resumed_at = self._clock.seconds()
+
+    async def spend_work(self, steps: int) -> None:
+        """Count work that follows, and pause. A step is about one look at one message. Raises `BudgetExceeded`."""
+        self._work.spend(steps)
+        await self.pause()
+
+    async def iterate(self, items: Iterable[T], steps: int = 0) -> AsyncIterator[T]:
+        """Yield items with pauses, and count `steps` for each. Without steps it never raises `BudgetExceeded`."""
+        for item in items:
+            await self.spend_work(steps)
+            yield item
