@@ -2,11 +2,16 @@
 
 import difflib
 import os
-import shutil
+import stat
 from itertools import count
 from pathlib import Path
+from typing import Final
 
 import attrs
+
+from sora.disk.root_access import read_file_safely, write_file_safely
+
+_FILE_MAX: Final = 16_777_216
 
 
 @attrs.frozen(kw_only=True)
@@ -39,19 +44,16 @@ class TextFile:
     def write_file(self) -> Path | None:
         """Write the file in one step; returns the path of the copy of the former file, if there was one."""
         kept = keep_copy(self.path) if self.path.exists() else None
-        self.path.parent.mkdir(parents=True, exist_ok=True)
-        draft = self.path.with_name(f".{self.path.name}.new")
-        draft.write_text(self.text, "utf-8")
-        draft.chmod(self.mode)
-        draft.replace(self.path)
+        write_file_safely(self.path, self.text.encode(), self.mode)
         return kept
 
 
 def keep_copy(path: Path) -> Path:
     """Copy a file to an unused name beside it, and return that path."""
     names = (path.with_name(f"{path.name}.old{number or ''}") for number in count())
-    kept = next(name for name in names if not name.exists())
-    shutil.copy2(path, kept)
+    kept = next(name for name in names if not os.path.lexists(name))
+    data, status = read_file_safely(path, _FILE_MAX)
+    write_file_safely(kept, data, stat.S_IMODE(status.st_mode))
     return kept
 
 

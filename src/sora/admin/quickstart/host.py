@@ -16,6 +16,7 @@ from typing import Final
 
 from sora.admin.quickstart.unit import ACCOUNT
 from sora.core.errors import SoraError
+from sora.disk.root_access import FileOwner, open_folder_safely, write_file_safely
 
 PROGRAM_TIME_MAX: Final = 120
 """The longest run time of a program, in seconds."""
@@ -26,6 +27,8 @@ START_FAILURE_TEXT: Final = "cannot start: "
 """The text in front of each reason for a failed start in the server's log."""
 SYSTEMD_FOLDER: Final = Path("/run/systemd/system")
 """This folder exists if systemd is running (sd_booted(3))."""
+_BACKUP_FOLDERS: Final = ("objects", "arriving")
+"""The folders that `DirectoryObjectStore` makes in a directory of backups."""
 
 
 class HostCommandFailed(SoraError):
@@ -82,12 +85,14 @@ def start_service(name: str, *, again: bool) -> None:
         run_program("service", name, action)
 
 
+def find_owner(user: str, group: str) -> FileOwner:
+    """Return the numbers of a user and a group."""
+    return FileOwner(pwd.getpwnam(user).pw_uid, grp.getgrnam(group).gr_gid)
+
+
 def write_secret(path: Path, text: str, *, group: str) -> None:
-    """Write a file that only root and a group can read."""
-    path.touch(mode=0o600)
-    path.write_text(text)
-    shutil.chown(path, "root", group)
-    path.chmod(0o640)
+    """Write a file that only root and a group can read. Links of other accounts are not followed."""
+    write_file_safely(path, text.encode(), 0o640, find_owner("root", group))
 
 
 def is_port_used(address: str, port: int) -> bool:
@@ -115,10 +120,25 @@ def make_account(home: Path) -> None:
 
 
 def make_folder(path: Path, *, owner: str, group: str, mode: int) -> None:
-    """Create a folder if necessary, and set its owner, group and mode."""
-    path.mkdir(parents=True, exist_ok=True)
-    shutil.chown(path, owner, group)
-    path.chmod(mode)
+    """Create a folder if necessary, and set its owner, group and mode. Links of other accounts are not followed."""
+    with open_folder_safely(path, create=True) as folder:
+        os.chown(".", *find_owner(owner, group), dir_fd=folder)
+        os.chmod(".", mode, dir_fd=folder)
+
+
+def give_backups_to_server(place: Path) -> None:
+    """Create the directory of backups for the server's account, or hand an existing one over to it."""
+    owner = find_owner(ACCOUNT, ACCOUNT)
+    with open_folder_safely(place, create=True) as top:
+        if os.fstat(top).st_uid == owner.uid:
+            return
+        os.chmod(".", 0o700, dir_fd=top)
+        # The directory may be a whole disk with other data. It changes its owner last, when root has finished in it.
+        for part in set(os.listdir(place)) & set(_BACKUP_FOLDERS):
+            for _, _, names, folder in os.fwalk(part, dir_fd=top, topdown=False):
+                for name in (*names, "."):
+                    os.chown(name, *owner, dir_fd=folder, follow_symlinks=False)
+        os.chown(".", *owner, dir_fd=top)
 
 
 def find_group(user: str) -> str:

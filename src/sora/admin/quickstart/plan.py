@@ -73,6 +73,12 @@ class QuickstartPlan:
             purposes[spam_filter.find_key_file(self.site.domain)] = f"signs the mail of {self.site.domain}"
         return {path: purpose for path, purpose in purposes.items() if is_missing(path)}
 
+    @property
+    def backup_directory(self) -> Path | None:
+        """The directory of the nightly backup; None for a bucket."""
+        place = self.configuration.backup.place or str(unit.BACKUPS)
+        return Path(place) if place.startswith("/") else None
+
     def find_obstacles(self) -> list[str]:
         """Return the reasons why files cannot be written."""
         paths = [*(file.path for file in self.files), configuration.KEY_FILE]
@@ -125,7 +131,6 @@ class QuickstartPlan:
         if self.configuration.active_letsencrypt is None:
             certificate.install_certificate(self.certificate, self.site.hostname)
         if configuration.BACKUP_KEY in self.new_secrets:
-            configuration.BACKUP_KEY.parent.mkdir(parents=True, exist_ok=True)
             host.write_secret(configuration.BACKUP_KEY, f"{secrets.token_hex(32)}\n", group=ACCOUNT)
         if self.has_spam_filter:
             spam_filter.make_key(self.site.domain)
@@ -178,6 +183,18 @@ def _list_remarks(parts: ServiceParts, *, wants_spam_filter: bool) -> list[str]:
     return remarks
 
 
+def _make_units(in_force: Configuration, config: Path, programs: Path, *, has_spam_filter: bool) -> list[TextFile]:
+    has_keys = has_spam_filter or not is_missing(spam_filter.KEY_FOLDER)
+    units = {"sora.service": make_unit(programs=programs, config=config, state=in_force.embedded.state)}
+    units |= unit.make_backup_units(
+        programs=programs,
+        config=config,
+        has_place=in_force.backup.place is not None,
+        key_group=spam_filter.GROUP if has_keys else None,
+    )
+    return [TextFile(path=UNIT_FOLDER / name, text=text) for name, text in units.items()]
+
+
 def make_plan(
     site: MailSite,
     given: OperatorCertificate | None,
@@ -216,9 +233,12 @@ def make_plan(
                     remarks.append(f"    a new one would also have {', '.join(absent)}: {step}")
     in_force = in_force.with_state_directory(None, site.config)
     state = in_force.embedded.state
-    units = {"sora.service": make_unit(programs=programs, config=site.config, state=state)}
-    units |= unit.make_backup_units(programs=programs, config=site.config)
-    files += [TextFile(path=UNIT_FOLDER / name, text=text) for name, text in units.items()]
+    for file in _make_units(in_force, site.config, programs, has_spam_filter=parts.has_spam_filter):
+        standing_unit = file.read_present()
+        if standing_unit is None or unit.is_own_unit(standing_unit, spam_filter.GROUP):
+            files.append(file)
+        else:
+            remarks.append(f"{file.path} stays as it is, because it was changed; move it away to get a new one")
     if authority_ca_file is not None:
         text = read_authorities(authority_ca_file).decode("ascii", "replace")
         files.append(TextFile(path=configuration.AUTHORITY_CA_FILE, text=text))

@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from shlex import join
 from typing import Any, Final, TypeVar
@@ -232,12 +232,34 @@ def _find_problem(state: Path) -> str | None:
     return str(trouble) if trouble else None
 
 
+def set_up_restored_host(config: Path, domains: Sequence[str], *, wants_spam_filter: bool) -> None:
+    """Set up Postfix, Rspamd and the units for a configuration that was restored, and start everything.
+
+    Raises `HostCommandFailed`, `ConfigurationInvalid` and `OSError`.
+    """
+    programs = Path(sys.executable).parent
+    for domain in domains:
+        wanted = _collect_answers(Invocation(config=config), domain, None, None, asks=False)
+        planned = make_plan(wanted, None, programs, wants_spam_filter=wants_spam_filter)
+        for line in planned.remarks:
+            print_text(line)
+        if domain == domains[-1]:
+            _set_up(planned, programs)
+        else:
+            for line in planned.apply_changes():
+                print_text(line)
+
+
 def _set_up(planned: QuickstartPlan, programs: Path) -> None:
     """Apply the plan, and start or restart both servers. Raises `HostCommandFailed`."""
     state, changes, begun = planned.site.state, bool(planned.files), time.time()
-    was_complete, is_first = planned.is_complete, not unit.BACKUPS.exists()
+    was_complete, backups = planned.is_complete, planned.backup_directory
+    is_first = backups is not None and not backups.exists()
     for line in planned.apply_changes():
         print_text(line)
+    # The parent of another directory may be a disk that is not mounted.
+    if backups is not None and (backups == unit.BACKUPS or backups.exists()):
+        host.give_backups_to_server(backups)
     if planned.has_spam_filter and not (was_complete and spam_filter.is_running()):
         spam_filter.start(planned.packages)
     if host.has_systemd():
@@ -248,7 +270,8 @@ def _set_up(planned: QuickstartPlan, programs: Path) -> None:
             host.run_program("systemctl", "restart", "--no-block", "sora")
     elif _find_problem(state) is not None:
         command = join(host.make_server_command(programs, planned.site.config))
-        backup = unit.make_backup_command(programs=programs, config=planned.site.config)
+        has_place = planned.configuration.backup.place is not None
+        backup = unit.make_backup_command(programs=programs, config=planned.site.config, has_place=has_place)
         print_text(
             f"sora-admin: systemd does not run here; start the server, and then this again:\n\n{command}\n\n"
             f"Run a backup every night:\n\n{backup}",

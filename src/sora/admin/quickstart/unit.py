@@ -1,5 +1,6 @@
 """Makes the systemd unit: `etc/sora.service`, or the same unit with other paths."""
 
+import re
 import sys
 from pathlib import Path
 from typing import Final
@@ -28,7 +29,7 @@ RuntimeDirectory=sora
 RuntimeDirectoryPreserve=restart
 EnvironmentFile=-/etc/sora/environment
 ExecStart={programs}/twistd -n --pidfile= sora --config {config}
-# The shell's own: a small system has no /bin/kill.
+{check}# The shell's own: a small system has no /bin/kill.
 ExecReload=/bin/sh -c "kill -HUP $MAINPID"
 KillMode=mixed
 Restart=on-failure
@@ -76,7 +77,39 @@ WantedBy=multi-user.target
 """
 
 
+_CHECK_TEMPLATE: Final = """\
+# A reload fails if the configuration has mistakes.
+ExecReload={programs}/sora-admin --config {config} config check
+"""
 _BACKUP_TEMPLATE: Final = """\
+[Unit]
+Description=backup of sora
+After=sora.service
+
+[Service]
+Type=oneshot
+User=sora
+{groups}EnvironmentFile=-/etc/sora/environment
+ExecStart={command}
+Nice=10
+IOSchedulingClass=idle
+
+# It finds the server's PostgreSQL in /proc only if it has all capabilities that the server has.
+AmbientCapabilities=CAP_NET_BIND_SERVICE
+CapabilityBoundingSet=CAP_NET_BIND_SERVICE
+NoNewPrivileges=yes
+
+# Not "strict", so that backup.place can name any directory of the account.
+ProtectSystem=full
+ProtectHome=yes
+PrivateTmp=yes
+PrivateDevices=yes
+UMask=0077
+
+{confinement}SystemCallErrorNumber=EPERM
+"""
+_CONFINEMENT: Final = _TEMPLATE[_TEMPLATE.index("ProtectClock=") : _TEMPLATE.index("# Sockets get the group")]
+_ROOT_BACKUP_TEMPLATE: Final = """\
 [Unit]
 Description=backup of sora
 After=sora.service
@@ -88,6 +121,7 @@ ExecStart={command}
 Nice=10
 IOSchedulingClass=idle
 """
+"""The unit that earlier versions wrote."""
 _TIMER_TEXT: Final = """\
 [Unit]
 Description=nightly backup of sora
@@ -100,30 +134,69 @@ Persistent=true
 [Install]
 WantedBy=timers.target
 """
+_START: Final = re.compile(
+    r'^ExecStart=(?P<programs>.+)/(?:twistd|sora-admin) .*--config (?P<config>".*"|\S+)', re.MULTILINE
+)
+_STATE_SETTING: Final = re.compile(r"^(?:StateDirectory|ReadWritePaths)=(.+)", re.MULTILINE)
 BACKUP_SERVICE: Final = "sora-backup.service"
 BACKUP_TIMER: Final = "sora-backup.timer"
 BACKUPS: Final = Path("/var/backups/sora")
 BACKUP_RETENTION: Final = "30d"
 
 
-def make_backup_command(*, programs: Path = PROGRAMS, config: Path = CONFIG) -> str:
-    """Return the command line of the nightly backup."""
-    return f"{programs}/sora-admin --config {config} backup --to {BACKUPS} --keep {BACKUP_RETENTION}"
+def make_backup_command(*, programs: Path = PROGRAMS, config: Path = CONFIG, has_place: bool = True) -> str:
+    """Return the command line of the nightly backup. `has_place`: the configuration has `backup.place`."""
+    command = f"{programs}/sora-admin --config {config} backup"
+    return command if has_place else f"{command} --to {BACKUPS} --keep {BACKUP_RETENTION}"
 
 
-def make_backup_units(*, programs: Path = PROGRAMS, config: Path = CONFIG) -> dict[str, str]:
-    """Return the units of the nightly backup by file name."""
-    command = make_backup_command(programs=Path(_quote_path(programs)), config=Path(_quote_path(config)))
-    return {BACKUP_SERVICE: _BACKUP_TEMPLATE.format(command=command), BACKUP_TIMER: _TIMER_TEXT}
+def make_backup_units(
+    *, programs: Path = PROGRAMS, config: Path = CONFIG, has_place: bool = True, key_group: str | None = None
+) -> dict[str, str]:
+    """Return the units of the nightly backup by file name. `key_group` is the group that can read the DKIM keys."""
+    programs, config = Path(_quote_path(programs)), Path(_quote_path(config))
+    service = _BACKUP_TEMPLATE.format(
+        command=make_backup_command(programs=programs, config=config, has_place=has_place),
+        groups=f"# The backup contains the DKIM keys.\nSupplementaryGroups={key_group}\n" if key_group else "",
+        confinement=_CONFINEMENT,
+    )
+    return {BACKUP_SERVICE: service, BACKUP_TIMER: _TIMER_TEXT}
 
 
-def make_unit(*, programs: Path = PROGRAMS, config: Path = CONFIG, state: Path = STATE) -> str:
+def make_unit(
+    *, programs: Path = PROGRAMS, config: Path = CONFIG, state: Path = STATE, checks_reload: bool = True
+) -> str:
     """Return the text of the unit. A state directory outside `/var/lib` must exist before the start."""
     if STATE.parent in state.parents:
         state_setting = f"StateDirectory={_quote_path(state.relative_to(STATE.parent))}\nStateDirectoryMode=0750"
     else:
         state_setting = f"ReadWritePaths={_quote_path(state)}"
-    return _TEMPLATE.format(programs=_quote_path(programs), config=_quote_path(config), place=state_setting)
+    paths = {"programs": _quote_path(programs), "config": _quote_path(config)}
+    check = _CHECK_TEMPLATE.format(**paths) if checks_reload else ""
+    return _TEMPLATE.format(**paths, place=state_setting, check=check)
+
+
+def is_own_unit(text: str, key_group: str) -> bool:
+    """Tell whether quickstart has written a unit, for any paths, and the operator has not changed it."""
+    if text == _TIMER_TEXT:
+        return True
+    start = _START.search(text)
+    if start is None:
+        return False
+    programs, config = _unquote_path(start["programs"]), _unquote_path(start["config"])
+    found = _STATE_SETTING.search(text)
+    state = STATE if found is None else STATE.parent / _unquote_path(found[1])
+    command = make_backup_command(programs=Path(start["programs"]), config=Path(start["config"]), has_place=False)
+    known = [_ROOT_BACKUP_TEMPLATE.format(command=command)]
+    for choice in (True, False):
+        known.append(make_unit(programs=programs, config=config, state=state, checks_reload=choice))
+        for group in (key_group, None):
+            known += make_backup_units(programs=programs, config=config, has_place=choice, key_group=group).values()
+    return text in known
+
+
+def _unquote_path(text: str) -> Path:
+    return Path(text.strip('"').replace("%%", "%"))
 
 
 def _quote_path(path: Path) -> str:

@@ -319,6 +319,15 @@ class CatalogueSection:
 class BackupSection:
     """Backups by `sora-admin backup`."""
 
+    place: str | None = setting(
+        TEXT, None, "Where backups are kept: an absolute directory, or s3://BUCKET/PREFIX.", example="/var/backups/sora"
+    )
+    keep: float | None = setting(
+        in_range(DURATION, 1.0), None, "Delete backups in that place that are older. The newest stays.", example="30d"
+    )
+    verify_days: int = setting(
+        integer(1, 365), 1, "Spread the reading of bodies that are in the backups already over so many days."
+    )
     key: Secret | None = setting(
         SECRET,
         None,
