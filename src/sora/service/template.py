@@ -37,10 +37,6 @@ REACTOR_CLASSES: Final = "twisted.internet.default"
 """The module with the platform's reactor. It installs none, because each process needs its own."""
 TRIED_MODULES_FOLLOW: Final = "--"
 _STDERR: Final = 2
-_BLOCK_SIZES: Final = range(48, 513, 16)
-"""The sizes for which Python's allocator divides pools into equal blocks, in octets."""
-_POOL_SIZE: Final = 16_384 - 48
-"""The octets of a pool without its header."""
 _IGNORED_SIGNALS: Final = ("SIGTERM", "SIGINT", "SIGHUP", "SIGUSR1", "SIGUSR2")
 """Signals that are sent to all processes of a server; the parent decides when this process ends."""
 
@@ -201,7 +197,6 @@ def run_fork_server(parent: socket.socket, modules: Sequence[str], tried: Sequen
             _try_modules(tried)
         gc.collect()
         gc.freeze()
-        _filling = fill_memory_gaps()
         ForkServer(parent).run()
         status = 0
     except BaseException:  # noqa: BLE001  the boundary: what we were forked from must not go on here
@@ -227,23 +222,6 @@ def _try_modules(modules: Sequence[str]) -> None:
             os._exit(status)
     if os.waitpid(pid, 0)[1]:
         raise ImportError(f"{' or '.join(modules)} cannot be imported")
-
-
-def fill_memory_gaps() -> list[bytes]:
-    """Return objects that fill the gaps between the present objects.
-
-    New objects of children would otherwise lie in these gaps, and each would cost the copy of a shared page.
-    """
-    filling = []
-    for size in _BLOCK_SIZES:
-        blocks = [bytes(size - sys.getsizeof(b""))]
-        successive = 1
-        # The allocator fills gaps first. There are none left when the blocks of a whole pool follow each other.
-        while successive < _POOL_SIZE // size and len(blocks) < _POOL_SIZE:
-            blocks.append(bytes(size - sys.getsizeof(b"")))
-            successive = successive + 1 if id(blocks[-1]) == id(blocks[-2]) + size else 1
-        filling += blocks[:-successive]
-    return filling
 
 
 def _close_inherited_files() -> None:

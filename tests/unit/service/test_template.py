@@ -2,7 +2,6 @@
 
 import errno
 import gc
-import itertools
 import json
 import os
 import select
@@ -130,15 +129,3 @@ class TriedModulesTests(unittest.SynchronousTestCase):
         self.patch(template.traceback, "print_exc", lambda: None)
         with self.assertRaisesRegex(ImportError, "sora.missing cannot be imported"):
             template._try_modules(["sora.missing"])
-
-
-class MemoryGapTests(unittest.SynchronousTestCase):
-    def test_new_objects_lie_in_new_memory_once_the_gaps_are_filled(self) -> None:
-        gaps = [bytes(40) for _ in range(10_000)]
-        del gaps[::7]
-        filling = template.fill_memory_gaps()
-        places = [id(new) for new in [bytes(40) for _ in range(50)]]
-        del filling
-        # The interpreter's own short-lived objects may have left a gap. In the gaps above, no two would be neighbours.
-        neighbours = sum(later - earlier == 80 for earlier, later in itertools.pairwise(places))
-        self.assertGreater(neighbours, 40)
