@@ -1,11 +1,12 @@
 """How often JMAP methods ask the database, over PostgreSQL: most questions are answered from what is known."""
 
+import json
 import time
 from types import SimpleNamespace
 from typing import Any, cast
 
 from sora.auth.login_account_cache import LoginAccountCache
-from sora.auth.sessions import TokenHolder
+from sora.auth.sessions import REQUEST_SESSION, TokenHolder
 from sora.core.config.sharing import SharedMailboxesSection
 from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.front.http.jmap.context import JmapContext, JmapServices
@@ -42,7 +43,9 @@ class JmapBudgetTestCase(CountedTests):
         services = UserApiTestCase.make_services(cast("UserApiTestCase", parts))
         self.jmap = JmapServices(
             user=services,
-            views=AccountViews(store.mailboxes, services.live, services.reader),
+            views=AccountViews(
+                store.mailboxes, services.live, services.reader, find_key=services.sessions.get_signing_key
+            ),
             departures=store.departures,
             object_changes=store.object_changes,
             identities=store.identities,
@@ -54,7 +57,7 @@ class JmapBudgetTestCase(CountedTests):
             background=run_at_once,
         )
         account = self.world.ids[USER]
-        holder = TokenHolder(account, USER, "s", 2**40, is_owner=True)
+        holder = TokenHolder(account, USER, REQUEST_SESSION, 2**40, is_owner=True)
         self.user = SignedInCaller(peer="", secure=True, client="", token="", services=services, holder=holder)
         self.account_id = f"A{account}"
         self.addCleanup(services.live.stop)
@@ -67,10 +70,11 @@ class JmapBudgetTestCase(CountedTests):
             MethodCall(name, {"accountId": self.account_id, **given}, str(at)) for at, (name, given) in enumerate(calls)
         ]
         request = JmapRequest(CAPABILITIES, tuple(named), None)
-        responses = await MethodRunner(METHODS, CAPABILITIES).run_calls(request, context)
-        for one in responses:
-            self.assertNotEqual(one.name, "error", one.arguments)
-        return await self.settled() - before, [one.arguments for one in responses]
+        pieces = await MethodRunner(METHODS, CAPABILITIES).run_calls(request, context)
+        responses = json.loads(b"[%b]" % b"".join(pieces))
+        for name, arguments, _ in responses:
+            self.assertNotEqual(name, "error", arguments)
+        return await self.settled() - before, [arguments for _, arguments, _ in responses]
 
 
 class JmapBudgetTests(JmapBudgetTestCase):

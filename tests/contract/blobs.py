@@ -32,6 +32,20 @@ class UploadedBlobsContract(StoreContract):
             await self.add("U2", b"x" * 41)
         await self.add("U3", b"x" * 40)
 
+    async def test_small_blobs_count_with_a_minimum_size(self) -> None:
+        await self.add("U1", b"")
+        blob = UploadedBlob(id="U2", media_type="text/plain", size=0, data=b"")
+        with self.assertRaises(LimitReached):
+            await self.store.blobs.add(self.account, blob, lasts=60.0, size_max=100, size_min=51)
+        await self.store.blobs.add(self.account, blob, lasts=60.0, size_max=100, size_min=50)
+
+    async def test_a_blob_is_removed_by_its_account_alone(self) -> None:
+        blob = await self.add("U1", b"x")
+        await self.store.blobs.remove(AccountId(self.account + 1), "U1")
+        self.assertEqual(await self.store.blobs.find(self.account, "U1"), blob)
+        await self.store.blobs.remove(self.account, "U1")
+        self.assertIsNone(await self.store.blobs.find(self.account, "U1"))
+
     async def test_a_large_blob_is_known_by_the_key_of_its_object(self) -> None:
         blob = UploadedBlob(id="U1", media_type="image/png", size=7, object_key="account/1/x")
         await self.store.blobs.add(self.account, blob, lasts=60.0, size_max=100)

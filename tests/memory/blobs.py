@@ -14,12 +14,17 @@ class MemoryUploadedBlobs:
         self._blobs: dict[tuple[AccountId, str], tuple[float, UploadedBlob]] = {}
 
     @returns_fired_deferred
-    def add(self, account: AccountId, blob: UploadedBlob, *, lasts: float, size_max: int) -> None:
+    def add(self, account: AccountId, blob: UploadedBlob, *, lasts: float, size_max: int, size_min: int = 0) -> None:
         now = self._state.clock.seconds()
         self._blobs = {key: kept for key, kept in self._blobs.items() if kept[0] > now}
-        if blob.size + sum(other.size for (owner, _), (_, other) in self._blobs.items() if owner == account) > size_max:
+        sizes = [other.size for (owner, _), (_, other) in self._blobs.items() if owner == account]
+        if sum(max(size, size_min) for size in [blob.size, *sizes]) > size_max:
             raise LimitReached("the account has uploaded too much")
         self._blobs[account, blob.id] = (now + lasts, blob)
+
+    @returns_fired_deferred
+    def remove(self, account: AccountId, id: str) -> None:
+        self._blobs.pop((account, id), None)
 
     @returns_fired_deferred
     def find(self, account: AccountId, id: str) -> UploadedBlob | None:

@@ -1,6 +1,6 @@
 """Messages that have left their mailboxes, in memory."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ModSeq
 from sora.store.departures import DepartedMessages, RemovedBody
@@ -34,12 +34,9 @@ class MemoryDepartures:
         return departed
 
     @returns_fired_deferred
-    def find_body(
-        self, account: AccountId, body: BodyId, email: EmailId, mailboxes: Collection[MailboxId] | None = None
-    ) -> RemovedBody | None:
+    def find_body(self, account: AccountId, body: BodyId, email: EmailId) -> RemovedBody | None:
         for stone in self._state.tombstones:
             message = stone.message
-            is_asked = (stone.account, message.body.id, message.email) == (account, body, email)
-            if is_asked and (mailboxes is None or stone.mailbox in mailboxes):
+            if (stone.account, message.body.id, message.email) == (account, body, email):
                 return RemovedBody(message.trace, message.body.ref)
         return None

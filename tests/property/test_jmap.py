@@ -109,9 +109,10 @@ class JmapTests(unittest.SynchronousTestCase):
 
     @given(OBJECTS)
     def test_any_references_are_resolved_or_refused(self, arguments: dict[str, Any]) -> None:
-        responses = [MethodCall("name", {"ids": ["M1"]}, "ids")]
+        resolver = ReferenceResolver([MethodCall("name", arguments, "c")], 10_000)
+        resolver.add_response(MethodCall("name", {"ids": ["M1"]}, "ids"))
         try:
-            resolved = ReferenceResolver(10_000).resolve(arguments, responses)
+            resolved = resolver.resolve(arguments)
         except MethodError as error:
             self.assertIn(error.type, ("invalidArguments", "invalidResultReference", "requestTooLarge"))
         else:

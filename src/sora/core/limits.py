@@ -218,8 +218,10 @@ JMAP_SHOWN_VALUES_MAX: Final = 500_000
 """Values in the properties of one message: a thousand parts with all their properties have 100,000."""
 JMAP_HEADER_PROPERTIES_MAX: Final = 200
 """Header fields that one call names as properties: clients name up to 20."""
-JMAP_FILTER_SIZE_MAX: Final = 524_288
-"""Characters of one filter, in which each value counts as 32 more: enough for 10,000 mailboxes."""
+JMAP_FILTER_SIZE_MAX: Final = 65_536
+"""Characters of the texts and ids in one filter."""
+JMAP_PATCH_SIZE_MAX: Final = 100_000
+"""Paths of the patches of one call, each counted with the square of its depth: 25,000 keywords or mailboxes."""
 JMAP_STATE_RANGES_MAX: Final = 100
 """Ranges of ids in a state: a client that reads changes piece by piece has two or three."""
 JMAP_CALLS_MAX: Final = 64

@@ -13,6 +13,7 @@ from typing import Any, Final, TypeVar, cast
 
 import attrs
 
+from sora.core.limits import JMAP_JSON_DEPTH_MAX, JMAP_PATCH_SIZE_MAX
 from sora.jmap.errors import invalid_arguments
 from sora.jmap.object_ids import is_id
 
@@ -72,10 +73,10 @@ def read_id(value: Any) -> str:
 
 def read_ids(value: Any) -> tuple[str, ...]:
     """Read a list of ids, or of creation ids with a number sign; each one counts once."""
-    names = read_strings(value)
+    names = read_names(value)
     if not all(is_id(name.removeprefix("#")) for name in names):
         raise ValueError("is not a list of ids")
-    return tuple(dict.fromkeys(names))
+    return names
 
 
 def read_reference(value: Any) -> str:
@@ -95,6 +96,11 @@ def read_strings(value: Any) -> tuple[str, ...]:
     if not isinstance(value, list) or not all(isinstance(member, str) for member in value):
         raise ValueError("is not a list of strings")
     return tuple(value)
+
+
+def read_names(value: Any) -> tuple[str, ...]:
+    """Read a list of strings, of which each counts once."""
+    return tuple(dict.fromkeys(read_strings(value)))
 
 
 def read_boolean(value: Any) -> bool:
@@ -139,6 +145,10 @@ def read_patches(value: Any) -> dict[str, dict[str, Any]]:
     """Read a map from ids, or creation ids with a number sign, to patches."""
     if not all(is_id(id.removeprefix("#")) and isinstance(member, dict) for id, member in read_object(value).items()):
         raise ValueError("is not a map from ids to objects")
+    # Each path is compared with all its beginnings.
+    size = sum(min(path.count("/") + 1, JMAP_JSON_DEPTH_MAX) ** 2 for patch in value.values() for path in patch)
+    if size > JMAP_PATCH_SIZE_MAX:
+        raise ValueError("the patches have too many paths")
     return dict(value)
 
 

@@ -1,10 +1,12 @@
 """The properties of Emails that clients request, the data that they need, and their values (RFC 8621 4.1)."""
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any, Final
 
 import attrs
 
+from sora.core.limits import JMAP_HEADER_PROPERTIES_MAX
 from sora.jmap.body_parts import (
     BODY_PROPERTIES,
     PartWriter,
@@ -12,7 +14,7 @@ from sora.jmap.body_parts import (
     read_body_value,
     sort_parts,
 )
-from sora.jmap.errors import invalid_arguments
+from sora.jmap.errors import MethodError, invalid_arguments
 from sora.jmap.header_forms import (
     HeaderProperty,
     parse_header_property,
@@ -28,6 +30,7 @@ METADATA: Final = frozenset(
 )
 """Properties that are known without the message's octets."""
 BODY: Final = frozenset(("bodyStructure", "bodyValues", "textBody", "htmlBody", "attachments"))
+_NOT_FIELDS: Final = METADATA | BODY | {"headers"}
 DEFAULT_PROPERTIES: Final = (
     *("id", "blobId", "threadId", "mailboxIds", "keywords", "size", "receivedAt", "messageId", "inReplyTo"),
     *("references", "sender", "from", "to", "cc", "bcc", "replyTo", "subject", "sentAt", "hasAttachment", "preview"),
@@ -58,6 +61,12 @@ class EmailSelection:
         """Whether the header must be read."""
         return bool(self.header) or self.has_all_headers
 
+    @property
+    def passes(self) -> int:
+        """How often one header field is parsed at most: properties can name it in several spellings and forms."""
+        fields = Counter(property.field for property in (*self.header, *self.part_header))
+        return max(fields.values(), default=1)
+
 
 def select_properties(
     properties: Sequence[str] | None,
@@ -70,7 +79,7 @@ def select_properties(
 ) -> EmailSelection:
     """Return what the arguments of Email/get or Email/parse ask for. Raises `MethodError` for unknown properties."""
     names = dict.fromkeys(DEFAULT_PROPERTIES if properties is None else properties)
-    header = _read_headers([name for name in names if name not in METADATA | BODY | {"headers"}], "properties")
+    header = _read_headers([name for name in names if name not in _NOT_FIELDS], "properties")
     parts = dict.fromkeys(DEFAULT_BODY_PROPERTIES if body_properties is None else body_properties)
     part_header = _read_headers([name for name in parts if name not in BODY_PROPERTIES], "bodyProperties")
     return EmailSelection(
@@ -88,6 +97,8 @@ def select_properties(
 
 
 def _read_headers(names: Sequence[str], argument: str) -> tuple[HeaderProperty, ...]:
+    if len(names) > JMAP_HEADER_PROPERTIES_MAX:
+        raise MethodError("requestTooLarge", f"{argument} names more than {JMAP_HEADER_PROPERTIES_MAX} header fields")
     found = []
     for name in names:
         property = parse_header_property(name)

@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.limits import JMAP_FILTER_CONDITIONS_MAX, JMAP_FILTER_DEPTH_MAX, JMAP_SORT_KEYS_MAX
+from sora.core.limits import JMAP_FILTER_CONDITIONS_MAX, JMAP_FILTER_DEPTH_MAX, JMAP_FILTER_SIZE_MAX, JMAP_SORT_KEYS_MAX
 from sora.jmap.errors import MethodError, invalid_arguments
 
 COLLATIONS: Final = frozenset(("i;ascii-numeric", "i;ascii-casemap", "i;unicode-casemap"))
@@ -42,6 +42,7 @@ def parse_filter(value: Any, read_condition: ConditionReader) -> FilterProgram:
     # Operators are written before their operands, and the program is reversed at the end.
     steps: list[Any] = []
     waiting: list[tuple[Any, int]] = [(value, 1)]
+    size = 0
     while waiting:
         condition_or_operator, depth = waiting.pop()
         if not isinstance(condition_or_operator, dict):
@@ -55,11 +56,19 @@ def parse_filter(value: Any, read_condition: ConditionReader) -> FilterProgram:
             steps.append(Combination(combined, len(condition_or_operator["conditions"])))
             waiting += [(condition, depth + 1) for condition in condition_or_operator["conditions"]]
         else:
+            size += sum(map(_measure_value, condition_or_operator.values()))
+            if size > JMAP_FILTER_SIZE_MAX:
+                raise MethodError("unsupportedFilter", f"the filter has more than {JMAP_FILTER_SIZE_MAX} characters")
             found = [_read_condition(name, given, read_condition) for name, given in condition_or_operator.items()]
             steps += [*([] if len(found) == 1 else [Combination(FilterOperator.AND, len(found))]), *found]
         if len(steps) + len(waiting) > JMAP_FILTER_CONDITIONS_MAX:
             raise MethodError("unsupportedFilter", f"the filter has more than {JMAP_FILTER_CONDITIONS_MAX} conditions")
     return tuple(reversed(steps))
+
+
+def _measure_value(value: Any) -> int:
+    members = value if isinstance(value, list) else [value]
+    return len(members) + sum(len(member) for member in members if isinstance(member, str))
 
 
 def evaluate_filter(program: FilterProgram, value: Any) -> bool:
@@ -126,7 +135,7 @@ def parse_sort(
             raise invalid_arguments("isAscending is neither true nor false", ["sort"])
         if name not in properties and name not in keyword_properties:
             raise MethodError("unsupportedSort", f"nothing can be sorted by {name[:100]}")
-        if collation is not None and collation not in COLLATIONS:
+        if collation is not None and not (isinstance(collation, str) and collation in COLLATIONS):
             raise MethodError("unsupportedSort", f"there is no collation {str(collation)[:100]}")
         keyword = comparator.get("keyword")
         if name in keyword_properties and not isinstance(keyword, str):

@@ -1,7 +1,8 @@
 """Measures JSON values, and writes them in pieces, so that no step takes long however large a value is."""
 
 import json
-from collections.abc import Callable, Iterator
+from collections import deque
+from collections.abc import Callable, Iterable, Iterator
 from itertools import islice
 from typing import Any, Final
 
@@ -65,6 +66,22 @@ def write_json_pieces(value: Any) -> Iterator[bytes]:
             yield step.encode("utf-8", "replace")
         else:
             levels.append(step)
+
+
+def join_pieces(pieces: Iterable[bytes]) -> deque[bytes]:
+    """Return the same octets without small pieces, except for the last one."""
+    joined: deque[bytes] = deque()
+    small: list[bytes] = []
+    size = 0
+    for piece in pieces:
+        small.append(piece)
+        size += len(piece)
+        if size >= PIECE_SIZE:
+            joined.append(b"".join(small))
+            small, size = [], 0
+    if size:
+        joined.append(b"".join(small))
+    return joined
 
 
 def _is_small(value: Any) -> bool:

@@ -4,6 +4,7 @@ An id never consists of digits alone, because clients would read such a member o
 """
 
 import re
+from collections.abc import Iterable
 from enum import Enum
 from typing import Final
 
@@ -42,6 +43,12 @@ def is_id(value: object) -> bool:
 def write_id(kind: ObjectKind, number: int) -> str:
     """Return the id of an object."""
     return f"{kind.value}{number}"
+
+
+def write_ids(kind: ObjectKind, numbers: Iterable[int]) -> list[str]:
+    """Return the ids of many objects."""
+    letter = kind.value
+    return [f"{letter}{number}" for number in numbers]
 
 
 def read_id(kind: ObjectKind, text: str) -> int | None:

@@ -51,7 +51,12 @@ def find_sought_texts(program: FilterProgram) -> SoughtTexts:
         else:
             stack.append(frozenset(_list_texts(step)))
     found = stack.pop()
-    return SoughtTexts(*(frozenset(text for is_body, text in found if is_body is in_body) for in_body in (False, True)))
+    subject, body = ([text for is_body, text in found if is_body is in_body] for in_body in (False, True))
+    return SoughtTexts(frozenset(_choose_longest(subject)), frozenset(_choose_longest(body)))
+
+
+def _choose_longest(texts: Iterable[str]) -> list[str]:
+    return sorted(texts, key=lambda text: (-len(text), text))[:_TEXTS_MAX]
 
 
 def _list_texts(condition: object) -> Iterable[tuple[bool, str]]:
@@ -82,7 +87,7 @@ def _find_matches(text: str, sought: Iterable[str]) -> list[tuple[int, int]]:
         return starts[piece] + _unfold_offset(pieces[piece], offset - folded_starts[piece], is_end=is_end)
 
     whole, found = "".join(folded), list[tuple[int, int]]()
-    for word in sorted(sought, key=lambda word: (-len(word), word))[:_TEXTS_MAX]:
+    for word in _choose_longest(sought):
         at = whole.find(word)
         for _ in range(_MATCHES_MAX):
             if at < 0:
@@ -129,6 +134,11 @@ def mark_subject(subject: str | None, sought: Iterable[str]) -> str | None:
     text = _squeeze(subject or "")
     matches = _find_matches(text, sought)
     return _mark(text, matches, 0, len(text)) if matches else None
+
+
+def show_subject(subject: bytes, sought: frozenset[str]) -> str | None:
+    """Do the same as `mark_subject` for a subject in UTF-8, as parsing processes take it."""
+    return mark_subject(subject.decode(), sought)
 
 
 def mark_preview(text: str, sought: Iterable[str]) -> str | None:

@@ -2,15 +2,22 @@
 
 A state of Emails, and of Threads, is a list of ranges of ids, each with how far it is known. There is one range for all
 ids, except while a client reads a long list of changes piece by piece.
+
+Such a state is signed for users of another account's mailboxes. A made-up state from before a mailbox was shared would
+list the messages that have left it since.
 """
 
+import hmac
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from typing import Final
 
 import attrs
 
 from sora.core.compact_numbers import decode_numbers, encode_numbers
-from sora.core.limits import JMAP_STATE_MAX
+from sora.core.limits import JMAP_STATE_MAX, JMAP_STATE_RANGES_MAX
 from sora.mailbox.version import ID_MAX, KnownRange, MailboxPosition, Positions
+
+_SIGNATURE_LENGTH: Final = 24
 
 
 @attrs.frozen
@@ -22,19 +29,28 @@ class KnownMailbox:
     """A hash of all that is not a count."""
 
 
-def write_email_state(ranges: Sequence[KnownRange]) -> str:
-    """Return the state string of ranges that end with `ID_MAX`."""
+def write_email_state(ranges: Sequence[KnownRange], key: bytes = b"") -> str:
+    """Return the state string of ranges that end with `ID_MAX`, signed if there is a key."""
     numbers: list[int] = []
     before = 0
     for part in ranges:
         numbers += (part.last_id - before, len(part.positions))
         numbers += _write_positions(part.positions)
         before = part.last_id
-    return _encode(numbers)
+    text = _encode(numbers)
+    return text + _sign(text, key) if key else text
 
 
-def read_email_state(text: str) -> list[KnownRange] | None:
-    """Return the ranges in a state string; None for a string that sora did not write."""
+def _sign(text: str, key: bytes) -> str:
+    return hmac.digest(key, text.encode(), "sha256").hex()[:_SIGNATURE_LENGTH]
+
+
+def read_email_state(text: str, key: bytes = b"") -> list[KnownRange] | None:
+    """Return the ranges in a state string; None for a string that sora did not write with this key."""
+    if key:
+        text, signature = text[:-_SIGNATURE_LENGTH], text[-_SIGNATURE_LENGTH:]
+        if not (text.isascii() and signature.isascii() and hmac.compare_digest(signature, _sign(text, key))):
+            return None
     numbers = _decode(text)
     if numbers is None:
         return None
@@ -43,7 +59,7 @@ def read_email_state(text: str) -> list[KnownRange] | None:
     while at + 1 < len(numbers):
         last_id, count = last_id + numbers[at], numbers[at + 1]
         end = at + 2 + 3 * count
-        if end > len(numbers):
+        if end > len(numbers) or len(ranges) == JMAP_STATE_RANGES_MAX:
             return None
         ranges.append(KnownRange(last_id, dict(_read_positions(numbers[at + 2 : end]))))
         at = end

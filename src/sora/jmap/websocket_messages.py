@@ -69,9 +69,9 @@ def _read_member(value: Mapping[str, Any], name: str, read: Callable[[Any], Any]
         raise RequestError("notRequest", f"'{name}' {error}") from None
 
 
-def make_response(id: str | None, answer: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the message with the answer to a request."""
-    return {"@type": "Response", **({} if id is None else {"requestId": id}), **answer}
+def make_response_head(id: str | None) -> dict[str, Any]:
+    """Return the members that an answer has on a WebSocket, beside those that it has in HTTP."""
+    return {"@type": "Response", **({} if id is None else {"requestId": id})}
 
 
 def make_error(id: str | None, problem: Mapping[str, Any]) -> dict[str, Any]:

@@ -4,7 +4,7 @@ Changed messages are found by their MODSEQs in the account view. Departed messag
 mailboxes that changed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum
 from itertools import compress
 from typing import Final
@@ -55,7 +55,9 @@ class HistoryForgotten(Exception):
 class ChangeFinder:
     """Compares the positions that a client knows with an account view."""
 
-    def __init__(self, departures: Departures) -> None:
+    def __init__(self, departures: Departures, spend_work: Callable[[int], Awaitable[None]]) -> None:
+        """`spend_work` gets the steps of each piece of work; it pauses, or raises an error to end the work."""
+        self._spend_work = spend_work
         self._departures = departures
 
     async def find(
@@ -66,6 +68,7 @@ class ChangeFinder:
         created, updated, destroyed = set[int](), set[int](), set[int]()
         after = 0
         for range_known in known:
+            await self._spend_work(10 * (len(view.mailboxes) + len(range_known.positions)))
             if range_known.positions != now:
                 await self._compare(
                     view, range_known.positions, kind, (after, range_known.last_id), (created, updated, destroyed)
@@ -92,6 +95,7 @@ class ChangeFinder:
         for id, shown in view.mailboxes.items():
             position = known.get(id, _UNKNOWN)
             if position != shown.position:
+                await self._spend_work(len(shown.version.uids))
                 touched.update(_list_changed(shown, position.modseq, kind))
         departed = await self._list_departed(view, known)
         were_there: set[int] = set()
@@ -99,16 +103,18 @@ class ChangeFinder:
             last_uid = known[left.mailbox].last_uid
             numbers = left.emails if kind is ChangedKind.EMAIL else left.threads
             box = view.mailboxes.get(left.mailbox)
+            await self._spend_work(5 * len(numbers))
             for uid, number in zip(left.uids, numbers, strict=True):
                 # A message that the view still shows left after the view was made. One that came and went since is
                 # unknown.
                 if uid <= last_uid and (box is None or box.version.index(uid) < 0):
                     were_there.add(number)
         created, updated, destroyed = found_changes
-        for number in touched | were_there:
-            if not among[0] < number <= among[1]:
-                continue
-            copies = _list_copies(view, number, kind)
+        by_thread = kind is ChangedKind.THREAD
+        await self._spend_work(len(touched) + len(were_there))
+        for number in [number for number in touched | were_there if among[0] < number <= among[1]]:
+            copies = view.list_copies(number, by_thread=by_thread)
+            await self._spend_work(view.measure_lookup(copies, by_thread=by_thread))
             was_known = number in were_there or any(_was_known(copy, known) for copy in copies)
             if all(copy.flags & DELETED for copy in copies):
                 if was_known:
@@ -121,7 +127,7 @@ class ChangeFinder:
         for id, position in known.items():
             box = view.mailboxes.get(MailboxId(id))
             if view.is_shared and (box is None or not box.is_readable):
-                # A state is no proof that the user could ever read the mailbox.
+                # What has left the mailbox since the user lost the right stays hidden.
                 raise HistoryForgotten
             if box is None or position != box.position:
                 asked[MailboxId(id)] = ModSeq(position.modseq)
@@ -137,16 +143,6 @@ def _list_changed(box: MailboxView, since: int, kind: ChangedKind) -> set[int]:
     """Return the ids of objects with a message in the mailbox whose MODSEQ is greater than `since`."""
     numbers = box.columns.emails if kind is ChangedKind.EMAIL else box.columns.threads
     return set(compress(numbers, map(since.__lt__, box.version.modseqs))) - {0}
-
-
-def _list_copies(view: AccountView, number: int, kind: ChangedKind) -> list[EmailCopy]:
-    """Return all messages of an Email or a thread, including hidden ones."""
-    copies = []
-    for box in view.mailboxes.values():
-        columns = box.columns
-        places = columns.find_email(number) if kind is ChangedKind.EMAIL else columns.find_thread(number)
-        copies += [EmailCopy(box, index) for index in places]
-    return copies
 
 
 def _was_known(copy: EmailCopy, known: Positions) -> bool:

@@ -6,8 +6,9 @@ with the flag \\Deleted are hidden.
 """
 
 from array import array
-from collections.abc import Iterable, Iterator, Mapping, Sequence
-from functools import cache
+from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from functools import cache, cached_property
+from hmac import digest
 from itertools import compress
 from typing import Final, NamedTuple
 from weakref import WeakValueDictionary
@@ -36,6 +37,10 @@ _TOGETHER: Final = 16
 """Mailboxes that are read at the same time."""
 _OPENED_MAX: Final = 200
 """Accounts with more mailboxes are compared by the counters of their rows instead of opening each mailbox."""
+_DIRECT_LOOKUPS_MAX: Final = 20_000
+"""Searches in single mailboxes after which a view makes an index of its small mailboxes."""
+_INDEXED_MAX: Final = 100_000
+"""Messages in such an index."""
 _ATTEMPTS: Final = 3
 _WANTED: Final = FetchWant.EMAIL | FetchWant.THREAD | FetchWant.INTERNAL_DATE | FetchWant.SIZE
 
@@ -155,6 +160,41 @@ class MailboxView:
         return self._counts
 
 
+class _CopyFinder:
+    """Finds the messages of Emails, or of threads, in all mailboxes of a view."""
+
+    def __init__(self, mailboxes: Iterable[MailboxView], *, by_thread: bool) -> None:
+        self._by_thread = by_thread
+        self._filled = [box for box in mailboxes if box.version.uids]
+        self.unindexed = list(range(len(self._filled)))
+        """The positions of the mailboxes that each search looks into."""
+        self._index: dict[int, list[int]] | None = None
+        """The positions of the other mailboxes, by the ids in them."""
+        self._lookup_count = 0
+
+    def find(self, number: int) -> list[EmailCopy]:
+        """Return the messages with an id, also hidden ones, in the order of the mailboxes."""
+        self._lookup_count += len(self.unindexed)
+        if self._index is None and self._lookup_count > _DIRECT_LOOKUPS_MAX and len(self._filled) > _TOGETHER:
+            self._make_index()
+        positions = sorted([*self.unindexed, *self._index.get(number, ())]) if self._index else self.unindexed
+        find = EmailColumns.find_thread if self._by_thread else EmailColumns.find_email
+        boxes = map(self._filled.__getitem__, positions)
+        return [EmailCopy(box, at) for box in boxes for at in find(box.columns, number)]
+
+    def _make_index(self) -> None:
+        index: dict[int, list[int]] = {}
+        room, unindexed = _INDEXED_MAX, []
+        for position, box in sorted(enumerate(self._filled), key=lambda pair: len(pair[1].version.uids)):
+            room -= len(box.version.uids)
+            if room < 0:
+                unindexed.append(position)
+                continue
+            for number in set(box.columns.threads if self._by_thread else box.columns.emails):
+                index.setdefault(number, []).append(position)
+        self._index, self.unindexed = index, sorted(unindexed)
+
+
 class AccountView:
     """All mailboxes of an account that a user sees, at one moment (immutable)."""
 
@@ -165,6 +205,7 @@ class AccountView:
         prefix: str,
         mailboxes: Mapping[MailboxId, MailboxView],
         shares: Mapping[MailboxId, Sequence[MailboxShare]],
+        state_key: bytes = b"",
     ) -> None:
         """`prefix` precedes the names of the mailboxes in the namespace of the user; it is empty for the owner."""
         self.account = account
@@ -174,6 +215,8 @@ class AccountView:
         self.mailboxes = mailboxes
         self.shares = shares
         """The access control lists of mailboxes, as far as the user may see them."""
+        self.state_key = state_key
+        """Signs the states that the user gets; empty for the owner."""
 
     def is_same(self, other: "AccountView") -> bool:
         """Return whether another view of the account shows the same."""
@@ -192,22 +235,44 @@ class AccountView:
         """Return how the user names a mailbox as the target of messages, so that his rights are checked there."""
         return MailboxByName(self.user, self.find_path(mailbox)) if self.is_shared else mailbox
 
-    @property
-    def positions(self) -> dict[int, MailboxPosition]:
+    @cached_property
+    def positions(self) -> Mapping[int, MailboxPosition]:
         """The position of each mailbox that the user may read."""
         return {id: mailbox.position for id, mailbox in self.mailboxes.items() if mailbox.is_readable}
 
+    @cached_property
+    def by_name(self) -> Mapping[str, MailboxView]:
+        """The mailboxes by their full names."""
+        return {box.row.name: box for box in self.mailboxes.values()}
+
+    @cached_property
+    def message_count(self) -> int:
+        """The number of messages in all mailboxes."""
+        return sum(len(box.version.uids) for box in self.mailboxes.values())
+
+    @cached_property
+    def _emails(self) -> _CopyFinder:
+        return _CopyFinder(self.mailboxes.values(), by_thread=False)
+
+    @cached_property
+    def _threads(self) -> _CopyFinder:
+        return _CopyFinder(self.mailboxes.values(), by_thread=True)
+
+    def list_copies(self, number: int, *, by_thread: bool) -> list[EmailCopy]:
+        """Return all messages of an Email or a thread, including hidden ones."""
+        return (self._threads if by_thread else self._emails).find(number)
+
+    def measure_lookup(self, found: Sequence[EmailCopy], *, by_thread: bool) -> int:
+        """Return the steps of work for finding these messages of an Email or a thread."""
+        return 10 * (1 + len(found) + len((self._threads if by_thread else self._emails).unindexed))
+
     def find_email(self, email: int) -> list[EmailCopy]:
         """Return the visible messages of an Email; empty if there is no such Email."""
-        return self._visible(
-            [EmailCopy(box, at) for box in self.mailboxes.values() for at in box.columns.find_email(email)]
-        )
+        return self._visible(self._emails.find(email))
 
     def find_thread(self, thread: int) -> list[EmailCopy]:
         """Return the visible messages of a thread."""
-        return self._visible(
-            [EmailCopy(box, at) for box in self.mailboxes.values() for at in box.columns.find_thread(thread)]
-        )
+        return self._visible(self._threads.find(thread))
 
     @staticmethod
     def _visible(copies: list[EmailCopy]) -> list[EmailCopy]:
@@ -222,9 +287,19 @@ class AccountViews:
     """Makes account views, and caches the views of recently used mailboxes."""
 
     def __init__(
-        self, mailboxes: MailboxStore, live: MailboxStateCache, reader: MessageReader, *, size_max: int = VIEWS_SIZE_MAX
+        self,
+        mailboxes: MailboxStore,
+        live: MailboxStateCache,
+        reader: MessageReader,
+        *,
+        find_key: Callable[[], Awaitable[bytes]],
+        size_max: int = VIEWS_SIZE_MAX,
     ) -> None:
-        """`mailboxes` lists the account's own mailboxes, without shared ones."""
+        """`mailboxes` lists the account's own mailboxes, without shared ones.
+
+        `find_key` returns a secret that all processes share.
+        """
+        self._find_key = find_key
         self._mailboxes = mailboxes
         self._live = live
         self._reader = reader
@@ -291,8 +366,13 @@ class AccountViews:
                 # A mailbox was renamed or deleted meanwhile.
                 continue
             views = {view.row.id: view for view in sorted([*known, *read], key=lambda view: view.row.name)}
-            return self._join(AccountView(*key, prefix, views, await self._list_shares(account, views)))
+            shares = await self._list_shares(account, views)
+            return self._join(AccountView(*key, prefix, views, shares, await self._make_state_key(key)))
         raise NoSuchMailbox("the account's mailboxes changed during each of several readings")
+
+    async def _make_state_key(self, key: _ViewKey) -> bytes:
+        account, user = key
+        return b"" if account == user else digest(await self._find_key(), b"states of %d for %d" % key, "sha256")
 
     async def _list_mailboxes(self, key: _ViewKey, *, counted: bool) -> tuple[str, list[MailboxRow]]:
         """Return the mailboxes of an account that a user sees, and what precedes their names in his namespace."""
@@ -340,7 +420,7 @@ class AccountViews:
             or (known.version.modseq, known.row.uid_validity) != (row.highest_modseq, row.uid_validity)
         ):
             return None
-        return known if known.row.name == row.name else MailboxView(row, known.version, known.columns, before=known)
+        return known if known.row == row else MailboxView(row, known.version, known.columns, before=known)
 
     async def _read_mailbox(self, key: _ViewKey, row: MailboxRow) -> MailboxView:
         version, is_settled = _HIDDEN, True

@@ -6,7 +6,7 @@ from typing import Final
 from blake3 import blake3
 
 from sora.core import limits
-from sora.core.errors import BodyUnavailable
+from sora.core.errors import BodyUnavailable, SoraError
 from sora.core.ids import AccountId
 from sora.mail.append import make_object_key
 from sora.store.blobs import UploadedBlob, UploadedBlobs
@@ -41,12 +41,20 @@ class BlobKeeper:
         id, key = f"U{secrets.token_hex(16)}", None
         if len(data) > self._staging_max:
             key = make_object_key(f"account/{account}", blake3(data).digest())
-            # The cleanup job then deletes the object even if this process ends.
-            await self._bodies.announce_pack(key, LIFETIME + _MARGIN)
-            await self._objects.put(key, data)
         kept = data if key is None else None
         blob = UploadedBlob(id=id, media_type=media_type, size=len(data), data=kept, object_key=key)
-        await self._blobs.add(account, blob, lasts=LIFETIME, size_max=self._size_max)
+        # The row comes first, so that a refused blob stores nothing. Nobody knows its id before the object exists.
+        await self._blobs.add(
+            account, blob, lasts=LIFETIME, size_max=self._size_max, size_min=limits.UPLOADED_BLOB_SIZE_MIN
+        )
+        if key is not None:
+            try:
+                # The cleanup job then deletes the object even if this process ends.
+                await self._bodies.announce_pack(key, LIFETIME + _MARGIN)
+                await self._objects.put(key, data)
+            except SoraError:
+                await self._blobs.remove(account, id)
+                raise
         return blob
 
     async def find_blob(self, account: AccountId, id: str) -> UploadedBlob | None:

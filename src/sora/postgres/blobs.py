@@ -19,10 +19,12 @@ WITH over AS (
 INSERT INTO uploaded_blobs (id, account_id, media_type, size, data, object_key, expires_at)
 SELECT %(id)s::text, %(account)s::bigint, %(media_type)s::text, %(size)s::bigint, %(data)s::bytea, %(object_key)s::text,
        now() + make_interval(secs => %(lasts)s::double precision)
- WHERE %(size)s::bigint + (SELECT coalesce(sum(size), 0) FROM uploaded_blobs
-                            WHERE account_id = %(account)s::bigint AND expires_at > now()) <= %(size_max)s::bigint
+ WHERE greatest(%(size)s::bigint, %(size_min)s::bigint)
+       + (SELECT coalesce(sum(greatest(size, %(size_min)s::bigint)), 0) FROM uploaded_blobs
+           WHERE account_id = %(account)s::bigint AND expires_at > now()) <= %(size_max)s::bigint
 RETURNING id
 """)
+_REMOVE: Final = SqlStatement("DELETE FROM uploaded_blobs WHERE id = %(id)s AND account_id = %(account)s")
 _FIND: Final = SqlStatement("""
 SELECT id, media_type, size, data, object_key FROM uploaded_blobs
  WHERE id = %(id)s AND account_id = %(account)s AND expires_at > now()
@@ -33,10 +35,22 @@ class PostgresUploadedBlobs(SqlStore):
     """`store.blobs.UploadedBlobs` on PostgreSQL."""
 
     @returns_deferred
-    async def add(self, account: AccountId, blob: UploadedBlob, *, lasts: float, size_max: int) -> None:
-        values = {"account": account, "lasts": float(lasts), "size_max": size_max, **make_field_parameters(blob)}
+    async def add(
+        self, account: AccountId, blob: UploadedBlob, *, lasts: float, size_max: int, size_min: int = 0
+    ) -> None:
+        values = {
+            "account": account,
+            "lasts": float(lasts),
+            "size_max": size_max,
+            "size_min": size_min,
+            **make_field_parameters(blob),
+        }
         if not await self._database.change(_ADD, values, mailboxes=()):
             raise LimitReached(f"the account has uploaded more than {size_max} octets that it has not used yet")
+
+    @returns_deferred
+    async def remove(self, account: AccountId, id: str) -> None:
+        await self._database.change(_REMOVE, {"id": id, "account": account}, mailboxes=())
 
     @returns_deferred
     async def find(self, account: AccountId, id: str) -> UploadedBlob | None:

@@ -1,6 +1,6 @@
 """Messages that left their mailboxes, read from the tombstones and bulk tombstones in PostgreSQL."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping
 from typing import Final
 
 from sora.aio import returns_deferred
@@ -36,11 +36,9 @@ _FIND_BODY: Final = SqlStatement("""
 SELECT t.trace, b.id, b.hash, b.size, b.object_key, b.stored
   FROM (SELECT trace, body_id FROM tombstones
          WHERE body_id = %(body)s AND email_id = %(email)s AND account_id = %(account)s
-           AND (%(mailboxes)s::bigint[] IS NULL OR mailbox_id = ANY (%(mailboxes)s::bigint[]))
          UNION ALL
         SELECT trace, body_id FROM find_in_bulk_tombstones(%(body)s)
-         WHERE email_id = %(email)s AND account_id = %(account)s
-           AND (%(mailboxes)s::bigint[] IS NULL OR mailbox_id = ANY (%(mailboxes)s::bigint[]))) AS t
+         WHERE email_id = %(email)s AND account_id = %(account)s) AS t
   JOIN bodies AS b ON b.id = t.body_id LIMIT 1
 """)
 
@@ -59,11 +57,8 @@ class PostgresDepartures(SqlStore):
         }
 
     @returns_deferred
-    async def find_body(
-        self, account: AccountId, body: BodyId, email: EmailId, mailboxes: Collection[MailboxId] | None = None
-    ) -> RemovedBody | None:
-        among = None if mailboxes is None else format_integers(mailboxes)
-        asked = {"account": account, "body": body, "email": email, "mailboxes": among}
+    async def find_body(self, account: AccountId, body: BodyId, email: EmailId) -> RemovedBody | None:
+        asked = {"account": account, "body": body, "email": email}
         rows = await self._database.fetch(_FIND_BODY, asked)
         for trace, *ref in rows:
             return RemovedBody(bytes(trace), make_body_ref(tuple(ref)))

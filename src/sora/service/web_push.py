@@ -43,8 +43,12 @@ def make_web_push_job(
     # Only servers with JMAP need these modules.
     from sora.front.http.jmap.account_states import list_states, write_object_states
 
+    key = TokenSigningKey(store.accounts)
     views = AccountViews(
-        store.mailboxes, MailboxStateCache(store.mailboxes, store.feed), MessageReader(store.messages, storage.bodies)
+        store.mailboxes,
+        MailboxStateCache(store.mailboxes, store.feed),
+        MessageReader(store.messages, storage.bodies),
+        find_key=key.get_key,
     )
 
     async def read_states(account: AccountId) -> dict[str, str]:
@@ -53,7 +57,7 @@ def make_web_push_job(
 
     client = PushServiceClient(
         reactor,
-        partial(read_application_key, TokenSigningKey(store.accounts)),
+        partial(read_application_key, key),
         make_destinations(configuration),
         contact=section.contact or f"mailto:postmaster@{hostname}",
         now=time.time,

@@ -26,8 +26,16 @@ class UploadedBlob:
 class UploadedBlobs(Protocol):
     """Uploaded blobs, which expire after some time."""
 
-    def add(self, account: AccountId, blob: UploadedBlob, *, lasts: float, size_max: int) -> "Deferred[None]":
-        """Store a blob for `lasts` seconds. Raises `LimitReached` if the account would exceed `size_max` octets."""
+    def add(
+        self, account: AccountId, blob: UploadedBlob, *, lasts: float, size_max: int, size_min: int = 0
+    ) -> "Deferred[None]":
+        """Store a blob for `lasts` seconds. Raises `LimitReached` if the account would exceed `size_max` octets.
+
+        A smaller blob counts as `size_min` octets.
+        """
+
+    def remove(self, account: AccountId, id: str) -> "Deferred[None]":
+        """Remove a blob of an account if it exists."""
 
     def find(self, account: AccountId, id: str) -> "Deferred[UploadedBlob | None]":
         """Return a blob of an account unless it has expired, or None."""

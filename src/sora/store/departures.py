@@ -1,6 +1,6 @@
 """The storage interface for messages that have left their mailboxes and are still remembered."""
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Protocol
 
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ModSeq
@@ -42,10 +42,5 @@ class Departures(Protocol):
         Mailboxes of other accounts, and those without any remembered messages, are absent.
         """
 
-    def find_body(
-        self, account: AccountId, body: BodyId, email: EmailId, mailboxes: Collection[MailboxId] | None = None
-    ) -> "Deferred[RemovedBody | None]":
-        """Return the trace header and body of a message that left a mailbox; None if it is not remembered.
-
-        `mailboxes`: those that it may have left; None: all of the account.
-        """
+    def find_body(self, account: AccountId, body: BodyId, email: EmailId) -> "Deferred[RemovedBody | None]":
+        """Return the trace header and body of a message that left a mailbox; None if it is not remembered."""

@@ -5,6 +5,7 @@ ends the connection after a violation of the protocol.
 """
 
 from base64 import b64decode, b64encode
+from collections import deque
 from hashlib import sha1
 from typing import Final
 
@@ -15,6 +16,8 @@ from wsproto.frame_protocol import CloseReason
 
 VERSION: Final = "13"
 _KEY_OCTETS: Final = 16
+_OUTPUT_SIZE: Final = 262_144
+"""Octets above which no further frame is joined to one piece of output."""
 _GUID: Final = b"258EAFA5-E914-47DA-95CA-C5AB0DC85B11"
 
 
@@ -49,7 +52,9 @@ class WebSocketFrames:
         self._connection = Connection(SERVER)
         self._parts: list[str] = []
         self._size = 0
-        self._output: list[bytes] = []
+        self._output: deque[bytes] = deque()
+        self.waiting_octets = 0
+        """Octets that `take_output` has not returned yet."""
 
     @property
     def is_open(self) -> bool:
@@ -60,11 +65,6 @@ class WebSocketFrames:
     def held_characters(self) -> int:
         """Characters of the incomplete message."""
         return min(self._size, self._message_max)
-
-    @property
-    def waiting_octets(self) -> int:
-        """Octets that `take_output` would return."""
-        return sum(map(len, self._output))
 
     def feed(self, data: bytes) -> list[ReceivedText]:
         """Process octets of the client, and return the messages that they complete."""
@@ -102,9 +102,9 @@ class WebSocketFrames:
         self._size = 0
         return ReceivedText(text)
 
-    def send_text(self, text: str) -> None:
-        """Send a message."""
-        self._send(TextMessage(text))
+    def send_text(self, text: str, *, is_last: bool = True) -> None:
+        """Send a message, or one of its fragments."""
+        self._send(TextMessage(text, message_finished=is_last))
 
     def ping(self) -> None:
         """Ask the client for a sign of life."""
@@ -119,8 +119,13 @@ class WebSocketFrames:
             isinstance(event, CloseConnection) and self._connection.state is ConnectionState.REMOTE_CLOSING
         ):
             self._output.append(bytes(self._connection.send(event)))
+            self.waiting_octets += len(self._output[-1])
 
     def take_output(self) -> bytes:
-        """Return the octets that must be sent to the client now."""
-        output, self._output = b"".join(self._output), []
-        return output
+        """Return the next octets for the client; empty if there are none."""
+        taken, size = [], 0
+        while self._output and size < _OUTPUT_SIZE:
+            taken.append(self._output.popleft())
+            size += len(taken[-1])
+        self.waiting_octets -= size
+        return b"".join(taken)

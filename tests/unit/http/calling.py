@@ -66,6 +66,8 @@ def request(
     """Write a request; a body that is not octets is sent as JSON."""
     sent = body if isinstance(body, bytes) else b"" if body is None else json.dumps(body).encode()
     told = {"Host": "x", **({} if key is None else {"Authorization": f"Bearer {key}"}), **(headers or {})}
+    if body is not None and not isinstance(body, bytes):
+        told.setdefault("Content-Type", "application/json")
     if sent:
         told["Content-Length"] = str(len(sent))
     lines = [f"{method} {path} HTTP/1.1", *(f"{name}: {value}" for name, value in told.items()), "", ""]

@@ -41,7 +41,9 @@ class JmapTestCase(UserApiTestCase):
         services, store, objects = self.services, self.store, MemoryObjects(self.clock)
         self.jmap = JmapServices(
             user=services,
-            views=AccountViews(store.mailboxes, services.live, services.reader),
+            views=AccountViews(
+                store.mailboxes, services.live, services.reader, find_key=services.sessions.get_signing_key
+            ),
             departures=store.departures,
             object_changes=store.object_changes,
             identities=store.identities,

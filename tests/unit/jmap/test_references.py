@@ -1,5 +1,7 @@
 """Results of earlier calls stand where later ones refer to them (RFC 8620 3.7)."""
 
+from typing import Any
+
 from twisted.trial import unittest
 
 from sora.jmap.errors import MethodError
@@ -22,14 +24,23 @@ class ReferenceTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(evaluate_path(value, path), found, path)
 
-    def test_results_that_are_repeated_again_and_again_are_bounded(self) -> None:
-        resolver, responses = ReferenceResolver(10_000), [MethodCall("Core/echo", {"a": "x" * 100}, "0")]
+    def resolve(self, result: dict[str, Any], path: str, count: int) -> dict[str, Any]:
+        """Return the arguments of a call with so many references to one result."""
+        arguments = {f"#{number}": {"resultOf": "0", "name": "Core/echo", "path": path} for number in range(count)}
+        resolver = ReferenceResolver([MethodCall("Core/echo", arguments, "1")], 10_000)
+        resolver.add_response(MethodCall("Core/echo", result, "0"))
+        return resolver.resolve(arguments)
 
-        def double() -> None:
-            for number in range(1, 60):
-                reference = {"resultOf": str(number - 1), "name": "Core/echo", "path": ""}
-                arguments = resolver.resolve({"#a": reference, "#b": reference}, responses)
-                responses.append(MethodCall("Core/echo", arguments, str(number)))
+    def test_a_result_that_is_repeated_often_is_refused(self) -> None:
+        for result in ({"a": "x" * 1_000}, {"a": [0] * 30}):
+            self.assertEqual(self.resolve(result, "", 2), {"0": result, "1": result})
+            self.assertEqual(self.assertRaises(MethodError, self.resolve, result, "", 20).type, "requestTooLarge")
 
-        self.assertEqual(self.assertRaises(MethodError, double).type, "requestTooLarge")
-        self.assertLess(len(responses), 10)
+    def test_values_on_the_way_to_an_empty_result_count(self) -> None:
+        result: dict[str, Any] = {"a": [[]] * 100}
+        self.assertEqual(self.resolve(result, "/a/*/*", 1), {"0": []})
+        self.assertEqual(self.assertRaises(MethodError, self.resolve, result, "/a/*/*", 9).type, "requestTooLarge")
+
+    def test_a_path_that_is_deeper_than_any_result_is_refused(self) -> None:
+        error = self.assertRaises(MethodError, self.resolve, {"a": []}, "/a" + "/*" * 200, 1)
+        self.assertEqual(error.type, "invalidResultReference")

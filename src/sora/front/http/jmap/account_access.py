@@ -22,7 +22,7 @@ from sora.front.http.user.passwords import (
     list_app_passwords,
     revoke_app_password,
 )
-from sora.front.http.user.signing_in import OneSession, Session, end_session, list_sessions
+from sora.front.http.user.signing_in import OneSession, Session, check_may_end_others, end_session, list_sessions
 from sora.jmap.arguments import argument, read_boolean, read_id, read_string, write_moment
 from sora.jmap.errors import invalid_arguments
 from sora.jmap.object_ids import ObjectKind, write_id
@@ -113,6 +113,8 @@ class SignIns(ObjectType):
 
     async def set_objects(self, context: JmapContext, command: Any) -> Any:
         """Answer SignIn/set."""
+        if command.destroy_others:
+            check_may_end_others(context.user)
         return await _SignInSetter(self, context, command).run()
 
 

@@ -1,7 +1,7 @@
 """Follows the states of accounts (RFC 8620 7.1): once for each account, however many clients listen."""
 
-from collections.abc import Awaitable, Callable, Hashable, Mapping
-from typing import Any, Final, Self
+from collections.abc import Callable, Hashable, Mapping
+from typing import Final, Self
 from weakref import WeakKeyDictionary
 
 from twisted.internet.defer import CancelledError, Deferred
@@ -32,6 +32,8 @@ GATHER_TIME: Final = 0.05
 """Seconds between two readings of the states, so that changes at nearly the same time are reported together."""
 RETRY_TIME: Final = 1.0
 """Seconds until states are read again after a failure."""
+SIGN_IN_CHECK_INTERVAL: Final = 25.0
+"""Seconds after which the sign-in of a connection is checked even if it neither asks nor is told anything."""
 States = dict[str, str]
 """State strings by type. Those of accounts that others share have the id of the account and a slash before the type."""
 _ACCESS: Final = "access"
@@ -214,18 +216,15 @@ class AccountFollower:
 class StateListener:
     """A connection that reports states to a client. It counts as a connection of its account while it is open."""
 
-    def __init__(
-        self, followers: dict[AccountId, AccountFollower], context: JmapContext, verify: Callable[[], Awaitable[Any]]
-    ) -> None:
-        """`verify` raises `AuthenticationFailed` if the client has lost access."""
+    def __init__(self, followers: dict[AccountId, AccountFollower], context: JmapContext) -> None:
         self._followers = followers
         self._context = context
-        self._verify = verify
         self._services = context.services.user
         self._known: States = {}
         """The states that were reported to the client."""
         self._wake_signal: aio.SharedResult[None] = aio.SharedResult()
-        self._is_account_changed = False
+        self._next_check = 0.0
+        """When `wait` must check the sign-in."""
         self.is_ended = False
         """Whether the client must connect again."""
         self._connected_at = self._services.clock.seconds()
@@ -264,11 +263,18 @@ class StateListener:
         self._services.gate.release_connection(self._person, self.peer)
 
     async def wait_for_states(self) -> None:
-        """Wait until the present states are known."""
+        """Wait until the present states are known. Raises `AuthenticationFailed`."""
         while not (self.follower.states or self.is_ended):
             await self._wake_signal.wait()
             self._wake_signal = aio.SharedResult()
+        # The sign-in may have ended before the follower heard of the account's changes.
+        await self.confirm_sign_in()
         self._known = self.follower.states
+
+    async def confirm_sign_in(self) -> None:
+        """Raise `AuthenticationFailed` if the client has lost access, or an error of the store if that is unknown."""
+        self._next_check = self._services.clock.seconds() + SIGN_IN_CHECK_INTERVAL
+        await self._context.user.confirm_sign_in()
 
     @property
     def duration(self) -> float:
@@ -294,24 +300,28 @@ class StateListener:
     def _recheck_sign_in(self) -> None:
         # After a reload of the configuration, only this code clears the sessions that this connection uses.
         self._services.sessions.forget_account(self.account)
-        self._is_account_changed = True
+        self._next_check = 0.0
         self.wake()
 
     async def wait(self, seconds: float) -> bool:
         """Wait for news, and return False if there are none within some seconds. Raises `AuthenticationFailed`."""
+        if self._services.clock.seconds() >= self._next_check:
+            await self.confirm_sign_in()
         try:
             await aio.timeout(self._wake_signal.wait(), seconds, self._services.clock, TimeoutError)
         except TimeoutError:
-            await self._verify()
+            await self.confirm_sign_in()
             return False
         self._wake_signal = aio.SharedResult()
-        if self._is_account_changed:
-            self._is_account_changed = False
-            await self._verify()
         return True
 
-    def take_changes(self, types: frozenset[str] | None) -> States:
-        """Return the states of some types that the client was not told yet; None: of all types."""
+    async def take_changes(self, types: frozenset[str] | None) -> States:
+        """Return the states of some types that the client was not told yet; None: of all types.
+
+        Raises `AuthenticationFailed`.
+        """
+        if self.follower.states is not self._known:
+            await self.confirm_sign_in()
         known, states = self._known, self.follower.states
         if states is known:
             return {}

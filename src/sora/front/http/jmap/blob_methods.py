@@ -14,9 +14,10 @@ from sora.front.http.jmap.blobs import DEFAULT_MEDIA_TYPE, choose_media_type, re
 from sora.front.http.jmap.context import BLOB, CORE, MAIL, JmapContext, JmapMethod
 from sora.front.http.jmap.error_mapping import make_set_error
 from sora.front.http.jmap.objects import SetResult, check_count, check_create
-from sora.jmap.arguments import argument, read_id, read_ids, read_objects, read_strings, read_unsigned
+from sora.jmap.arguments import argument, read_id, read_ids, read_names, read_objects, read_unsigned
 from sora.jmap.blob_data import DEFAULT_PROPERTIES, check_blob_properties, read_new_blob, show_blob
 from sora.jmap.errors import MethodError, SetError
+from sora.jmap.json_text import measure_json
 from sora.jmap.object_ids import ObjectKind, read_blob_id, write_id
 from sora.mail.account_view import EmailCopy
 
@@ -64,7 +65,7 @@ async def _upload_blob(context: JmapContext, value: Mapping[str, Any]) -> dict[s
         if sum(map(len, joined)) > size_max:
             raise SetError("tooLarge", f"a blob may have {size_max} octets", maxSize=size_max)
     media_type = choose_media_type(media_type)
-    blob = await context.services.blobs.store_blob(context.user.account, b"".join(joined), media_type)
+    blob = await context.store_blob(b"".join(joined), media_type)
     return {"id": blob.id, "type": media_type, "size": blob.size}
 
 
@@ -74,7 +75,7 @@ class GetBlobs:
 
     account_id: str = argument(read_id)
     ids: tuple[str, ...] = argument(read_ids)
-    properties: tuple[str, ...] = argument(read_strings, DEFAULT_PROPERTIES)
+    properties: tuple[str, ...] = argument(read_names, DEFAULT_PROPERTIES)
     offset: int = argument(read_unsigned, 0)
     length: int | None = argument(read_unsigned, None)
 
@@ -93,12 +94,10 @@ async def get_blobs(context: JmapContext, command: GetBlobs) -> dict[str, Any]:
             not_found.append(id)
             continue
         if any(name.startswith("data") for name in command.properties):
-            room -= len(data[command.offset :][: command.length])
+            room -= len(memoryview(data)[command.offset :][: command.length])
             if room < 0:
                 raise MethodError("requestTooLarge", f"more than {size_max} octets: use downloadUrl")
-        shown = await context.services.user.run_parsing(
-            show_blob, data, command.properties, command.offset, command.length
-        )
+        shown = await context.show_content(show_blob, data, command.properties, command.offset, command.length)
         found.append({"id": id, **shown})
     return {"accountId": context.account_id, "list": found, "notFound": not_found}
 
@@ -108,7 +107,7 @@ class LookUpBlobs:
     """The arguments of Blob/lookup."""
 
     account_id: str = argument(read_id)
-    type_names: tuple[str, ...] = argument(read_strings)
+    type_names: tuple[str, ...] = argument(read_names)
     ids: tuple[str, ...] = argument(read_ids)
 
 
@@ -122,8 +121,9 @@ async def look_up_blobs(context: JmapContext, command: LookUpBlobs) -> dict[str,
     copies = await _find_emails(context, ids)
     found = []
     for id in ids:
-        matched: dict[str, dict[str, None]] = {name: {} for name in dict.fromkeys(command.type_names)}
-        for copy in copies.get(id, ()):
+        matched: dict[str, dict[str, None]] = {name: {} for name in command.type_names}
+        await context.budget.spend_work(50 * len(copies.get(id, ())))
+        async for copy in context.budget.iterate(copies.get(id, ())):
             columns = copy.mailbox.columns
             numbers = {
                 "Email": write_id(ObjectKind.EMAIL, columns.emails[copy.place]),
@@ -133,6 +133,7 @@ async def look_up_blobs(context: JmapContext, command: LookUpBlobs) -> dict[str,
             for name, ids_found in matched.items():
                 ids_found[numbers[name]] = None
         found.append({"id": id, "matchedIds": {name: list(matched_ids) for name, matched_ids in matched.items()}})
+        context.budget.answer.spend(measure_json(found[-1], context.budget.answer.left))
     return {"accountId": context.account_id, "list": found}
 
 
@@ -140,7 +141,10 @@ async def _find_emails(context: JmapContext, ids: Sequence[str]) -> dict[str, li
     """Return the messages that blobs belong to."""
     view = await context.get_view()
     sources = {id: source for id in ids if (source := read_blob_id(id)) is not None and not source.upload}
-    copies = {source.email: view.find_email(source.email) for source in sources.values()}
+    copies = {
+        email: await context.find_copies(view, ObjectKind.EMAIL, email)
+        for email in {source.email for source in sources.values()}
+    }
     by_mailbox: defaultdict[MailboxId, dict[int, int]] = defaultdict(dict)
     for email, found in copies.items():
         for copy in found[:1]:
@@ -167,20 +171,28 @@ async def copy_blobs(context: JmapContext, command: CopyBlobs) -> dict[str, Any]
     source = await context.enter_other(command.from_account_id)
     copied, not_copied = {}, {}
     for id in command.blob_ids:
-        known = context.resolve_ids([id])[0]
-        data = await read_blob(source, known)
-        if data is None:
-            not_copied[id] = SetError("notFound", "there is no such blob").to_json()
-        elif source is context or await read_blob(context, known) is not None:
-            copied[id] = known
-        else:
-            copied[id] = (await context.services.blobs.store_blob(context.user.account, data, DEFAULT_MEDIA_TYPE)).id
+        try:
+            copied[id] = await _copy_blob(source, context, context.resolve_ids([id])[0])
+        except SetError as error:
+            not_copied[id] = error.to_json()
+        except SoraError as error:
+            not_copied[id] = make_set_error(error).to_json()
     return {
         "fromAccountId": source.account_id,
         "accountId": context.account_id,
         "copied": copied or None,
         "notCopied": not_copied or None,
     }
+
+
+async def _copy_blob(source: JmapContext, target: JmapContext, id: str) -> str:
+    """Return the id of a blob in another account. Raises `SetError`, `SoraError`."""
+    data = await read_blob(source, id)
+    if data is None:
+        raise SetError("notFound", "there is no such blob")
+    if source is target or await read_blob(target, id) is not None:
+        return id
+    return (await target.store_blob(data, DEFAULT_MEDIA_TYPE)).id
 
 
 METHODS: Final = (

@@ -6,7 +6,7 @@ from sora.core.errors import BodyUnavailable
 from sora.core.ids import BodyId, EmailId
 from sora.front.http.jmap.context import JmapContext
 from sora.jmap.body_parts import decode_part
-from sora.jmap.object_ids import BlobSource, read_blob_id
+from sora.jmap.object_ids import BlobSource, ObjectKind, read_blob_id
 from sora.mail.account_view import EmailCopy
 from sora.mime.parse import parse_message
 from sora.store.model import BodyRef, FetchWant
@@ -26,8 +26,8 @@ def choose_media_type(text: str) -> str:
 async def read_blob(context: JmapContext, blob_id: str) -> bytes | None:
     """Return the octets of a blob; None if the account has no such blob. Raises `BudgetExceeded`.
 
-    Blobs of a removed message can be read while it can be restored, because clients destroy a draft and then name its
-    attachments in the next one.
+    The owner can read blobs of a removed message while it can be restored, because clients destroy a draft and then
+    name its attachments in the next one.
     """
     await context.budget.pause()
     source = read_blob_id(blob_id)
@@ -67,14 +67,14 @@ async def _read_script(context: JmapContext, hash: bytes) -> bytes | None:
 
 async def _read_message(context: JmapContext, source: BlobSource) -> bytes | None:
     view = await context.get_view()
-    for copy in view.find_email(source.email)[:1]:
+    for copy in (await context.find_copies(view, ObjectKind.EMAIL, source.email))[:1]:
         data = await read_copy(context, copy, BodyId(source.body))
         if data is not None:
             return data
-    readable = [id for id, box in view.mailboxes.items() if box.is_readable] if view.is_shared else None
-    removed = await context.services.departures.find_body(
-        context.account, BodyId(source.body), EmailId(source.email), readable
-    )
+    if view.is_shared:
+        # The message may have left its mailbox before that was shared.
+        return None
+    removed = await context.services.departures.find_body(context.account, BodyId(source.body), EmailId(source.email))
     return None if removed is None else removed.trace + await read_body(context, removed.ref)
 
 

@@ -3,8 +3,8 @@
 Each cost is counted before it arises. Long work pauses, so that other connections continue.
 """
 
-from collections.abc import AsyncIterator, Iterable
-from typing import TypeVar
+from collections.abc import AsyncIterator, Callable, Iterable
+from typing import Final, TypeVar
 
 from twisted.internet.defer import DeferredLock
 from twisted.internet.interfaces import IReactorTime
@@ -15,6 +15,8 @@ from sora.core.limits import TURN_TIME_MAX
 from sora.jmap.limits import JmapLimits
 
 T = TypeVar("T")
+SMALL_ANSWER_MAX: Final = 1_000_000
+"""Octets of an answer that always has room in memory."""
 
 
 class BudgetExceeded(LimitReached):
@@ -32,20 +34,47 @@ class Allowance:
 
     def spend(self, amount: int) -> None:
         """Count a cost. Raises `BudgetExceeded`, and counts nothing then."""
-        if amount > self.left:
+        if amount > max(0, self.left):
             what = self._what.format(self._limit)
             raise BudgetExceeded(f"one request may {what} ({self._setting}); ask for less at a time")
         self.left -= amount
 
 
+class AnswerAllowance(Allowance):
+    """What is left for the answer. A large answer also needs room in the memory that all requests share."""
+
+    def __init__(self, limit: int, hold_memory: Callable[[int, int], None]) -> None:
+        """`hold_memory` takes the octets that were held, and those to hold now. It raises `Busy`."""
+        super().__init__(limit, "be answered with {} octets", "max_size_response")
+        self._hold_memory = hold_memory
+        self._held = 0
+
+    def spend(self, amount: int) -> None:
+        """Count octets. Raises `BudgetExceeded` and `Busy`."""
+        super().spend(amount)
+        used = self._limit - self.left
+        if used > max(self._held, SMALL_ANSWER_MAX):
+            self._hold_memory(self._held, used)
+            self._held = used
+
+    def reset(self, used: int) -> None:
+        """Count `used` octets instead of all that was counted, and release the memory beyond them."""
+        self.left = self._limit - used
+        if used < self._held:
+            self._hold_memory(self._held, used)
+            self._held = used
+
+
 class RequestBudget:
     """The limits of one request, and its pauses."""
 
-    def __init__(self, limits: JmapLimits, clock: IReactorTime, turns: DeferredLock) -> None:
+    def __init__(
+        self, limits: JmapLimits, clock: IReactorTime, turns: DeferredLock, hold_memory: Callable[[int, int], None]
+    ) -> None:
         """All requests of an account share `turns`: only one of them continues in each turn of the reactor."""
         self.reading = Allowance(limits.max_size_read, "read {} octets of messages and blobs", "max_size_read")
         self.storing = Allowance(limits.max_size_stored, "store {} octets", "max_size_stored")
-        self.answer = Allowance(limits.max_size_response, "be answered with {} octets", "max_size_response")
+        self.answer = AnswerAllowance(limits.max_size_response, hold_memory)
         self._work = Allowance(limits.max_steps_in_request, "take {} steps", "max_steps_in_request")
         self._clock = clock
         self._turns = turns

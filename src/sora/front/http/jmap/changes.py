@@ -14,7 +14,7 @@ from sora.front.http.jmap.objects import read_as_given
 from sora.front.http.jmap.threads import list_thread
 from sora.jmap.arguments import argument, read_boolean, read_id, read_string, read_unsigned
 from sora.jmap.errors import MethodError
-from sora.jmap.object_ids import ObjectKind, write_id
+from sora.jmap.object_ids import ObjectKind, write_id, write_ids
 from sora.jmap.states import (
     KnownMailbox,
     read_email_state,
@@ -22,7 +22,7 @@ from sora.jmap.states import (
     write_email_state,
     write_mailbox_state,
 )
-from sora.mail.account_changes import AccountChanges, ChangedKind, HistoryForgotten
+from sora.mail.account_changes import AccountChanges, ChangedKind, ChangeFinder, HistoryForgotten
 
 
 def _read_count(value: Any) -> int:
@@ -50,37 +50,37 @@ async def _find_changes(
     context: JmapContext, state: str, kind: ChangedKind, count_max: int | None = None
 ) -> AccountChanges:
     """Return the changes since a state. Raises `MethodError`."""
-    known = read_email_state(state)
+    known = read_email_state(state, (await context.get_view()).state_key)
     if known is None:
         raise cannot_calculate()
     view = await context.get_view_since({id: position for part in known for id, position in part.positions.items()})
     try:
-        return await context.services.changes.find(view, known, kind, count_max=count_max)
+        return await ChangeFinder(context.services.departures, context.budget.spend_work).find(
+            view, known, kind, count_max=count_max
+        )
     except HistoryForgotten:
         raise cannot_calculate() from None
 
 
-def _answer_changes(
+async def _answer_changes(
     context: JmapContext, command: GetChanges, changes: AccountChanges, kind: ObjectKind
 ) -> dict[str, Any]:
-    def write_ids(numbers: Sequence[int]) -> list[str]:
-        return [write_id(kind, number) for number in numbers]
-
+    view = await context.get_view()
     return {
         "accountId": context.account_id,
         "oldState": command.since_state,
-        "newState": write_email_state(changes.ranges),
+        "newState": write_email_state(changes.ranges, view.state_key),
         "hasMoreChanges": changes.has_more,
-        "created": write_ids(changes.created),
-        "updated": write_ids(changes.updated),
-        "destroyed": write_ids(changes.destroyed),
+        "created": write_ids(kind, changes.created),
+        "updated": write_ids(kind, changes.updated),
+        "destroyed": write_ids(kind, changes.destroyed),
     }
 
 
 async def get_email_changes(context: JmapContext, command: GetChanges) -> dict[str, Any]:
     """Answer Email/changes."""
     changes = await _find_changes(context, command.since_state, ChangedKind.EMAIL, command.max_changes)
-    return _answer_changes(context, command, changes, ObjectKind.EMAIL)
+    return await _answer_changes(context, command, changes, ObjectKind.EMAIL)
 
 
 async def get_thread_changes(context: JmapContext, command: GetChanges) -> dict[str, Any]:
@@ -89,7 +89,7 @@ async def get_thread_changes(context: JmapContext, command: GetChanges) -> dict[
     Threads with changed flags are included, because a message may have been hidden before.
     """
     changes = await _find_changes(context, command.since_state, ChangedKind.THREAD, command.max_changes)
-    return _answer_changes(context, command, changes, ObjectKind.THREAD)
+    return await _answer_changes(context, command, changes, ObjectKind.THREAD)
 
 
 async def get_mailbox_changes(context: JmapContext, command: GetChanges) -> dict[str, Any]:
@@ -97,13 +97,15 @@ async def get_mailbox_changes(context: JmapContext, command: GetChanges) -> dict
     known = read_mailbox_state(command.since_state)
     if known is None:
         raise cannot_calculate()
+    await context.budget.spend_work(100 * len(known))
     view = await context.get_view_since({id: mailbox.position for id, mailbox in known.items()})
     present = know_mailboxes(view)
     changed = sorted(id for id in known.keys() | present.keys() if known.get(id) != present.get(id))
     reported = changed[: command.max_changes]
     # The new state has the present state of these mailboxes, and the former state of the others.
-    state = {id: mailbox for id, mailbox in known.items() if id not in reported}
+    state = {id: known[id] for id in known.keys() - reported}
     state |= {id: present[id] for id in reported if id in present}
+    await context.budget.pause()
     updated = [id for id in reported if id in known and id in present]
     return {
         "accountId": context.account_id,
@@ -172,11 +174,14 @@ async def get_email_query_changes(context: JmapContext, command: GetEmailQueryCh
     touched = set(changes.all)
     if search.needs_threads:
         threads = await _find_changes(context, command.since_query_state, ChangedKind.THREAD)
-        touched.update(email for thread in threads.all for email in list_thread(view, thread))
+        for thread in threads.all:
+            touched.update(await list_thread(context, view, thread))
     emails = await find_emails(context, view, search)
+    await context.budget.spend_work(len(emails) + 10 * len(touched))
     added = [(index, write_id(ObjectKind.EMAIL, email)) for index, email in enumerate(emails) if email in touched]
-    removed = [write_id(ObjectKind.EMAIL, email) for email in sorted(touched)]
-    state = write_email_state(changes.ranges)
+    await context.budget.pause()
+    removed = write_ids(ObjectKind.EMAIL, sorted(touched))
+    state = write_email_state(changes.ranges, view.state_key)
     return answer_query_changes(context, command, state, removed, added, len(emails))
 
 

@@ -1,6 +1,7 @@
 """The services that JMAP methods use, and the context of one request, which its method calls share."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 from weakref import WeakValueDictionary
 
@@ -20,8 +21,7 @@ from sora.jmap.limits import JmapLimits, SendingLimits
 from sora.jmap.object_ids import ObjectKind, read_id, write_id
 from sora.jmap.requests import MethodCall
 from sora.jmap.web_push import ApplicationServerKey, PushDestinations
-from sora.mail.account_changes import ChangeFinder
-from sora.mail.account_view import AccountView, AccountViews
+from sora.mail.account_view import AccountView, AccountViews, EmailCopy
 from sora.mail.email_editor import EmailEditor
 from sora.mail.part_reader import BackgroundRunner
 from sora.mail.quota import QuotaUseCases
@@ -99,7 +99,12 @@ class JmapServices:
 
     def make_budget(self, account: AccountId) -> RequestBudget:
         """Return the budget for a new request of an account."""
-        return RequestBudget(self.limits, self.user.clock, self._turns.setdefault(account, DeferredLock()))
+        return RequestBudget(
+            self.limits,
+            self.user.clock,
+            self._turns.setdefault(account, DeferredLock()),
+            partial(self.user.sending_memory.hold, account),
+        )
 
     @property
     def tickets(self) -> ConnectionTickets:
@@ -111,11 +116,6 @@ class JmapServices:
     def editor(self) -> EmailEditor:
         """Changes Emails."""
         return EmailEditor(self.user.live, self.user.messages, self.user.changer)
-
-    @property
-    def changes(self) -> ChangeFinder:
-        """Finds what changed since a state."""
-        return ChangeFinder(self.departures)
 
 
 @attrs.define(kw_only=True)
@@ -206,9 +206,19 @@ class JmapContext:
     async def get_view_with(self, kind: ObjectKind, ids: Iterable[str]) -> AccountView:
         """Return the view; if it lacks one of these Emails or threads, it is read again from the database."""
         view = await self.get_view()
-        find = view.find_email if kind is ObjectKind.EMAIL else view.find_thread
-        numbers = [read_id(kind, id) for id in ids]
-        return view if all(number is None or find(number) for number in numbers) else await self._read_latest_view()
+        for number in {read_id(kind, id) for id in ids}:
+            if number is not None and not await self.find_copies(view, kind, number):
+                return await self._read_latest_view()
+        return view
+
+    async def find_copies(self, view: AccountView, kind: ObjectKind, number: int | None) -> list[EmailCopy]:
+        """Return the visible messages of an Email or a thread, and count the work. Raises `BudgetExceeded`."""
+        if number is None:
+            return []
+        by_thread = kind is ObjectKind.THREAD
+        copies = view.find_thread(number) if by_thread else view.find_email(number)
+        await self.budget.spend_work(view.measure_lookup(copies, by_thread=by_thread))
+        return copies
 
     async def get_view_since(self, known: Mapping[int, MailboxPosition]) -> AccountView:
         """Return the view; if a client knows a mailbox at a later position, it is read again from the database."""

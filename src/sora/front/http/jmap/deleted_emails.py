@@ -109,7 +109,7 @@ async def get_deleted_emails(context: JmapContext, command: GetObjects) -> dict[
     found = await _find_deleted_emails(context, command.ids)
     shown = {
         id: {name: value for name, value in _show_email(id, message).items() if name in property_names}
-        for id, message in found.items()
+        async for id, message in context.budget.iterate(found.items())
     }
     return answer_get(context, write_state(await context.get_view()), command.ids or (), shown)
 
@@ -174,7 +174,8 @@ async def _find_deleted_mailboxes(context: JmapContext) -> dict[str, FormerMailb
 async def get_deleted_mailboxes(context: JmapContext, command: GetObjects) -> dict[str, Any]:
     """Answer DeletedMailbox/get."""
     property_names = choose_properties(command.properties, MAILBOX_PROPERTIES)
-    shown = {}
+    check_count(context, command.ids or ())
+    shown, chosen = {}, frozenset(command.ids or ())
     for id, mailbox in (await _find_deleted_mailboxes(context)).items():
         properties = {
             "id": id,
@@ -184,13 +185,14 @@ async def get_deleted_mailboxes(context: JmapContext, command: GetObjects) -> di
             "deletedAt": write_moment(mailbox.at),
             "deletedBy": mailbox.by.address,
         }
-        if command.ids is None or id in command.ids:
+        if command.ids is None or id in chosen:
             shown[id] = {name: value for name, value in properties.items() if name in property_names}
     return answer_get(context, write_state(await context.get_view()), command.ids or (), shown)
 
 
 async def restore_deleted_mailboxes(context: JmapContext, command: RestoreObjects) -> dict[str, Any]:
     """Answer DeletedMailbox/restore: mailboxes return with the messages that were deleted with them."""
+    check_count(context, command.ids)
     found, names = await _find_deleted_mailboxes(context), dict[str, str]()
     for id in command.ids:
         if id in found:

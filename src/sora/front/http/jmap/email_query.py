@@ -4,8 +4,10 @@ Answers are kept, so that the next page of a list costs little, and hold until a
 """
 
 import sys
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from functools import partial
 from itertools import compress
+from operator import gt, le
 from typing import Any, Final, overload
 
 import attrs
@@ -34,7 +36,7 @@ from sora.jmap.email_filters import (
 from sora.jmap.errors import MethodError
 from sora.jmap.filters import Combination, FilterOperator, FilterProgram, SortComparator, parse_filter, parse_sort
 from sora.jmap.keywords import SYSTEM_KEYWORDS
-from sora.jmap.object_ids import ObjectKind, write_id
+from sora.jmap.object_ids import ObjectKind, write_id, write_ids
 from sora.jmap.object_ids import read_id as read_number
 from sora.mail.account_view import AccountView, MailboxView
 from sora.mailbox.view import SessionView
@@ -45,6 +47,10 @@ from sora.store.model import FetchWant
 NEWEST_FIRST: Final = SortComparator("receivedAt", is_ascending=False)
 _PAGE: Final = 200
 """Envelopes that are read in one turn to sort by them."""
+_MAILBOX_STEPS: Final = 50
+"""Steps of work for looking into a mailbox, beside those for its messages."""
+_STORED_STEPS: Final = 20
+"""Steps of work for a message whose text or structure is searched, or whose envelope is read."""
 
 
 @attrs.frozen
@@ -75,6 +81,24 @@ def parse_search(filter: Any, sort: Any, *, collapses_threads: bool) -> EmailSea
     return EmailSearch(parse_filter(filter, read_email_condition), comparators or (NEWEST_FIRST,), collapses_threads)
 
 
+@attrs.define
+class _OpenOperator:
+    """An operator, and the result of the operands that were evaluated so far."""
+
+    operator: FilterOperator
+    missing_count: int
+    emails: set[int]
+
+    def add_operand(self, emails: set[int]) -> None:
+        if self.operator is FilterOperator.AND:
+            self.emails = self.emails & emails
+        elif self.operator is FilterOperator.NOT:
+            self.emails = self.emails - emails
+        else:
+            self.emails |= emails
+        self.missing_count -= 1
+
+
 class _Evaluation:
     """Finds the Emails of one view that match a program."""
 
@@ -86,87 +110,112 @@ class _Evaluation:
 
     async def run(self) -> set[int]:
         """Return the Emails that match."""
-        everything = self._collect_visible(self._scope)
-        stack: list[set[int]] = []
-        for step in self._program:
-            if not isinstance(step, Combination):
-                stack.append(await self._find_matches(step))
-                continue
-            operands = [stack.pop() for _ in range(step.count)]
-            if step.operator is FilterOperator.AND:
-                stack.append(everything.intersection(*operands))
+        everything = await self._collect_visible(self._scope)
+        # Backwards, each operator precedes its operands, so that it needs one set however many they are.
+        operators = [_OpenOperator(FilterOperator.OR, 1, set())]
+        for step in reversed(self._program):
+            await self._context.budget.spend_work(len(everything) + len(self._view.mailboxes))
+            if isinstance(step, Combination):
+                start = set() if step.operator is FilterOperator.OR else everything
+                operators.append(_OpenOperator(step.operator, step.count, start))
             else:
-                either = set[int]().union(*operands)
-                stack.append(either if step.operator is FilterOperator.OR else everything - either)
-        return stack.pop()
+                operators[-1].add_operand(await self._find_matches(step))
+            while len(operators) > 1 and not operators[-1].missing_count:
+                finished = operators.pop()
+                operators[-1].add_operand(finished.emails)
+                await self._context.budget.pause()
+        return operators[0].emails
 
-    def _collect(
-        self, choose: "Callable[[MailboxView], Iterator[int]]", boxes: Sequence[MailboxView] | None = None
-    ) -> set[int]:
-        """Return the Emails at the positions that `choose` yields for each mailbox."""
-        found: set[int] = set()
+    async def scan(self, boxes: Iterable[MailboxView] | None = None, steps: int = 1) -> AsyncIterator[MailboxView]:
+        """Yield those of some mailboxes that have messages, and count `steps` for each message; None: of all."""
         for box in self._view.mailboxes.values() if boxes is None else boxes:
-            emails = box.columns.emails
-            found.update([emails[index] for index in choose(box)])
-        return found - {0}
+            if box.version.uids:
+                await self._context.budget.spend_work(_MAILBOX_STEPS + steps * len(box.version.uids))
+                yield box
 
-    def _collect_visible(self, boxes: Sequence[MailboxView] | None = None, *, lacking: int = 0) -> set[int]:
+    async def _collect(
+        self, choose: Callable[[MailboxView], Iterable[int]], boxes: Sequence[MailboxView] | None = None
+    ) -> set[int]:
+        """Return the Emails that `choose` yields for each mailbox."""
+        found: set[int] = set()
+        async for box in self.scan(boxes):
+            found.update(choose(box))
+        found.discard(0)
+        return found
+
+    async def _collect_visible(self, boxes: Sequence[MailboxView] | None = None, *, lacking: int = 0) -> set[int]:
         """Return the Emails that have a message which is not hidden, and lacks certain flags."""
-        chosen = self._view.mailboxes.values() if boxes is None else boxes
-        return set[int]().union(*(box.select_visible(box.columns.emails, lacking=lacking) for box in chosen)) - {0}
+        return await self._collect(lambda box: box.select_visible(box.columns.emails, lacking=lacking), boxes)
 
     async def _find_matches(self, condition: Any) -> set[int]:
         """Return the Emails that meet a condition, perhaps with some from mailboxes that are not searched."""
         match condition:
             case InMailboxes(mailboxes, is_within):
                 boxes = [box for id, box in self._view.mailboxes.items() if (id in mailboxes) is is_within]
-                return self._collect_visible(boxes)
+                return await self._collect_visible(boxes)
             case ReceivedSince(moment, is_later):
-                return self._compare("arrived", lambda arrived: (arrived >= moment) is is_later)
+                return await self._compare("arrived", moment, is_least=is_later)
             case HasSize(octets, is_least):
-                return self._compare("sizes", lambda size: (size >= octets) is is_least)
+                return await self._compare("sizes", octets, is_least=is_least)
             case HasKeyword(keyword, is_wanted):
-                having_it = self.find_keyword(keyword)
-                return having_it if is_wanted else self._collect_visible() - having_it
+                having_it = await self.find_keyword(keyword)
+                return having_it if is_wanted else await self._collect_visible() - having_it
             case ThreadHasKeyword(keyword, scope):
-                return self.find_thread_keyword(keyword, scope)
+                return await self.find_thread_keyword(keyword, scope)
             case HasAttachment(is_wanted):
                 return await self._find_attachments(is_wanted)
             case ContainsText(criteria):
                 return await self._find_text(criteria)
         raise MethodError("unsupportedFilter")
 
-    def _compare(self, column: str, matches: Callable[[int], bool]) -> set[int]:
+    async def _compare(self, column: str, bound: float, *, is_least: bool) -> set[int]:
+        """Return the Emails whose value in a column is at least `bound`, or less."""
+        matches = partial(le if is_least else gt, bound)
+
         def choose(box: MailboxView) -> Iterator[int]:
-            values = getattr(box.columns, column)
-            return (index for index in box.list_visible() if matches(values[index]))
+            values = box.select_visible(getattr(box.columns, column))
+            return compress(box.select_visible(box.columns.emails), map(matches, values))
 
-        return self._collect(choose, self._scope)
+        return await self._collect(choose, self._scope)
 
-    def find_keyword(self, keyword: str) -> set[int]:
+    async def find_keyword(self, keyword: str) -> set[int]:
         """Return the Emails with a keyword: `$seen` if all their messages have it, others if any message has it."""
         bit = SYSTEM_KEYWORDS.get(keyword)
         if bit is None:
-            return self._collect(lambda box: _list_having(box, keyword))
-        without = self._collect_visible(lacking=bit)
+            return await self._find_own_keyword(keyword)
         if keyword == "$seen":
-            return self._collect_visible() - without
-        return self._collect(lambda box: _list_flagged(box, bit))
+            return await self._collect_visible() - await self._collect_visible(lacking=bit)
+        return await self._collect(lambda box: _list_flagged(box, bit))
 
-    def find_thread_keyword(self, keyword: str, scope: str) -> set[int]:
+    async def _find_own_keyword(self, keyword: str) -> set[int]:
+        found: set[int] = set()
+        async for box in self.scan(steps=0):
+            version = box.version
+            await self._context.budget.spend_work(sum(map(len, version.keywords.values())))
+            async for uid, keywords in self._context.budget.iterate(list(version.keywords.items()), _STORED_STEPS):
+                if (
+                    keyword in map(str.lower, keywords)
+                    and (row := version.index(uid)) >= 0
+                    and not version.flags[row] & DELETED
+                ):
+                    found.add(box.columns.emails[row])
+        return found - {0}
+
+    async def find_thread_keyword(self, keyword: str, scope: str) -> set[int]:
         """Return the Emails of threads in which all Emails have a keyword, or some, or none."""
-        having_it = self.find_keyword(keyword)
-        threads = self.list_threads()
-        some = {threads[email] for email in having_it if email in threads}
+        having_it = await self.find_keyword(keyword)
+        threads = await self.list_threads()
+        await self._context.budget.spend_work(2 * len(threads))
         if scope == "all":
             lacking = {thread for email, thread in threads.items() if email not in having_it}
             return {email for email, thread in threads.items() if thread not in lacking}
+        some = {threads[email] for email in having_it if email in threads}
         return {email for email, thread in threads.items() if (thread in some) is (scope == "some")}
 
-    def list_threads(self) -> dict[int, int]:
+    async def list_threads(self) -> dict[int, int]:
         """Return the thread of each visible Email."""
         threads: dict[int, int] = {}
-        for box in self._view.mailboxes.values():
+        async for box in self.scan():
             columns = box.columns
             threads.update(zip(box.select_visible(columns.emails), box.select_visible(columns.threads), strict=True))
         threads.pop(0, None)
@@ -174,17 +223,19 @@ class _Evaluation:
 
     async def _find_attachments(self, is_wanted: bool) -> set[int]:
         found: set[int] = set()
-        for box in self._scope:
-            uids = [box.version.uids[row] for row in box.list_visible()]
+        async for box in self.scan(self._scope, _STORED_STEPS):
+            uids = list(box.select_visible(box.version.uids))
             reader = self._context.services.user.reader
             async for page in reader.read_columns(box.row.id, uids, FetchWant.STRUCTURE, page=_PAGE):
                 for uid, structure in zip(page.uids, page.structures, strict=True):
+                    await self._context.budget.pause()
                     if has_attachment(structure) is is_wanted:
                         found.add(box.columns.emails[box.version.index(uid)])
         return found
 
     async def _find_text(self, criteria: SearchCriteria) -> set[int]:
-        services, boxes = self._context.services.user, {box.row.id: box for box in self._scope if box.version.uids}
+        services = self._context.services.user
+        boxes = {box.row.id: box async for box in self.scan(self._scope, _STORED_STEPS + len(criteria.steps))}
         uids_of: dict[MailboxId, Sequence[int]] = {}
         undecided = list(boxes)
         if len(boxes) > 1:
@@ -194,7 +245,7 @@ class _Evaluation:
         for id in undecided:
             uids_of[id] = await self._search_mailbox(boxes[id], criteria)
         found: set[int] = set()
-        for id, uids in uids_of.items():
+        async for id, uids in self._context.budget.iterate(uids_of.items()):
             box = boxes[id]
             places = [row for uid in uids if (row := box.version.index(uid)) >= 0]
             found.update(box.columns.emails[row] for row in places if not box.version.flags[row] & DELETED)
@@ -224,35 +275,27 @@ def _find_scope(view: AccountView, program: FilterProgram) -> list[MailboxView]:
 
 
 def _list_flagged(box: MailboxView, bit: int) -> Iterator[int]:
-    flags = box.version.flags
-    return (
-        index
-        for index in compress(range(len(flags)), flags.tobytes().translate(make_flag_table(bit)))
-        if not flags[index] & DELETED
-    )
-
-
-def _list_having(box: MailboxView, keyword: str) -> Iterator[int]:
-    version = box.version
-    for uid, keywords in version.keywords.items():
-        row = version.index(uid)
-        if row >= 0 and not version.flags[row] & DELETED and keyword in map(str.lower, keywords):
-            yield row
+    """Yield the Emails of visible messages with a system flag."""
+    has_flag = box.version.flags.tobytes().translate(make_flag_table(bit))
+    return compress(box.select_visible(box.columns.emails), box.select_visible(has_flag))
 
 
 class _Sorter:
     """Sorts Emails."""
 
-    def __init__(self, context: JmapContext, view: AccountView, evaluation: _Evaluation) -> None:
+    def __init__(self, context: JmapContext, evaluation: _Evaluation) -> None:
         self._context = context
-        self._view = view
         self._evaluation = evaluation
 
     async def sort(self, emails: set[int], comparators: Sequence[SortComparator]) -> list[int]:
         """Return Emails sorted by the comparators, then by arrival and id, so that pages never overlap."""
-        arrived = self._read_column("arrived", emails)
+        budget = self._context.budget
+        arrived = await self._read_column("arrived", emails)
         is_newest_first = not comparators[0].is_ascending
-        ordered = sorted(emails, key=lambda email: (arrived[email], email), reverse=is_newest_first)
+        await budget.spend_work(len(emails))
+        ordered = sorted(emails, reverse=is_newest_first)
+        await budget.spend_work(len(emails))
+        ordered.sort(key=arrived.__getitem__, reverse=is_newest_first)
         if len(comparators) == 1 and comparators[0].property == "receivedAt":
             return ordered
         texts = None
@@ -260,34 +303,35 @@ class _Sorter:
             if comparator.property == "receivedAt":
                 keys: dict[int, Any] = arrived
             elif comparator.property == "size":
-                keys = self._read_column("sizes", emails)
+                keys = await self._read_column("sizes", emails)
             elif comparator.keyword is not None:
-                keys = self._read_keyword(comparator.property, comparator.keyword, emails)
+                keys = await self._read_keyword(comparator.property, comparator.keyword, emails)
             else:
                 texts = texts or await self._read_envelopes(emails)
                 keys = {email: texts[email][comparator.property] for email in emails}
+            await budget.spend_work(3 * len(emails))
             ordered.sort(key=keys.__getitem__, reverse=not comparator.is_ascending)
         return ordered
 
-    def _read_column(self, name: str, emails: set[int]) -> dict[int, Any]:
+    async def _read_column(self, name: str, emails: set[int]) -> dict[int, Any]:
         found: dict[int, int] = {}
-        for box in self._view.mailboxes.values():
+        async for box in self._evaluation.scan():
             pairs = zip(box.columns.emails, getattr(box.columns, name), strict=True)
             found.update([pair for pair in pairs if pair[0] in emails])
         return found
 
-    def _read_keyword(self, property: str, keyword: str, emails: set[int]) -> dict[int, Any]:
+    async def _read_keyword(self, property: str, keyword: str, emails: set[int]) -> dict[int, Any]:
         if property == "hasKeyword":
-            having_it = self._evaluation.find_keyword(keyword)
+            having_it = await self._evaluation.find_keyword(keyword)
         else:
             scope = "all" if property.startswith("all") else "some"
-            having_it = self._evaluation.find_thread_keyword(keyword, scope)
+            having_it = await self._evaluation.find_thread_keyword(keyword, scope)
         return {email: email in having_it for email in emails}
 
     async def _read_envelopes(self, emails: set[int]) -> dict[int, dict[str, Any]]:
         """Return the sort keys that come from the header."""
         found: dict[int, dict[str, Any]] = {}
-        for box in self._view.mailboxes.values():
+        async for box in self._evaluation.scan():
             columns = box.columns
             places = [
                 at for at in box.list_visible() if columns.emails[at] in emails and columns.emails[at] not in found
@@ -297,6 +341,7 @@ class _Sorter:
                 box.row.id, uids, FetchWant.ENVELOPE, page=_PAGE
             ):
                 for uid, octets in zip(page.uids, page.envelopes, strict=True):
+                    await self._context.budget.spend_work(_STORED_STEPS)
                     row = box.version.index(uid)
                     found[columns.emails[row]] = _make_sort_keys(envelope.parse_envelope(octets), columns.arrived[row])
         missing = {"from": "", "to": "", "subject": "", "sentAt": 0.0}
@@ -324,7 +369,7 @@ def _find_only_mailbox(view: AccountView, search: EmailSearch) -> MailboxView | 
     return boxes[0] if len(boxes) == 1 else None
 
 
-async def find_emails(context: JmapContext, view: AccountView, search: EmailSearch) -> list[int]:
+async def find_emails(context: JmapContext, view: AccountView, search: EmailSearch) -> Sequence[int]:
     """Return the Emails that a query finds, in order."""
     kept = context.services.queries.find(view, search)
     if kept is not None:
@@ -332,11 +377,12 @@ async def find_emails(context: JmapContext, view: AccountView, search: EmailSear
     evaluation = _Evaluation(context, view, search.program)
     box = _find_only_mailbox(view, search)
     if box is None:
-        emails = await _Sorter(context, view, evaluation).sort(await evaluation.run(), search.sort)
+        emails = await _Sorter(context, evaluation).sort(await evaluation.run(), search.sort)
     else:
         emails = box.list_newest()
     if search.collapses_threads:
-        threads = evaluation.list_threads()
+        threads = await evaluation.list_threads()
+        await context.budget.spend_work(2 * len(emails))
         # The last one that is entered stays: the first one of each thread.
         first = {threads[email]: email for email in reversed(emails)}
         emails = [email for email in emails if first[threads[email]] == email]
@@ -364,8 +410,11 @@ class EmailIds(Sequence[str]):
             return EmailIds(self._emails[index])
         return write_id(ObjectKind.EMAIL, self._emails[index])
 
+    def __iter__(self) -> Iterator[str]:
+        return iter(write_ids(ObjectKind.EMAIL, self._emails))
+
     def __contains__(self, id: object) -> bool:
-        return isinstance(id, str) and read_number(ObjectKind.EMAIL, id) in self._emails
+        return isinstance(id, str) and (read_number(ObjectKind.EMAIL, id) or 0) in self._emails
 
     def index(self, id: str, start: int = 0, stop: int = sys.maxsize) -> int:
         """Return the index of an id, which must exist."""

@@ -3,39 +3,42 @@
 from collections import defaultdict
 from collections.abc import AsyncIterator, Iterable, Sequence
 from datetime import UTC, datetime
-from functools import lru_cache
 from typing import Any, Final
 
 import attrs
 
-from sora import aio
+from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import BodyUnavailable
 from sora.core.ids import MailboxId
-from sora.core.limits import TURN_TIME_MAX
 from sora.front.http.jmap.context import MAIL, JmapContext, JmapMethod
-from sora.front.http.jmap.objects import answer_get, check_count, write_state
+from sora.front.http.jmap.objects import answer_get, check_count, list_all_ids, write_state
 from sora.jmap.arguments import (
     argument,
     read_boolean,
     read_id,
     read_ids,
-    read_strings,
+    read_names,
     read_unsigned,
     write_moment,
 )
 from sora.jmap.body_parts import has_attachment
 from sora.jmap.email_properties import EmailSelection, select_properties, show_body, show_header
-from sora.jmap.errors import MethodError, invalid_arguments
+from sora.jmap.errors import MethodError
+from sora.jmap.json_text import measure_json
 from sora.jmap.keywords import merge_keywords, write_keywords
 from sora.jmap.object_ids import ObjectKind, write_id, write_message_blob_id
 from sora.jmap.object_ids import read_id as read_number
-from sora.mail.account_view import EmailCopy
+from sora.mail.account_view import AccountView, EmailCopy
 from sora.store.model import FetchWant
 
 _SHOWN_MAX: Final = 8_192
 """Octets of a header whose properties are remembered."""
-_show_again: Final = lru_cache(2_000)(show_header)
-"""Cached, because webmails request the same page every few seconds, and parsing headers takes the longest."""
+_SHOWN_SIZE_MAX: Final = 16 * 1_048_576
+"""Estimated octets of all remembered properties."""
+_shown_headers: Final = BoundedCache[tuple[bytes, EmailSelection], tuple[dict[str, Any], int, int]](
+    _SHOWN_SIZE_MAX, lambda kept: kept[2]
+)
+"""Properties with their size in an answer and in memory. Webmails request the same page every few seconds."""
 BODIES_SIZE_MAX: Final = 67_108_864
 """Octets of the messages whose parts one call shows."""
 
@@ -44,8 +47,8 @@ BODIES_SIZE_MAX: Final = 67_108_864
 class BodyArguments:
     """The arguments that choose properties of messages."""
 
-    properties: tuple[str, ...] | None = argument(read_strings, None)
-    body_properties: tuple[str, ...] | None = argument(read_strings, None)
+    properties: tuple[str, ...] | None = argument(read_names, None)
+    body_properties: tuple[str, ...] | None = argument(read_names, None)
     fetch_text_body_values: bool = argument(read_boolean, False)
     fetch_HTML_body_values: bool = argument(read_boolean, False)  # noqa: N815  the RFC's spelling
     fetch_all_body_values: bool = argument(read_boolean, False)
@@ -74,17 +77,17 @@ class GetEmails(BodyArguments):
 async def get_emails(context: JmapContext, command: GetEmails) -> dict[str, Any]:
     """Answer Email/get."""
     selection = command.select()
-    if command.ids is None:
-        raise invalid_arguments("ids is missing: there are too many Emails to return all", ["ids"])
-    ids = context.resolve_ids(command.ids)
+    ids = await list_all_ids(context, ObjectKind.EMAIL) if command.ids is None else context.resolve_ids(command.ids)
     check_count(context, ids)
     view = await context.get_view_with(ObjectKind.EMAIL, ids)
-    copies = {}
-    for id in ids:
-        number = read_number(ObjectKind.EMAIL, id)
-        if number is not None and (found := view.find_email(number)):
-            copies[id] = found
+    copies = await find_emails_by_ids(context, view, ids)
     return answer_get(context, write_state(view), ids, await show_emails(context, copies, selection))
+
+
+async def find_emails_by_ids(context: JmapContext, view: AccountView, ids: Iterable[str]) -> dict[str, list[EmailCopy]]:
+    """Return the messages of those Emails that exist. Raises `BudgetExceeded`."""
+    found = {id: await context.find_copies(view, ObjectKind.EMAIL, read_number(ObjectKind.EMAIL, id)) for id in ids}
+    return {id: copies for id, copies in found.items() if copies}
 
 
 async def show_emails(
@@ -92,7 +95,7 @@ async def show_emails(
 ) -> dict[str, dict[str, Any]]:
     """Return Emails as objects by their ids, without those that were removed meanwhile."""
     by_mailbox: defaultdict[MailboxId, dict[int, dict[str, Any]]] = defaultdict(dict)
-    for id, copies in emails.items():
+    async for id, copies in context.budget.iterate(emails.items()):
         by_mailbox[copies[0].mailbox.row.id][copies[0].uid] = _show_metadata(id, copies, selection)
     shown: dict[str, dict[str, Any]] = {}
     for mailbox, by_uid in by_mailbox.items():
@@ -131,8 +134,7 @@ class _MailboxDetails:
         self._mailbox = mailbox
         self._selection = selection
         self._shown = shown
-        self._began = self._services.clock.seconds()
-        """When other connections could last continue."""
+        self._passes = selection.passes
 
     async def read_emails(self) -> list[dict[str, Any]]:
         """Return the Emails that are still there."""
@@ -161,6 +163,7 @@ class _MailboxDetails:
         async for page in self._services.reader.read_columns(self._mailbox, sorted(self._shown), want):
             present += page.uids
             for index, uid in enumerate(page.uids):
+                await self._context.budget.pause()
                 email = self._shown[uid]
                 if "preview" in property_names:
                     email["preview"] = page.previews[index].decode("utf-8", "replace")
@@ -173,17 +176,24 @@ class _MailboxDetails:
                     email |= await self._show_header(block)
         self._keep_only(present)
         async for uid, raw in read_messages(self._context, self._mailbox, without_header):
-            self._shown[uid] |= await self._services.run_parsing(show_header, _cut_header(raw), self._selection)
+            self._shown[uid] |= await self._show_header(_cut_header(raw))
 
     async def _show_header(self, block: bytes) -> dict[str, Any]:
         """Return the requested header fields. Long headers are parsed in the background."""
-        if len(block) > _SHOWN_MAX:
-            return await self._services.run_parsing(show_header, block, self._selection)
-        clock = self._services.clock
-        if clock.seconds() - self._began > TURN_TIME_MAX:
-            await aio.sleep(clock, 0)
-            self._began = clock.seconds()
-        return _show_again(block, self._selection)
+        budget, selection = self._context.budget, self._selection
+        budget.reading.spend(len(block))
+        if len(block) * self._passes > _SHOWN_MAX:
+            return dict(await self._context.show_content(show_header, block, selection, passes=self._passes))
+        kept = _shown_headers.get((block, selection))
+        if kept is None:
+            shown = show_header(block, selection)
+            size = measure_json(shown, _SHOWN_SIZE_MAX)
+            # The key keeps the block and the selection alive.
+            key_size = len(block) + sum(300 + 2 * len(one.name) for one in (*selection.header, *selection.part_header))
+            kept = shown, size, key_size + 3 * size
+            _shown_headers.put((block, selection), kept)
+        budget.answer.spend(kept[1])
+        return kept[0]
 
     async def _read_bodies(self) -> None:
         """Read the places of the bodies, and the bodies if properties of their parts are requested."""
@@ -201,7 +211,9 @@ class _MailboxDetails:
             raise MethodError("requestTooLarge", f"the messages have more than {BODIES_SIZE_MAX} octets together")
         self._services.sending_memory.require(self._context.user.account, size)
         async for uid, raw in read_messages(self._context, self._mailbox, list(blobs)):
-            self._shown[uid] |= await self._services.run_parsing(show_body, raw, self._selection, blobs[uid])
+            self._shown[uid] |= await self._context.show_content(
+                show_body, raw, self._selection, blobs[uid], passes=self._passes
+            )
 
 
 async def read_messages(

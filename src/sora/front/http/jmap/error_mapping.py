@@ -14,6 +14,7 @@ from sora.sieve.parse import ScriptInvalid
 _METHOD_ERRORS: Final[tuple[tuple[type[errors.SoraError], str], ...]] = (
     (errors.CommitUnknown, "serverPartialFail"),
     (errors.NotPermitted, "forbidden"),
+    (errors.AuthenticationFailed, "forbidden"),
     (errors.OverQuota, "overQuota"),
     (errors.LimitReached, "requestTooLarge"),
 )

@@ -7,7 +7,7 @@ from urllib.parse import parse_qs
 
 import attrs
 
-from sora.core.errors import AuthenticationFailed
+from sora.core.errors import SoraError
 from sora.front.http.exchange import HttpAnswer
 from sora.front.http.jmap.account_states import StateListener, States, group_states
 from sora.front.http.operation_runner import encode_json
@@ -72,8 +72,9 @@ async def stream_events(
                         return
                 if not await listener.wait(options.ping or SILENCE_MAX):
                     yield silence
-                changed = listener.take_changes(options.types)
-    except AuthenticationFailed:
+                changed = await listener.take_changes(options.types)
+    except SoraError:
+        # The sign-in has ended or cannot be checked; the client learns which when it connects again.
         pass
 
 

@@ -44,10 +44,11 @@ class QueriedObjectType(ObjectType):
             raise cannot_calculate()
         touched = [*changes.created, *changes.updated, *changes.destroyed]
         ids = await self._find_ids(context, command)
-        added = [(index, id) for index, id in enumerate(ids) if id in touched]
+        changed = set(touched)
+        added = [(index, id) for index, id in enumerate(ids) if id in changed]
         return answer_query_changes(context, command, str(changes.state), touched, added, len(ids))
 
     async def _find_ids(self, context: JmapContext, command: Any) -> list[str]:
         """Return the ids of the objects that a query finds, in order. Raises `MethodError`."""
         objects = (await self.read_objects(context, None)).values()
-        return find_objects(command.filter, command.sort, objects, self.read_condition, self.sort_keys)
+        return await find_objects(context, command.filter, command.sort, objects, self.read_condition, self.sort_keys)

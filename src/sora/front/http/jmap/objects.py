@@ -3,7 +3,7 @@
 # ruff: noqa: RUF009  the calls declare attrs fields
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
@@ -14,17 +14,21 @@ from sora.jmap.arguments import (
     read_id,
     read_ids,
     read_integer,
+    read_names,
     read_objects,
     read_patches,
     read_string,
-    read_strings,
     read_unsigned,
 )
 from sora.jmap.errors import MethodError, SetError, invalid_arguments
 from sora.jmap.filters import ConditionReader, evaluate_filter, parse_filter, parse_sort
+from sora.jmap.object_ids import ObjectKind, write_ids
 from sora.jmap.states import read_email_state, write_email_state
 from sora.mail.account_view import AccountView
 from sora.mailbox.version import ID_MAX, KnownRange
+
+CONDITION_STEPS: Final = 10
+"""Steps of work for one condition or comparator and one object that is not a message."""
 
 
 @attrs.frozen
@@ -34,7 +38,7 @@ class GetObjects:
     account_id: str = argument(read_id)
     ids: tuple[str, ...] | None = argument(read_ids, None)
     """None: all objects of the type."""
-    properties: tuple[str, ...] | None = argument(read_strings, None)
+    properties: tuple[str, ...] | None = argument(read_names, None)
 
 
 def read_as_given(value: Any) -> Any:
@@ -80,7 +84,8 @@ SortKey = Callable[[Mapping[str, Any]], Any]
 """Returns the sort key of an object."""
 
 
-def find_objects(
+async def find_objects(
+    context: JmapContext,
     filter: Any,
     sort: Any,
     objects: Iterable[Mapping[str, Any]],
@@ -92,10 +97,14 @@ def find_objects(
     `read_condition` returns a function that tells whether an object matches.
     """
     program = parse_filter(filter, read_condition)
-    found = sorted(
-        (object for object in objects if evaluate_filter(program, object)), key=lambda object: str(object["id"])
-    )
+    found = [
+        object
+        async for object in context.budget.iterate(objects, CONDITION_STEPS * len(program))
+        if evaluate_filter(program, object)
+    ]
+    found.sort(key=lambda object: str(object["id"]))
     for comparator in reversed(parse_sort(sort, tuple(sort_keys))):
+        await context.budget.spend_work(CONDITION_STEPS * len(found))
         found.sort(key=sort_keys[comparator.property], reverse=not comparator.is_ascending)
     return [object["id"] for object in found]
 
@@ -157,14 +166,14 @@ def check_state(view: AccountView, state: str | None) -> None:
     """Raise `MethodError` if a client expects another state of Emails than the present one."""
     if state is None:
         return
-    known = read_email_state(state)
+    known = read_email_state(state, view.state_key)
     if known is None or any(part.positions != view.positions for part in known):
         raise MethodError("stateMismatch", "the account has changed")
 
 
 def write_state(view: AccountView) -> str:
     """Return the state of the types Email and Thread."""
-    return write_email_state([KnownRange(ID_MAX, view.positions)])
+    return write_email_state([KnownRange(ID_MAX, view.positions)], view.state_key)
 
 
 def choose_properties(names: Sequence[str] | None, known_names: Sequence[str]) -> frozenset[str]:
@@ -182,6 +191,18 @@ def check_count(context: JmapContext, ids: Sequence[str]) -> None:
     """Raise `MethodError` if a /get asks for too many objects."""
     if len(ids) > context.services.limits.max_objects_in_get:
         raise MethodError("requestTooLarge", f"more than {context.services.limits.max_objects_in_get} ids")
+
+
+async def list_all_ids(context: JmapContext, kind: ObjectKind) -> list[str]:
+    """Return the ids of all Emails or threads, for a /get without ids. Raises `MethodError` if they are too many."""
+    numbers: set[int] = set()
+    for box in (await context.get_view()).mailboxes.values():
+        await context.budget.spend_work(len(box.version.uids))
+        numbers.update(box.select_visible(box.columns.emails if kind is ObjectKind.EMAIL else box.columns.threads))
+        numbers.discard(0)
+        if len(numbers) > context.services.limits.max_objects_in_get:
+            raise MethodError("requestTooLarge", "there are too many objects to return all: name their ids")
+    return write_ids(kind, sorted(numbers))
 
 
 def answer_get(

@@ -60,8 +60,8 @@ class Principals(QueriedObjectType):
         sought = read_string(value)
         if name in ("type", "timeZone"):
             return lambda shown: bool(shown[name] == sought)
-        texts = _SOUGHT[name]
-        return lambda shown: any(fold_text(sought) in fold_text(shown[text] or "") for text in texts)
+        texts, folded = _SOUGHT[name], fold_text(sought)
+        return lambda shown: any(folded in fold_text(shown[text] or "") for text in texts)
 
 
 def _show_principal(id: str, principal: DomainPrincipal, domain: str, accounts: Mapping[str, JsonObject]) -> JsonObject:
@@ -76,7 +76,7 @@ def _show_principal(id: str, principal: DomainPrincipal, domain: str, accounts: 
         "email": None if principal.account is None else principal.identifier,
         "timeZone": None,
         "capabilities": {},
-        "accounts": {id: shown for id, shown in accounts.items() if id == account_id} or None,
+        "accounts": {account_id: accounts[account_id]} if account_id and account_id in accounts else None,
     }
 
 

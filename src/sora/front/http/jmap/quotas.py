@@ -144,7 +144,8 @@ def _read_condition(name: str, value: Any) -> Callable[[dict[str, Any]], bool]:
     """Return a function that tells whether a quota has a filter's property. Raises `KeyError`, `ValueError`."""
     text = read_string(value)
     if name == "name":
-        return lambda quota: fold_text(text) in fold_text(quota["name"])
+        sought = fold_text(text)
+        return lambda quota: sought in fold_text(quota["name"])
     if name == "type":
         return lambda quota: text in quota["types"]
     if name in ("scope", "resourceType"):
@@ -156,7 +157,7 @@ async def query_quotas(context: JmapContext, command: QueryObjects) -> dict[str,
     """Answer Quota/query."""
     present = await _read_own_quotas(context)
     objects = present.show(context).values()
-    ids = find_objects(command.filter, command.sort, objects, _read_condition, _SORT_KEYS)
+    ids = await find_objects(context, command.filter, command.sort, objects, _read_condition, _SORT_KEYS)
     return answer_query(context, command, ids, present.make_state())
 
 
@@ -164,7 +165,9 @@ async def get_quota_query_changes(context: JmapContext, command: GetQueryChanges
     """Answer Quota/queryChanges: each changed quota is removed, and added at its present position."""
     present = await _read_own_quotas(context)
     changed, _ = present.find_changed(command.since_query_state)
-    ids = find_objects(command.filter, command.sort, present.show(context).values(), _read_condition, _SORT_KEYS)
+    ids = await find_objects(
+        context, command.filter, command.sort, present.show(context).values(), _read_condition, _SORT_KEYS
+    )
     added = [(index, id) for index, id in enumerate(ids) if id in changed]
     return answer_query_changes(context, command, present.make_state(), changed, added, len(ids))
 

@@ -2,7 +2,8 @@
 
 import base64
 import binascii
-from collections.abc import Coroutine, Sequence
+from collections import deque
+from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
 from http import HTTPStatus
 from typing import Any, Final, TypeVar
@@ -24,6 +25,7 @@ from sora.front.http.cors import CorsPolicy
 from sora.front.http.exchange import HttpAnswer, HttpRequestData
 from sora.front.http.jmap.account_states import AccountFollower, StateListener
 from sora.front.http.jmap.blobs import choose_media_type, read_blob
+from sora.front.http.jmap.budget import SMALL_ANSWER_MAX
 from sora.front.http.jmap.context import JmapContext, JmapServices
 from sora.front.http.jmap.event_source import answer_events
 from sora.front.http.jmap.runner import MethodRunner
@@ -51,7 +53,8 @@ from sora.front.http.user.forwarded import identify_visitor
 from sora.front.http.user.reading import make_content_answer
 from sora.jmap.arguments import write_moment
 from sora.jmap.errors import MethodError, RequestError
-from sora.jmap.requests import JmapRequest, parse_request
+from sora.jmap.json_text import join_pieces, write_json_pieces
+from sora.jmap.requests import JmapRequest, make_size_error, parse_request
 
 T = TypeVar("T")
 PREFIXES: Final = ("/.well-known/jmap", "/jmap/")
@@ -135,7 +138,10 @@ class JmapResponder:
         return await self._run_in_turn(user, self._answer_user(request, user, path, query))
 
     async def _run_in_turn(self, user: SignedInCaller, work: Coroutine[Any, Any, T]) -> T:
-        """Run a request once the account has fewer simultaneous requests than its limit."""
+        """Run a request once the account has fewer simultaneous requests than its limit.
+
+        Every request passes here, by HTTP or WebSocket. Raises `AuthenticationFailed` if its sign-in has ended.
+        """
         slot = self._slots.setdefault(user.account, DeferredSemaphore(self._services.limits.max_concurrent_requests))
         try:
             await slot.acquire()
@@ -143,8 +149,10 @@ class JmapResponder:
             work.close()
             raise
         try:
+            await user.confirm_sign_in()
             return await aio.timeout(aio.start(work), OPERATION_TIMEOUT, user.services.clock, _make_timeout)
         finally:
+            work.close()
             slot.release()
             if slot.tokens == slot.limit:
                 self._slots.pop(user.account, None)
@@ -154,9 +162,9 @@ class JmapResponder:
         fields = make_handshake(request, is_origin_allowed=has_ticket or self._cors.allows_origin(request))
         context = JmapContext(user=user, services=self._services)
 
-        async def run_request(asked: JmapRequest) -> dict[str, Any]:
+        async def run_request(asked: JmapRequest, head: Mapping[str, Any]) -> deque[bytes]:
             own_context = JmapContext(user=user, services=self._services)
-            return await self._run_in_turn(user, self._run_calls(asked, request, own_context))
+            return await self._run_in_turn(user, self._run_calls(asked, request, own_context, head))
 
         listener = self._make_listener(context)
         listener.check_limits()
@@ -164,10 +172,7 @@ class JmapResponder:
         return HttpAnswer(HTTPStatus.SWITCHING_PROTOCOLS, headers=fields, converse=socket.converse)
 
     def _make_listener(self, context: JmapContext) -> StateListener:
-        user = context.user
-        return StateListener(
-            self._followers, context, lambda: user.services.sessions.confirm_holder(user.holder, peer=user.peer)
-        )
+        return StateListener(self._followers, context)
 
     async def _answer_user(self, request: HttpRequestData, user: SignedInCaller, path: str, query: str) -> HttpAnswer:
         context = JmapContext(user=user, services=self._services)
@@ -207,25 +212,35 @@ class JmapResponder:
         return HttpAnswer(HTTPStatus.OK, encode_json(shown))
 
     async def _answer_calls(self, request: HttpRequestData, context: JmapContext) -> HttpAnswer:
-        check_body_kept(request)
+        if request.headers.get("content-type", "").partition(";")[0].strip().lower() != "application/json":
+            # Browsers send other types to any site without asking it first.
+            raise RequestError("notJSON", "the Content-Type of the request is not application/json")
         limits = self._services.limits
+        if request.size > limits.max_size_request:
+            raise make_size_error(limits)
+        check_body_kept(request)
         if len(request.body) <= PARSED_INLINE_MAX:
             asked = parse_request(request.body, limits)
         else:
             asked = await self._services.background(parse_request, request.body, limits)
-        return HttpAnswer(HTTPStatus.OK, encode_json(await self._run_calls(asked, request, context)))
+        pieces = await self._run_calls(asked, request, context, {})
+        size = sum(map(len, pieces))
+        if size <= SMALL_ANSWER_MAX:
+            return HttpAnswer(HTTPStatus.OK, b"".join(pieces))
+        stream = self._services.user.sending_memory.send_pieces(context.user.account, pieces)
+        return HttpAnswer(HTTPStatus.OK, stream=stream, size=size)
 
-    async def _run_calls(self, asked: JmapRequest, request: HttpRequestData, context: JmapContext) -> dict[str, Any]:
-        """Run the method calls of a request, and return the response object."""
+    async def _run_calls(
+        self, asked: JmapRequest, request: HttpRequestData, context: JmapContext, head: Mapping[str, Any]
+    ) -> deque[bytes]:
+        """Run the method calls of a request, and return the response object in pieces; it begins with `head`."""
         context.created_ids.update(asked.created_ids or {})
         responses = await self._runner.run_calls(asked, context)
-        answer: dict[str, Any] = {
-            "methodResponses": [response.to_json() for response in responses],
-            "sessionState": (await self._show_session(request, context))["state"],
-        }
+        others = {**head, "sessionState": (await self._show_session(request, context))["state"]}
         if asked.created_ids is not None:
-            answer["createdIds"] = context.created_ids
-        return answer
+            others["createdIds"] = context.created_ids
+        text = b"".join([piece async for piece in context.budget.iterate(write_json_pieces(others))])
+        return join_pieces(_take_each([text.removesuffix(b"}"), b',"methodResponses":['], responses, [b"]}\n"]))
 
     async def _answer_upload(self, request: HttpRequestData, context: JmapContext, path: str) -> HttpAnswer:
         context = await _enter_account(context, path.removeprefix(UPLOAD_PATH).strip("/"))
@@ -235,7 +250,7 @@ class JmapResponder:
             return HttpAnswer(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, encode_json(problem.to_json()), CONTENT_TYPE)
         check_body_kept(request)
         media_type = choose_media_type(request.headers.get("content-type", ""))
-        blob = await self._services.blobs.store_blob(context.user.account, request.body, media_type)
+        blob = await context.store_blob(request.body, media_type)
         shown = {"accountId": context.account_id, "blobId": blob.id, "type": media_type, "size": blob.size}
         return HttpAnswer(HTTPStatus.CREATED, encode_json(shown))
 
@@ -294,6 +309,14 @@ async def _enter_account(context: JmapContext, account_id: str) -> JmapContext:
         return await context.enter_account(account_id)
     except MethodError:
         raise RequestProblem(HTTPStatus.NOT_FOUND, "there is no such account") from None
+
+
+def _take_each(*lists: list[bytes]) -> Iterator[bytes]:
+    """Yield the pieces of lists and remove them there, so that a large answer is not in memory twice."""
+    for pieces in lists:
+        pieces.reverse()
+        while pieces:
+            yield pieces.pop()
 
 
 def _is_jmap(request: HttpRequestData) -> bool:

@@ -11,18 +11,18 @@ import attrs
 from sora.core.errors import TooCostly
 from sora.core.ids import MailboxId
 from sora.front.http.jmap.context import MAIL, JmapContext, JmapMethod
-from sora.front.http.jmap.emails import BODIES_SIZE_MAX, read_messages, show_emails
+from sora.front.http.jmap.emails import BODIES_SIZE_MAX, find_emails_by_ids, read_messages, show_emails
 from sora.front.http.jmap.objects import check_count, read_as_given
 from sora.jmap.arguments import argument, read_id, read_ids
 from sora.jmap.email_filters import read_email_condition
 from sora.jmap.email_properties import select_properties
 from sora.jmap.filters import parse_filter
-from sora.jmap.object_ids import ObjectKind
-from sora.jmap.object_ids import read_id as read_number
-from sora.jmap.snippets import find_sought_texts, mark_subject, show_preview
+from sora.jmap.snippets import find_sought_texts, show_preview, show_subject
 from sora.mail.account_view import EmailCopy
 
 _SUBJECT: Final = select_properties(("id", "subject"), None)
+_SHORT_SUBJECT_MAX: Final = 300
+"""Octets of a subject that is marked at once."""
 
 
 @attrs.frozen
@@ -40,11 +40,7 @@ async def get_search_snippets(context: JmapContext, command: GetSearchSnippets) 
     check_count(context, ids)
     sought = find_sought_texts(parse_filter(command.filter, read_email_condition))
     view = await context.get_view()
-    copies: dict[str, EmailCopy] = {}
-    for id in ids:
-        number = read_number(ObjectKind.EMAIL, id)
-        if number is not None and (found := view.find_email(number)):
-            copies[id] = found[0]
+    copies = {id: found[0] for id, found in (await find_emails_by_ids(context, view, ids)).items()}
     subjects, previews = dict[str, Any](), dict[str, str | None]()
     if sought.subject:
         subjects = await show_emails(context, {id: [copy] for id, copy in copies.items()}, _SUBJECT)
@@ -53,7 +49,7 @@ async def get_search_snippets(context: JmapContext, command: GetSearchSnippets) 
     shown = [
         {
             "emailId": id,
-            "subject": mark_subject(subjects.get(id, {}).get("subject"), sought.subject),
+            "subject": await _mark_subject(context, subjects.get(id, {}).get("subject"), sought.subject),
             "preview": previews.get(id),
         }
         for id in copies
@@ -63,6 +59,17 @@ async def get_search_snippets(context: JmapContext, command: GetSearchSnippets) 
         "list": shown,
         "notFound": [id for id in ids if id not in copies] or None,
     }
+
+
+async def _mark_subject(context: JmapContext, subject: str | None, sought: frozenset[str]) -> str | None:
+    if not subject:
+        return None
+    data = subject.encode("utf-8", "replace")
+    if len(data) > _SHORT_SUBJECT_MAX:
+        marked: str | None = await context.show_content(show_subject, data, sought, passes=1 + len(sought))
+        return marked
+    await context.budget.pause()
+    return show_subject(data, sought)
 
 
 async def _read_previews(

@@ -64,7 +64,8 @@ def show_accounts(
             "maxMailboxesPerEmail": None,
             "maxMailboxDepth": MAILBOX_DEPTH_MAX,
             "maxSizeMailboxName": MAILBOX_NAME_MAX,
-            "maxSizeAttachmentsPerEmail": limits.max_size_upload,
+            # Base64 writes 57 octets as a line of 78; a hundredth is left for the text and the header.
+            "maxSizeAttachmentsPerEmail": limits.max_size_upload * 57 // 78 * 99 // 100,
             "emailQuerySortOptions": [*SORT_PROPERTIES, *KEYWORD_SORT_PROPERTIES],
             "mayCreateTopLevelMailbox": True,
         },

@@ -1,7 +1,8 @@
 """JMAP over WebSocket (RFC 8887): requests, their answers and new states on one connection."""
 
 import json
-from collections.abc import AsyncGenerator, Awaitable, Callable
+from collections import deque
+from collections.abc import AsyncGenerator, Awaitable, Callable, Mapping
 from http import HTTPStatus
 from typing import Any, Final
 from urllib.parse import urlsplit
@@ -12,7 +13,7 @@ from twisted.python.failure import Failure
 from wsproto.frame_protocol import CloseReason
 
 from sora import aio
-from sora.core.errors import AuthenticationFailed
+from sora.core.errors import AuthenticationFailed, SoraError
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.front.http.exchange import HttpRequestData, UpgradedConnection
 from sora.front.http.jmap.account_states import StateListener, group_states
@@ -22,7 +23,7 @@ from sora.front.http.operation_runner import encode_json, make_error_answer
 from sora.front.http.problem import RequestProblem
 from sora.jmap.errors import RequestError
 from sora.jmap.requests import JmapRequest, make_size_error
-from sora.jmap.websocket_messages import PushChoice, make_error, make_response, parse_message
+from sora.jmap.websocket_messages import PushChoice, make_error, make_response_head, parse_message
 from sora.wire.websocket import VERSION, InvalidKey, WebSocketFrames, make_accept_value
 
 SUBPROTOCOL: Final = "jmap"
@@ -32,8 +33,8 @@ PIECE_SIZE: Final = 4_096
 """The most octets in one read: small frames cost much more time than large ones."""
 ANSWERS_WAITING_MAX: Final = 1_048_576
 """Octets of unread answers, above which no more requests are read."""
-RequestRunner = Callable[[JmapRequest], Awaitable[dict[str, Any]]]
-"""Runs a request, and returns the response object."""
+RequestRunner = Callable[[JmapRequest, Mapping[str, Any]], Awaitable[deque[bytes]]]
+"""Runs a request, and returns the response object with further members, in pieces of JSON."""
 
 
 def make_handshake(request: HttpRequestData, *, is_origin_allowed: bool) -> list[tuple[bytes, bytes]]:
@@ -85,6 +86,8 @@ class JmapWebSocket:
         """Fires when a request has ended, or when the client has read answers."""
         self._is_alive = True
         """Whether the client has sent anything since the last ping."""
+        self._counted_octets = 0
+        """Octets of unread answers that are counted in the memory of all connections."""
 
     async def converse(self, connection: UpgradedConnection) -> AsyncGenerator[bytes, None]:
         """Yield the frames for the client until one side closes the connection."""
@@ -95,15 +98,15 @@ class JmapWebSocket:
                 reading = aio.start(self._receive_messages(connection))
                 reading.addErrback(self._handle_broken_reading)
                 while frames.is_open:
-                    self._tell_states()
+                    await self._tell_states()
                     if output := self._take_output():
                         yield output
                     elif listener.is_ended:
                         frames.close(CloseReason.GOING_AWAY, "connect again")
                     elif not await listener.wait(PING_INTERVAL):
                         self._ping()
-        except AuthenticationFailed as error:
-            frames.close(CloseReason.POLICY_VIOLATION, str(error))
+        except SoraError as error:
+            self._close_after(error)
         except CancelledError:
             # The server stops, or the client has gone.
             frames.close(CloseReason.GOING_AWAY, "connect again")
@@ -111,12 +114,27 @@ class JmapWebSocket:
             for work in [*self._running, *([] if reading is None else [reading])]:
                 work.cancel()
             connection.hold_memory("", 0)
-        yield self._take_output()
+            self._count_unread(0)
+        while output := frames.take_output():
+            yield output
+
+    def _close_after(self, error: SoraError) -> None:
+        """Close the connection because its sign-in has ended or cannot be checked."""
+        if isinstance(error, AuthenticationFailed):
+            self._frames.close(CloseReason.POLICY_VIOLATION, str(error))
+        else:
+            self._frames.close(CloseReason.TRY_AGAIN_LATER, "connect again")
+        self._listener.wake()
 
     def _take_output(self) -> bytes:
         output = self._frames.take_output()
+        self._count_unread(self._frames.waiting_octets)
         self._announce_room()
         return output
+
+    def _count_unread(self, octets: int) -> None:
+        self._services.user.sending_memory.memory.add(str(self._listener.account), octets - self._counted_octets)
+        self._counted_octets = octets
 
     def _announce_room(self) -> None:
         if not self._room.is_done:
@@ -128,8 +146,8 @@ class JmapWebSocket:
         self._is_alive = False
         self._frames.ping()
 
-    def _tell_states(self) -> None:
-        changed = self._listener.take_changes(self._types)
+    async def _tell_states(self) -> None:
+        changed = await self._listener.take_changes(self._types)
         if changed:
             self._send_states(changed)
 
@@ -164,7 +182,9 @@ class JmapWebSocket:
             self._listener.wake()
 
     def _handle_broken_reading(self, failure: Failure) -> None:
-        if not failure.check(CancelledError):  # type: ignore[no-untyped-call]
+        if isinstance(failure.value, SoraError):
+            self._close_after(failure.value)
+        elif not failure.check(CancelledError):  # type: ignore[no-untyped-call]
             self.log.failure("a request broke", failure)
             self._frames.close(CloseReason.INTERNAL_ERROR)
             self._listener.wake()
@@ -179,8 +199,10 @@ class JmapWebSocket:
             message = parse_message(body, limits)
         else:
             message = await self._services.background(parse_message, body, limits)
+        if self._listener.is_ended or not self._frames.is_open:
+            return
         if isinstance(message.content, PushChoice):
-            self._choose_types(message.content)
+            await self._choose_types(message.content)
             return
         running = aio.start(self._answer(message.id, message.content))
         if not running.called:
@@ -194,8 +216,9 @@ class JmapWebSocket:
         self._running.discard(running)
         self._announce_room()
 
-    def _choose_types(self, choice: PushChoice) -> None:
-        self._tell_states()
+    async def _choose_types(self, choice: PushChoice) -> None:
+        await self._listener.confirm_sign_in()
+        await self._tell_states()
         self._types = choice.types
         if choice.push_state and choice.push_state != self._listener.push_state:
             self._send_states(self._listener.choose_states(choice.types))
@@ -204,14 +227,20 @@ class JmapWebSocket:
         try:
             if isinstance(asked, RequestError):
                 raise asked
-            answer = make_response(id, await self._run_request(asked))
+            pieces = await self._run_request(asked, make_response_head(id))
         except CancelledError:
-            return
+            pass
+        except AuthenticationFailed as error:
+            self._close_after(error)
         except RequestError as error:
-            answer = make_error(id, error.to_json())
+            self._send_message(make_error(id, error.to_json()))
         except Exception as error:  # noqa: BLE001  the boundary: a request that fails must not end the connection
-            answer = make_error(id, json.loads(make_error_answer(error, self.log).body))
-        self._send_message(answer)
+            self._send_message(make_error(id, json.loads(make_error_answer(error, self.log).body)))
+        else:
+            while pieces:
+                self._frames.send_text(pieces.popleft().decode(), is_last=not pieces)
+            self._count_unread(self._frames.waiting_octets)
+            self._listener.wake()
 
     def _send_message(self, message: dict[str, Any]) -> None:
         self._frames.send_text(encode_json(message).decode().strip())

@@ -168,6 +168,10 @@ class SignedInCaller(AnonymousCaller):
         """The caller, as changes of mailboxes and messages record it."""
         return Actor(self.account, self.address, "http", self.holder.session)
 
+    async def confirm_sign_in(self) -> None:
+        """Raise `AuthenticationFailed` if the sign-in has ended since it was checked. Whatever lasts calls this."""
+        await self.services.sessions.confirm_holder(self.holder, peer=self.peer)
+
 
 def make_user(visitor: AnonymousCaller, holder: TokenHolder) -> SignedInCaller:
     """Return the signed-in caller for a valid token."""

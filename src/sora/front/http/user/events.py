@@ -127,7 +127,10 @@ class UserEventStream:
         services.event_listeners.add(self)
         try:
             yield RETRY_LINE
-            yield b"".join(await self._catch_up())
+            missed = b"".join(await self._catch_up())
+            # The sign-in may have ended before the stream heard of the account's changes.
+            if await self._is_signed_in():
+                yield missed
             while not self._ended:
                 try:
                     await aio.timeout(self._wake_signal.wait(), HEARTBEAT, services.clock, TimeoutError)
@@ -137,10 +140,8 @@ class UserEventStream:
                     await aio.sleep(services.clock, GATHER_TIME)
                 self._wake_signal = aio.SharedResult()
                 try:
-                    await services.sessions.find_holder(user.token, peer=user.peer)
-                    yield b"".join(await self._read_news())
-                except AuthenticationFailed:
-                    break
+                    if await self._is_signed_in():
+                        yield b"".join(await self._read_news())
                 except SoraError as error:
                     self.log.warn("changes cannot be read yet: {error}", error=error)
                     self._names_changed = True
@@ -151,6 +152,14 @@ class UserEventStream:
                 forget()
             services.event_listeners.discard(self)
             services.gate.release_connection(person, user.peer)
+
+    async def _is_signed_in(self) -> bool:
+        """Tell whether the client may still read; if not, the stream ends. Raises the errors of the store."""
+        try:
+            await self._user.confirm_sign_in()
+        except AuthenticationFailed:
+            self._ended = True
+        return not self._ended
 
     async def _catch_up(self) -> list[bytes]:
         """Return the events that the client missed, if that is known, and a `ready` event."""

@@ -10,13 +10,17 @@ from sora.front.http.exchange import HttpRequestData
 from sora.front.http.user.caller import AnonymousCaller, UserServices
 
 
+def _is_web_server(peer: str, trusted: Sequence[Network]) -> bool:
+    return bool(trusted) and (not peer or is_within(peer, trusted))
+
+
 def find_client_address(peer: str, headers: Mapping[str, str], trusted: Sequence[Network]) -> str:
     """Return the address of the client: the last one in `X-Forwarded-For` that is not a trusted web server.
 
     `peer` is the address of the connection, empty for a unix socket. Each web server appends the address of its peer.
     """
     forwarded = headers.get("x-forwarded-for", "")
-    if not forwarded or not trusted or (peer and not is_within(peer, trusted)):
+    if not forwarded or not _is_web_server(peer, trusted):
         return peer
     for address in reversed(forwarded.split(",")):
         ip = parse_ip(address.strip())
@@ -31,7 +35,7 @@ def find_client_address(peer: str, headers: Mapping[str, str], trusted: Sequence
 def identify_visitor(request: HttpRequestData, services: UserServices, trusted: Sequence[Network]) -> AnonymousCaller:
     """Return the client of a request, perhaps behind a trusted web server, before it is authenticated."""
     peer, secure = find_client_address(request.peer, request.headers, trusted), request.secure
-    if peer != request.peer:
+    if peer != request.peer or ("x-forwarded-proto" in request.headers and _is_web_server(request.peer, trusted)):
         # Both the connection from the client to the web server and the one from there must be private.
         inside = secure or services.gate.permits_plaintext(False, request.peer)
         secure = inside and request.headers.get("x-forwarded-proto", "https").lower() == "https"

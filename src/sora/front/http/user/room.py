@@ -1,5 +1,6 @@
 """The memory for messages that are sent to users, over all connections of a process."""
 
+from collections import deque
 from collections.abc import AsyncGenerator
 from typing import Final
 
@@ -28,6 +29,24 @@ class ReadingMemory:
             return
         if not self.memory.has_room(str(account), octets, octets_max=self.octets_max):
             raise Busy("too much is being read at once, try again")
+
+    def hold(self, account: AccountId, before: int, octets: int) -> None:
+        """Count `octets` for something that was counted with `before`. Raises `Busy` if it grows without room."""
+        more = octets - before
+        has_others = self.memory.octets > before
+        if more > 0 and has_others and not self.memory.has_room(str(account), more, octets_max=self.octets_max):
+            raise Busy("too much is being read at once, try again")
+        self.memory.add(str(account), more)
+
+    async def send_pieces(self, account: AccountId, pieces: deque[bytes]) -> AsyncGenerator[bytes, None]:
+        """Yield pieces and take them out of the queue; count each until it was sent."""
+        self.memory.add(str(account), sum(map(len, pieces)))
+        try:
+            while pieces:
+                yield pieces[0]
+                self.memory.add(str(account), -len(pieces.popleft()))
+        finally:
+            self.memory.add(str(account), -sum(map(len, pieces)))
 
     async def split(self, account: AccountId, data: bytes) -> AsyncGenerator[bytes, None]:
         """Yield data in pieces, and count it until all of it was sent."""

@@ -7,7 +7,7 @@ import attrs
 
 from sora.auth.claims import parse_claim
 from sora.auth.sessions import TOKEN_MAX, IssuedToken
-from sora.core.errors import AuthenticationFailed, AuthorizationFailed
+from sora.core.errors import AuthenticationFailed, AuthorizationFailed, NotPermitted
 from sora.core.limits import PASSWORD_MAX
 from sora.front.http.operation import NoParameters, OperationList, body, path
 from sora.front.http.problem import RequestProblem
@@ -119,9 +119,17 @@ class OneSession:
     id: str = path(text(1, 100), "The id of the sign-in from the list.")
 
 
+def check_may_end_others(user: SignedInCaller) -> None:
+    """Raise `NotPermitted` after a sign-in with an app password, which must not lock the owner out."""
+    if not user.holder.is_owner:
+        raise NotPermitted("sign in with the account's main password to end other sign-ins")
+
+
 @OPERATIONS.add("DELETE", "/auth/sessions/{id}")
 async def end_session(user: SignedInCaller, command: OneSession) -> None:
-    """End a sign-in."""
+    """End a sign-in. Only a sign-in with the main password may end others."""
+    if command.id != user.holder.session:
+        check_may_end_others(user)
     if not await user.services.sessions.end_session(user.account, command.id):
         raise RequestProblem(HTTPStatus.NOT_FOUND, "there is no sign-in with this id")
 
