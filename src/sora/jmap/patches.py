@@ -12,7 +12,7 @@ def apply_patch(value: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str,
     for key in patch:
         if key.count("/") > JMAP_JSON_DEPTH_MAX:
             raise _invalid_patch(f"{key[:100]} is deeper than any object")
-    paths = {tuple(_read_token(token) for token in key.split("/")): new for key, new in patch.items()}
+    paths = {split_path(key): new for key, new in patch.items()}
     for path in paths:
         if any(path[:length] in paths for length in range(1, len(path))):
             raise _invalid_patch(f"{'/'.join(path)} is changed together with a part that contains it")
@@ -36,8 +36,9 @@ def apply_patch(value: Mapping[str, Any], patch: Mapping[str, Any]) -> dict[str,
     return patched
 
 
-def _read_token(token: str) -> str:
-    return token.replace("~1", "/").replace("~0", "~")
+def split_path(path: str) -> tuple[str, ...]:
+    """Return the names in a key of a patch, without their escapes (RFC 6901 4)."""
+    return tuple(token.replace("~1", "/").replace("~0", "~") for token in path.split("/"))
 
 
 def _invalid_patch(description: str) -> SetError:

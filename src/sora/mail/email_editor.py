@@ -7,22 +7,27 @@ from typing import Final
 
 import attrs
 
-from sora.core.errors import NoSuchMailbox, NoSuchMessage, NotPermitted, SoraError
-from sora.core.flags import FlagChangeMode
+from sora.core.errors import CommitUnknown, NoSuchMailbox, NoSuchMessage, NotPermitted, SoraError
+from sora.core.flags import ANSWERED, DRAFT, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.core.rights import NO_RIGHTS, Rights, get_settable_flags
 from sora.mail.account_view import AccountView, EmailCopy
 from sora.mail.change import MessageChanger
 from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
 from sora.mail.sharing import DENIED_TEXT
+from sora.mail.undo import UndoSteps
 from sora.store.interfaces import MessageStore
-from sora.store.model import Actor, FlagChange
+from sora.store.model import Actor, FlagChange, TransferResult
 from sora.store.submissions import EmailFiling
 
 Failures = dict[int, SoraError]
 """Why Emails could not be changed, by email id. Emails that were changed are absent."""
 _ADDING: Final = frozenset("i")
 _REMOVING: Final = frozenset("te")
+_OF_ANY_COPY: Final = ANSWERED | DRAFT | FLAGGED
+"""System flags that an Email has if one of its messages has them. It has \\Seen only if all of them have it."""
+_Messages = Mapping[int, int]
+"""Messages of one mailbox: the email id of each UID."""
 
 
 @attrs.frozen
@@ -49,22 +54,46 @@ class FlagEdit:
         """Return whether these rights permit to add or remove the flags."""
         return not self.flags & ~get_settable_flags(rights) and ("w" in rights or not self.keywords)
 
+    def invert(self) -> "FlagEdit":
+        """Return the step that undoes one of `find_steps`."""
+        is_adding = self.change is FlagChangeMode.ADD
+        return attrs.evolve(self, change=FlagChangeMode.REMOVE if is_adding else FlagChangeMode.ADD)
+
+
+@attrs.frozen
+class EmailChange:
+    """The changes to one Email, which are made completely or not at all."""
+
+    edits: tuple[FlagEdit, ...]
+    mailboxes: frozenset[MailboxId] | None = None
+    """None: the mailboxes stay the same."""
+
 
 def plan_filing(
     messages: Sequence[EmailCopy], edits: Sequence[FlagEdit], wanted: frozenset[MailboxId] | None
 ) -> EmailFiling:
     """Return the changes after which an Email has other flags and is in exactly the `wanted` mailboxes (None: stays).
 
-    The Email is never outside all mailboxes, unless `wanted` is empty.
+    The Email is never outside all mailboxes, unless `wanted` is empty. Flags that the edits do not name stay those of
+    the Email, also if only a message that is removed has them.
     """
-    flags = [
-        (copy.mailbox.row.id, [FlagChange((copy.uid,), edit.change, edit.flags, edit.keywords)])
-        for copy in messages
-        for edit in edits
-        if edit.find_steps(copy.flags, copy.keywords)
-    ]
-    if wanted is None:
-        return EmailFiling(flags=flags)
+    filing = EmailFiling() if wanted is None else _plan_places(messages, wanted)
+    staying = [copy for copy in messages if (copy.mailbox.row.id, copy.uid) not in filing.removals]
+    inherited = _find_inherited_edits(messages, staying, edits) if filing.removals and staying else []
+    flags = []
+    for copy in messages:
+        needed = [edit for edit in edits if edit.find_steps(copy.flags, copy.keywords)]
+        changes = [
+            FlagChange((copy.uid,), edit.change, edit.flags, edit.keywords)
+            for edit in (needed + inherited if copy in staying else needed)
+        ]
+        if changes:
+            flags.append((copy.mailbox.row.id, changes))
+    return attrs.evolve(filing, flags=flags) if flags else filing
+
+
+def _plan_places(messages: Sequence[EmailCopy], wanted: frozenset[MailboxId]) -> EmailFiling:
+    """Return the copies, moves and removals after which an Email is in exactly the `wanted` mailboxes."""
     present = {copy.mailbox.row.id: copy.uid for copy in messages}
     added, removed = sorted(wanted - present.keys()), sorted(present.keys() - wanted)
     moves: list[tuple[MailboxId, int, MailboxId]] = []
@@ -76,15 +105,35 @@ def plan_filing(
     copies = [(source, present[source], target) for target in added]
     moved = {(mailbox, uid) for mailbox, uid, _ in moves}
     others = [(copy.mailbox.row.id, copy.uid) for copy in messages if copy.mailbox.row.id not in wanted]
-    return EmailFiling(
-        flags=flags, copies=copies, moves=moves, removals=[other for other in others if other not in moved]
-    )
+    return EmailFiling(copies=copies, moves=moves, removals=[other for other in others if other not in moved])
+
+
+def _find_inherited_edits(
+    messages: Sequence[EmailCopy], staying: Sequence[EmailCopy], edits: Sequence[FlagEdit]
+) -> list[FlagEdit]:
+    """Return the edits by which the messages that stay give an Email the flags that all its messages give it."""
+    whole, rest = _merge_flags(messages, edits), _merge_flags(staying, edits)
+    return FlagEdit(FlagChangeMode.REPLACE, whole[0], tuple(whole[1])).find_steps(*rest)
+
+
+def _merge_flags(messages: Sequence[EmailCopy], edits: Sequence[FlagEdit]) -> tuple[int, set[str]]:
+    """Return the system flags and the keywords that an Email with these messages has after some edits."""
+    of_any, of_all, all_keywords = 0, SEEN, set[str]()
+    for copy in messages:
+        flags, keywords = copy.flags, {word.lower() for word in copy.keywords}
+        for edit in edits:
+            for step in edit.find_steps(flags, keywords):
+                flags, keywords = flags ^ step.flags, keywords ^ set(step.keywords)
+        of_any, of_all = of_any | flags, of_all & flags
+        all_keywords |= keywords
+    return of_any & _OF_ANY_COPY | of_all, all_keywords
 
 
 class EmailEditor:
     """Changes the messages of Emails as an account view shows them, and reports those that are gone.
 
-    An Email is only changed if the user has the right in all its mailboxes (RFC 8621 2, `myRights`).
+    An Email is only changed if the user has the right in all its mailboxes (RFC 8621 2, `myRights`). An Email that is
+    reported as a failure is as it was before.
     """
 
     def __init__(self, live: MailboxStateCache, messages: MessageStore, changer: MessageChanger) -> None:
@@ -92,158 +141,198 @@ class EmailEditor:
         self._messages = messages
         self._changer = changer
 
-    async def change_flags(self, view: AccountView, edits: Mapping[int, Sequence[FlagEdit]], actor: Actor) -> Failures:
-        """Change the flags of all messages of the given Emails, where they differ."""
-        grouped: defaultdict[MailboxId, defaultdict[FlagEdit, list[int]]] = defaultdict(lambda: defaultdict(list))
-        emails: defaultdict[MailboxId, set[int]] = defaultdict(set)
-        failures: Failures = {}
-        for email, wanted in edits.items():
-            needed = []
-            for copy in view.find_email(email):
-                for edit in wanted:
-                    steps = edit.find_steps(copy.flags, copy.keywords)
-                    if steps and not view.is_shared:
-                        steps = [edit]
-                    needed += [(copy, step) for step in steps]
-            if not all(edit.is_permitted(copy.mailbox.row.rights) for copy, edit in needed):
-                failures[email] = NotPermitted(DENIED_TEXT)
-                continue
-            for copy, edit in needed:
-                grouped[copy.mailbox.row.id][edit].append(copy.uid)
-                emails[copy.mailbox.row.id].add(email)
-        for id, by_edit in grouped.items():
-            changes = [
-                FlagChange(tuple(sorted(uids)), edit.change, edit.flags, edit.keywords)
-                for edit, uids in by_edit.items()
-            ]
-            try:
-                async with self._open(view, id) as mailbox:
-                    if not all(edit.is_permitted(mailbox.rights) for edit in by_edit):
-                        raise NotPermitted(DENIED_TEXT)
-                    await self._changer.store(mailbox, changes, actor.address)
-            except SoraError as error:
-                failures |= dict.fromkeys(emails[id], error)
-        return failures
-
-    async def place_emails(
-        self, view: AccountView, targets: Mapping[int, frozenset[MailboxId]], actor: Actor
-    ) -> Failures:
-        """Move, copy and remove messages so that each Email is in exactly the given mailboxes.
-
-        No Email is outside all mailboxes at any moment.
-        """
-        moves: defaultdict[tuple[MailboxId, MailboxId], dict[int, int]] = defaultdict(dict)
-        copies: defaultdict[tuple[MailboxId, MailboxId], dict[int, int]] = defaultdict(dict)
-        removals: defaultdict[MailboxId, dict[int, int]] = defaultdict(dict)
-        failures: Failures = {}
-        for email, wanted in targets.items():
-            if not wanted <= view.mailboxes.keys():
-                failures[email] = NoSuchMailbox("a mailbox does not exist")
-                continue
-            messages = view.find_email(email)
-            present = {copy.mailbox.row.id for copy in messages}
-            if not (_has_rights(view, wanted - present, _ADDING) and _has_rights(view, present - wanted, _REMOVING)):
-                failures[email] = NotPermitted(DENIED_TEXT)
-                continue
-            filing = plan_filing(messages, (), wanted)
-            for transfers, planned in ((copies, filing.copies), (moves, filing.moves)):
-                for source, uid, target in planned:
-                    transfers[source, target][uid] = email
-            for mailbox, uid in filing.removals:
-                removals[mailbox][uid] = email
-        for (source, target), uids in copies.items():
-            failures |= await self._transfer(view, source, target, uids, actor, moves=False)
-        for (source, target), uids in moves.items():
-            failures |= await self._transfer(view, source, target, _without(uids, failures), actor, moves=True)
-        for id, uids in removals.items():
-            failures |= await self._remove(view, id, _without(uids, failures), actor)
-        return failures
+    async def change_emails(self, view: AccountView, changes: Mapping[int, EmailChange], actor: Actor) -> Failures:
+        """Change the flags and the mailboxes of Emails. No Email is outside all mailboxes at any moment."""
+        batch = _EditBatch(self._live, self._messages, self._changer, view, actor)
+        for email, change in changes.items():
+            batch.plan_change(email, change)
+        return await batch.run()
 
     async def copy_emails(
         self, view: AccountView, to: AccountView, targets: Mapping[int, frozenset[MailboxId]], actor: Actor
     ) -> tuple[dict[int, tuple[MailboxId, int]], Failures]:
         """Copy Emails to mailboxes of another account; return the mailbox and UID of one copy of each."""
-        groups: defaultdict[tuple[MailboxId, MailboxId], dict[int, int]] = defaultdict(dict)
-        failures: Failures = {}
+        batch = _EditBatch(self._live, self._messages, self._changer, view, actor, to=to)
         for email, wanted in targets.items():
-            if not _has_rights(to, wanted, _ADDING):
-                failures[email] = NotPermitted(DENIED_TEXT)
-                continue
-            for copy in view.find_email(email)[:1]:
-                for target in wanted:
-                    groups[copy.mailbox.row.id, target][copy.uid] = email
-        places: dict[int, tuple[MailboxId, int]] = {}
-        for (source, target), uids in groups.items():
-            try:
-                async with self._open(view, source) as mailbox:
-                    done = await self._changer.copy(mailbox, sorted(uids), to.find_target(target), actor.address)
-            except SoraError as error:
-                failures |= dict.fromkeys(uids.values(), error)
-                continue
-            places |= {
-                uids[uid]: (done.mailbox, now) for uid, now in zip(done.source_uids, done.target_uids, strict=True)
-            }
-            failures |= _find_gone(uids, done.source_uids)
-        return places, failures
+            batch.plan_copies(email, wanted)
+        failures = await batch.run()
+        return {email: place for email, place in batch.copied.items() if email not in failures}, failures
 
     async def remove_emails(self, view: AccountView, emails: Iterable[int], actor: Actor) -> Failures:
         """Remove Emails from all mailboxes. They can be restored during the grace period."""
-        by_mailbox: defaultdict[MailboxId, dict[int, int]] = defaultdict(dict)
-        failures: Failures = {}
-        for email in emails:
-            copies = view.find_email(email)
-            if not _has_rights(view, (copy.mailbox.row.id for copy in copies), _REMOVING):
-                failures[email] = NotPermitted(DENIED_TEXT)
-                continue
-            for copy in copies:
-                by_mailbox[copy.mailbox.row.id][copy.uid] = email
-        for id, uids in by_mailbox.items():
-            failures |= await self._remove(view, id, uids, actor)
-        return failures
+        return await self.change_emails(view, dict.fromkeys(emails, EmailChange((), frozenset())), actor)
 
-    async def _transfer(
+
+class _EditBatch:
+    """The changes of several Emails, grouped into statements: flags, then copies, then moves, then removals.
+
+    Rights are checked before the first statement. Removals come last because they are the only steps that cannot be
+    undone, and no quota or limit refuses them.
+    """
+
+    def __init__(
         self,
+        live: MailboxStateCache,
+        messages: MessageStore,
+        changer: MessageChanger,
         view: AccountView,
-        source: MailboxId,
-        target: MailboxId,
-        uids: Mapping[int, int],
         actor: Actor,
         *,
-        moves: bool,
-    ) -> Failures:
-        """Copy or move messages; `uids` has the email id of each."""
-        if not uids:
-            return {}
-        target_mailbox = view.find_target(target)
-        try:
-            async with self._open(view, source, _REMOVING if moves else NO_RIGHTS) as mailbox:
-                if moves:
-                    done = await self._changer.move(mailbox, sorted(uids), target_mailbox, actor)
-                else:
-                    done = await self._changer.copy(mailbox, sorted(uids), target_mailbox, actor.address)
-        except SoraError as error:
-            return dict.fromkeys(uids.values(), error)
-        return _find_gone(uids, done.source_uids)
+        to: AccountView | None = None,
+    ) -> None:
+        """`to` has the targets of copies if they are in another account."""
+        self._live = live
+        self._messages = messages
+        self._changer = changer
+        self._view = view
+        self._to = to or view
+        self._actor = actor
+        self._flags: defaultdict[MailboxId, list[tuple[int, EmailCopy, FlagEdit]]] = defaultdict(list)
+        self._copies: defaultdict[tuple[MailboxId, MailboxId], dict[int, int]] = defaultdict(dict)
+        self._moves: defaultdict[tuple[MailboxId, MailboxId], dict[int, int]] = defaultdict(dict)
+        self._removals: defaultdict[MailboxId, dict[int, int]] = defaultdict(dict)
+        self._failures: Failures = {}
+        self._undo: defaultdict[int, UndoSteps] = defaultdict(UndoSteps)
+        self._returned: dict[tuple[MailboxId, int], int] = {}
+        """The new UIDs of messages that were moved back, by mailbox and former UID."""
+        self.copied: dict[int, tuple[MailboxId, int]] = {}
+        """The mailbox and UID of one new copy of each Email."""
 
-    async def _remove(self, view: AccountView, id: MailboxId, uids: Mapping[int, int], actor: Actor) -> Failures:
-        if not uids:
-            return {}
+    def plan_change(self, email: int, change: EmailChange) -> None:
+        """Add the steps that change an Email, or its failure."""
+        view, wanted = self._view, change.mailboxes
+        if wanted is not None and not wanted <= view.mailboxes.keys():
+            self._failures[email] = NoSuchMailbox("a mailbox does not exist")
+            return
+        messages = {(copy.mailbox.row.id, copy.uid): copy for copy in view.find_email(email)}
+        filing = plan_filing(list(messages.values()), change.edits, wanted)
+        needed = []
+        for mailbox, changes in filing.flags:
+            for planned in changes:
+                copy = messages[mailbox, planned.uids[0]]
+                edit = FlagEdit(planned.change, planned.flags, planned.keywords)
+                # In the mailboxes of others, only the flags that really change need a right.
+                steps = edit.find_steps(copy.flags, copy.keywords) if view.is_shared else [edit]
+                needed += [(copy, step) for step in steps]
+        present = {mailbox for mailbox, _ in messages}
+        wanted = frozenset(present) if wanted is None else wanted
+        if not (
+            all(edit.is_permitted(copy.mailbox.row.rights) for copy, edit in needed)
+            and _has_rights(view, wanted - present, _ADDING)
+            and _has_rights(view, present - wanted, _REMOVING)
+        ):
+            self._failures[email] = NotPermitted(DENIED_TEXT)
+            return
+        for copy, edit in needed:
+            self._flags[copy.mailbox.row.id].append((email, copy, edit))
+        for transfers, planned_transfers in ((self._copies, filing.copies), (self._moves, filing.moves)):
+            for source, uid, target in planned_transfers:
+                transfers[source, target][uid] = email
+        for mailbox, uid in filing.removals:
+            self._removals[mailbox][uid] = email
+
+    def plan_copies(self, email: int, wanted: frozenset[MailboxId]) -> None:
+        """Add the steps that copy an Email to the other account, or its failure."""
+        if not _has_rights(self._to, wanted, _ADDING):
+            self._failures[email] = NotPermitted(DENIED_TEXT)
+            return
+        for copy in self._view.find_email(email)[:1]:
+            for target in wanted:
+                self._copies[copy.mailbox.row.id, target][copy.uid] = email
+
+    async def run(self) -> Failures:
+        """Make the changes, and undo those of Emails that could not be changed completely. Raises `CommitUnknown`."""
+        for id, edits in self._flags.items():
+            await self._store_flags(id, [edit for edit in edits if edit[0] not in self._failures])
+        for (source, target), uids in self._copies.items():
+            await self._transfer(source, target, self._without_failed(uids), moves=False)
+        for (source, target), uids in self._moves.items():
+            await self._transfer(source, target, self._without_failed(uids), moves=True)
+        for id, uids in self._removals.items():
+            await self._remove(id, self._without_failed(uids))
+        for email, error in self._failures.items():
+            # If the outcome is unknown, a new copy may be the only message that is left.
+            if not isinstance(error, CommitUnknown):
+                await self._undo[email].undo_all()
+        return self._failures
+
+    def _without_failed(self, uids: _Messages) -> _Messages:
+        return {uid: email for uid, email in uids.items() if email not in self._failures}
+
+    async def _store_flags(self, id: MailboxId, edits: Sequence[tuple[int, EmailCopy, FlagEdit]]) -> None:
+        if not edits:
+            return
+        by_edit: defaultdict[FlagEdit, list[int]] = defaultdict(list)
+        for _, copy, edit in edits:
+            by_edit[edit].append(copy.uid)
+        changes = [
+            FlagChange(tuple(sorted(uids)), edit.change, edit.flags, edit.keywords) for edit, uids in by_edit.items()
+        ]
         try:
-            async with self._open(view, id, _REMOVING) as mailbox:
+            async with self._open(id) as mailbox:
+                if not all(edit.is_permitted(mailbox.rights) for edit in by_edit):
+                    raise NotPermitted(DENIED_TEXT)
+                await self._changer.store(mailbox, changes, self._actor.address)
+        except SoraError as error:
+            self._failures |= dict.fromkeys((email for email, _, _ in edits), error)
+            return
+        for email, copy, edit in edits:
+            self._undo[email].add(self._restore_flags, copy, edit)
+
+    async def _restore_flags(self, copy: EmailCopy, edit: FlagEdit) -> None:
+        id = copy.mailbox.row.id
+        uids = (self._returned.get((id, copy.uid), copy.uid),)
+        steps = [step.invert() for step in edit.find_steps(copy.flags, copy.keywords)]
+        if steps:
+            async with self._open(id) as mailbox:
+                changes = [FlagChange(uids, step.change, step.flags, step.keywords) for step in steps]
+                await self._changer.store(mailbox, changes, self._actor.address)
+
+    async def _transfer(self, source: MailboxId, target: MailboxId, uids: _Messages, *, moves: bool) -> None:
+        """Copy or move messages."""
+        if not uids:
+            return
+        actor, named = self._actor, self._to.find_target(target)
+        try:
+            async with self._open(source, _REMOVING if moves else NO_RIGHTS) as mailbox:
+                if moves:
+                    done = await self._changer.move(mailbox, sorted(uids), named, actor)
+                else:
+                    done = await self._changer.copy(mailbox, sorted(uids), named, actor.address)
+        except SoraError as error:
+            self._failures |= dict.fromkeys(uids.values(), error)
+            return
+        for uid, new_uid in zip(done.source_uids, done.target_uids, strict=True):
+            if moves:
+                self._undo[uids[uid]].add(self._move_back, target, new_uid, source, uid)
+            else:
+                self.copied[uids[uid]] = target, new_uid
+                self._undo[uids[uid]].add(self._messages.remove, target, [new_uid], actor)
+        self._failures |= _find_gone(uids, done)
+
+    async def _move_back(self, mailbox: MailboxId, uid: int, source: MailboxId, former_uid: int) -> None:
+        moved = await self._messages.move(mailbox, [uid], source, self._actor)
+        for new_uid in moved.target_uids:
+            self._returned[source, former_uid] = new_uid
+
+    async def _remove(self, id: MailboxId, uids: _Messages) -> None:
+        if not uids:
+            return
+        try:
+            async with self._open(id, _REMOVING) as mailbox:
                 with mailbox.hold_for_write():
-                    modseq, gone = await self._messages.remove(id, sorted(uids), actor)
+                    modseq, gone = await self._messages.remove(id, sorted(uids), self._actor)
                     await mailbox.absorb_expunged(modseq, gone)
         except SoraError as error:
-            return dict.fromkeys(uids.values(), error)
-        return {}
+            self._failures |= dict.fromkeys(uids.values(), error)
 
     @asynccontextmanager
-    async def _open(self, view: AccountView, id: MailboxId, needed: Rights = NO_RIGHTS) -> AsyncIterator[OpenMailbox]:
-        """Open a mailbox of a view. Raises `NotPermitted` without the needed rights.
+    async def _open(self, id: MailboxId, needed: Rights = NO_RIGHTS) -> AsyncIterator[OpenMailbox]:
+        """Open a mailbox of the view. Raises `NotPermitted` without the needed rights.
 
         Raises `NoSuchMailbox` if its name now belongs to another mailbox.
         """
-        mailbox = await self._live.open(view.user, view.find_path(id), claim_recent=False)
+        mailbox = await self._live.open(self._view.user, self._view.find_path(id), claim_recent=False)
         try:
             if mailbox.row.id != id:
                 raise NoSuchMailbox("the mailbox was renamed or deleted")
@@ -259,12 +348,7 @@ def _has_rights(view: AccountView, mailboxes: Iterable[MailboxId], needed: Right
     return all(needed <= view.mailboxes[id].row.rights for id in mailboxes)
 
 
-def _find_gone(uids: Mapping[int, int], done: Sequence[int]) -> Failures:
+def _find_gone(uids: _Messages, done: TransferResult) -> Failures:
     """Return an error for each message that was not there any more."""
     error = NoSuchMessage("the Email was deleted or moved meanwhile")
-    return {uids[uid]: error for uid in uids.keys() - set(done)}
-
-
-def _without(uids: Mapping[int, int], failures: Failures) -> dict[int, int]:
-    """Return the messages without those of Emails that could not be changed."""
-    return {uid: email for uid, email in uids.items() if email not in failures}
+    return {uids[uid]: error for uid in uids.keys() - set(done.source_uids)}

@@ -12,18 +12,24 @@ from sora.core.flags import FlagChangeMode
 from sora.front.http.jmap.blobs import read_copy
 from sora.front.http.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.front.http.jmap.email_set import set_emails
-from sora.front.http.jmap.email_storing import EmailStorer, StoringTarget, make_not_found, read_destination
+from sora.front.http.jmap.email_storing import (
+    EmailStorer,
+    StoringTarget,
+    make_not_found,
+    read_destination,
+    show_keywords,
+)
 from sora.front.http.jmap.error_mapping import make_method_error, make_set_error
 from sora.front.http.jmap.objects import SetObjects, SetResult, check_create, check_state, write_state
 from sora.jmap.arguments import argument, read_boolean, read_id, read_objects, read_string
 from sora.jmap.errors import MethodError, SetError, invalid_arguments, invalid_properties
-from sora.jmap.keywords import split_keywords, write_keywords
+from sora.jmap.keywords import split_keywords
 from sora.jmap.object_ids import ObjectKind, write_id
 from sora.jmap.object_ids import read_id as read_number
 from sora.jmap.requests import MethodCall
 from sora.mail.account_changes import list_differences
 from sora.mail.account_view import AccountView, EmailCopy
-from sora.mail.email_editor import FlagEdit
+from sora.mail.email_editor import EmailChange, FlagEdit
 
 _SETTABLE: Final = frozenset(("id", "mailboxIds", "keywords", "receivedAt"))
 
@@ -48,8 +54,6 @@ class _CopyRequest:
     original: EmailCopy
     email: int
     destination: StoringTarget
-    has_keywords: bool
-    """Whether the client has set the keywords of the copy."""
 
 
 class _EmailCopier:
@@ -98,7 +102,9 @@ class _EmailCopier:
             id = write_id(ObjectKind.EMAIL, number)
             raise SetError("alreadyExists", "the account has this Email already", existingId=id)
         destination = read_destination(self._target, view, value)
-        return _CopyRequest(copies[0], number, destination, value.get("keywords") is not None)
+        if value.get("keywords") is None:
+            destination = attrs.evolve(destination, keywords=frozenset(show_keywords(copies)))
+        return _CopyRequest(copies[0], number, destination)
 
     async def _copy_messages(
         self, originals: AccountView, view: AccountView, copies: Mapping[str, _CopyRequest], storer: EmailStorer
@@ -114,14 +120,10 @@ class _EmailCopier:
                 targets[copy.email] = frozenset(copy.destination.mailboxes)
                 continue
             try:
-                destination = copy.destination
-                if not copy.has_keywords:
-                    kept = frozenset(write_keywords(copy.original.flags, copy.original.keywords))
-                    destination = attrs.evolve(destination, keywords=kept)
                 raw = await read_copy(self._source, copy.original)
                 if raw is None:
                     raise make_not_found()
-                await storer.store(creation_id, raw, destination)
+                await storer.store(creation_id, raw, copy.destination)
             except SetError as error:
                 self._result.not_created[creation_id] = error
             except SoraError as error:
@@ -134,19 +136,24 @@ class _EmailCopier:
                 self._result.not_created[creation_id] = make_set_error(failures[copy.email])
 
     async def _change_keywords(self, view: AccountView, copies: Mapping[str, _CopyRequest]) -> None:
-        """Set the keywords of copies that the client has set, as far as the rights permit it."""
-        edits = {}
+        """Give the copies the keywords that the client has set, or those of the whole original Email.
+
+        The response names the keywords if the rights or a limit permit only others.
+        """
+        changes, wanted = {}, {}
         for creation_id, shown in self._result.created.items():
-            copy = copies[creation_id]
-            if copy.has_keywords:
-                permitted = copy.destination.limit_keywords(view)
-                if permitted != copy.destination.keywords:
-                    shown["keywords"] = dict.fromkeys(sorted(permitted), True)
-                edit = FlagEdit(FlagChangeMode.REPLACE, *split_keywords(permitted))
-                edits[read_number(ObjectKind.EMAIL, shown["id"]) or 0] = (edit,)
-        if edits:
-            await self._target.services.editor.change_flags(view, edits, self._target.user.actor)
-            self._target.forget_view()
+            destination, email = copies[creation_id].destination, read_number(ObjectKind.EMAIL, shown["id"]) or 0
+            wanted[creation_id] = email, destination.keywords
+            edit = FlagEdit(FlagChangeMode.REPLACE, *split_keywords(destination.limit_keywords(view)))
+            changes[email] = EmailChange((edit,))
+        await self._target.services.editor.change_emails(view, changes, self._target.user.actor)
+        self._target.forget_view()
+        after = await self._target.get_view()
+        for creation_id, (email, keywords) in wanted.items():
+            messages = after.find_email(email)
+            present = show_keywords(messages).keys() if messages else copies[creation_id].destination.limit_keywords(view)
+            if set(present) != keywords:
+                self._result.created[creation_id]["keywords"] = dict.fromkeys(sorted(present), True)
 
 
 async def copy_emails(context: JmapContext, command: CopyEmails) -> list[MethodCall]:

@@ -3,6 +3,7 @@
 # ruff: noqa: RUF009  the calls declare attrs fields
 
 import json
+import re
 import secrets
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -11,7 +12,7 @@ from typing import Any, Final
 import attrs
 
 from sora.core.errors import SoraError
-from sora.core.flags import FlagChangeMode
+from sora.core.flags import DRAFT, FlagChangeMode
 from sora.core.ids import MailboxId
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.front.http.jmap.blobs import read_blob
@@ -21,8 +22,9 @@ from sora.front.http.jmap.email_storing import (
     make_not_found,
     read_destination,
     read_mailbox_ids,
+    show_keywords,
 )
-from sora.front.http.jmap.emails import BodyArguments
+from sora.front.http.jmap.emails import BodyArguments, show_emails
 from sora.front.http.jmap.error_mapping import make_set_error
 from sora.front.http.jmap.objects import (
     SetObjects,
@@ -42,22 +44,28 @@ from sora.jmap.arguments import (
 )
 from sora.jmap.email_creation import METADATA, read_new_email, write_email
 from sora.jmap.email_properties import show_parsed
-from sora.jmap.errors import SetError, invalid_properties
-from sora.jmap.keywords import merge_keywords, read_keywords, split_keywords, write_keywords
+from sora.jmap.errors import MethodError, SetError, invalid_properties
+from sora.jmap.keywords import read_keywords, split_keywords
 from sora.jmap.object_ids import ObjectKind, write_id
 from sora.jmap.object_ids import read_id as read_number
-from sora.jmap.patches import apply_patch
+from sora.jmap.patches import apply_patch, split_path
 from sora.mail.account_changes import list_differences
 from sora.mail.account_view import AccountView, EmailCopy
-from sora.mail.email_editor import FlagEdit
+from sora.mail.email_editor import EmailChange, FlagEdit
 from sora.mime import dates, headers
+
+_MUTABLE: Final = frozenset(("mailboxIds", "keywords"))
+_MESSAGE_START: Final = re.compile(rb"^[A-Za-z][A-Za-z0-9_.-]{0,200}+[ \t]*+:", re.MULTILINE)
+_BINARY: Final = re.compile(rb"[^\t\n\x20-\x7e]")
+_START_SIZE: Final = 4_096
+"""Octets at the beginning of a file that decide whether it is a message."""
 
 
 def _show_mutable(copies: Sequence[EmailCopy]) -> dict[str, Any]:
     """Return the properties of an Email that can be changed."""
     return {
         "mailboxIds": {write_id(ObjectKind.MAILBOX, copy.mailbox.row.id): True for copy in copies},
-        "keywords": merge_keywords(write_keywords(copy.flags, copy.keywords) for copy in copies),
+        "keywords": show_keywords(copies),
     }
 
 
@@ -103,12 +111,12 @@ class EmailSetter:
     # ------------------------------------------------------------ create
 
     async def _create(self, view: AccountView) -> None:
-        storer, replaced = EmailStorer(self._context, view), self._find_replaced(view)
+        storer = EmailStorer(self._context, view)
         for creation_id, value in self._command.create.items():
             try:
                 destination = read_destination(self._context, view, value)
-                raw = await self._write(value)
-                await storer.store(creation_id, raw, destination, replaces=replaced)
+                replaced = self._find_replaced(view) if len(destination.mailboxes) == 1 else None
+                await storer.store(creation_id, await self._write(value), destination, replaces=replaced)
             except SetError as error:
                 self._result.not_created[creation_id] = error
             except SoraError as error:
@@ -139,20 +147,23 @@ class EmailSetter:
         description = json.dumps(described).encode()
         email = await services.run_parsing(read_new_email, description)
         blobs: dict[str, bytes] = {}
-        for blob_id in sorted(email.blob_ids):
-            data = await read_blob(context, blob_id)
+        size = 0
+        for blob_id, uses in sorted(email.blob_uses.items()):
+            data = await read_blob(context, context.resolve_ids([blob_id])[0])
             if data is not None:
                 blobs[blob_id] = data
-            if sum(map(len, blobs.values())) > context.services.limits.max_size_upload:
-                raise SetError("tooLarge", "the attachments are too large")
-        missing = sorted(email.blob_ids - blobs.keys())
+                size += uses * len(data)
+            if size + email.text_size > context.services.limits.max_size_upload:
+                break
+        if size + email.text_size > context.services.limits.max_size_upload:
+            raise SetError("tooLarge", "the texts and attachments are too large")
+        missing = sorted(email.blob_uses.keys() - blobs.keys())
         if missing:
             raise SetError("blobNotFound", "there are no such blobs", notFound=missing)
         now = datetime.fromtimestamp(services.now(), UTC)
-        message_id = f"{secrets.token_hex(16)}@{context.user.address.rpartition('@')[2]}"
+        message_id = f"{secrets.token_hex(16)}@{email.author_domain or context.user.address.rpartition('@')[2]}"
         # Large messages are written in the background.
-        is_large = sum(map(len, blobs.values())) > PARSED_INLINE_MAX
-        write = context.services.background if is_large else services.run_parsing
+        write = context.services.background if size + email.text_size > PARSED_INLINE_MAX else services.run_parsing
         return await write(write_email, description, blobs, now, message_id)
 
     # ------------------------------------------------------------ update
@@ -167,24 +178,38 @@ class EmailSetter:
                 id = context.resolve_id(given)
                 if id in self._command.destroy:
                     raise SetError("willDestroy", "the Email is destroyed by the same call")
-                updates[given] = self.read_update(view, id, patch)
+                updates[given] = self.read_update(view, id, await self._omit_unchanged(view, id, patch))
             except SetError as error:
                 self._result.not_updated[given] = error
-        actor = context.user.actor
-        edits = {change.email: change.edits for change in updates.values() if change.edits}
-        failures = await editor.change_flags(view, edits, actor)
-        targets = {
-            change.email: change.mailboxes
-            for change in updates.values()
-            if change.mailboxes is not None and change.email not in failures
-        }
-        failures |= await editor.place_emails(view, targets, actor)
+        changes: dict[int, EmailChange] = {}
+        for given, update in list(updates.items()):
+            if update.email in changes:
+                self._result.not_updated[given] = SetError("invalidPatch", "the call has another patch for this Email")
+                del updates[given]
+            else:
+                changes[update.email] = EmailChange(update.edits, update.mailboxes)
+        failures = await editor.change_emails(view, changes, context.user.actor)
         self._touched.update(write_id(ObjectKind.EMAIL, change.email) for change in updates.values())
         for id, change in list(updates.items()):
             if change.email in failures:
                 self._result.not_updated[id] = make_set_error(failures[change.email])
                 del updates[id]
         return updates
+
+    async def _omit_unchanged(self, view: AccountView, id: str, patch: Mapping[str, Any]) -> Mapping[str, Any]:
+        """Return a patch without the immutable properties that it repeats: a whole object is a patch (RFC 8620 5.3)."""
+        repeated = tuple(name for name in patch if name.partition("/")[0] not in _MUTABLE and name != "id")
+        copies = view.find_email(read_number(ObjectKind.EMAIL, id) or 0) if repeated else []
+        if not copies:
+            return patch
+        try:
+            selection = BodyArguments(properties=repeated, fetch_all_body_values=bool(patch.get("bodyValues"))).select()
+        except MethodError:
+            return patch
+        present = (await show_emails(self._context, {id: copies}, selection)).get(id, {})
+        return {
+            name: value for name, value in patch.items() if name not in present or not _is_part_of(value, present[name])
+        }
 
     def read_update(self, view: AccountView, id: str, patch: Mapping[str, Any]) -> EmailUpdate:
         """Return the changes that a patch asks for. Raises `SetError`."""
@@ -193,7 +218,7 @@ class EmailSetter:
         if number is None or not copies:
             raise make_not_found()
         named = {path.partition("/")[0] for path in patch}
-        for name in sorted(named - {"mailboxIds", "keywords"}):
+        for name in sorted(named - _MUTABLE):
             if patch.get(name) != {"id": id}.get(name, object()):
                 raise invalid_properties(f"{name[:100]} cannot be changed", name[:100])
         before = _show_mutable(copies)
@@ -235,6 +260,8 @@ class EmailSetter:
                 self._touched.add(id)
             elif number is None or not view.find_email(number):
                 self._result.not_destroyed[id] = make_not_found()
+            elif self._awaits_successor(view.find_email(number)):
+                self._result.not_destroyed[id] = SetError("forbidden", "the Email that replaces this one was refused")
             else:
                 emails[id] = number
         failures = await context.services.editor.remove_emails(view, emails.values(), context.user.actor)
@@ -245,12 +272,39 @@ class EmailSetter:
             else:
                 self._result.destroyed.append(id)
 
+    def _awaits_successor(self, copies: Sequence[EmailCopy]) -> bool:
+        """Tell whether an Email to be destroyed may be the saved version of one that this call could not create.
+
+        That is any draft, and any Email in a mailbox of the call's only new Email.
+        """
+        refused = [self._command.create[creation_id] for creation_id in self._result.not_created]
+        if not refused:
+            return False
+        if any(copy.flags & DRAFT or copy.mailbox.row.special_use == "\\Drafts" for copy in copies):
+            return True
+        named = refused[0].get("mailboxIds") if len(self._command.create) == 1 else None
+        return isinstance(named, dict) and not named.keys().isdisjoint(_show_mutable(copies)["mailboxIds"])
+
+
+def _is_part_of(given: Any, present: Any) -> bool:
+    """Tell whether a value is the present one; objects may lack members, as the client chose them in Email/get."""
+    waiting = [(given, present)]
+    while waiting:
+        given, present = waiting.pop()
+        if isinstance(given, dict) and isinstance(present, dict) and given.keys() <= present.keys():
+            waiting += [(value, present[name]) for name, value in given.items()]
+        elif isinstance(given, list) and isinstance(present, list) and len(given) == len(present):
+            waiting += zip(given, present, strict=True)
+        elif given != present:
+            return False
+    return True
+
 
 def _make_edits(new_keywords: frozenset[str], patch: Mapping[str, Any]) -> tuple[FlagEdit, ...]:
     """Return the changes of flags: those that a patch names, or all if it replaces the property."""
     if "keywords" in patch:
         return (FlagEdit(FlagChangeMode.REPLACE, *split_keywords(new_keywords)),)
-    named = {path.partition("/")[2] for path in patch if path.startswith("keywords/")}
+    named = {split_path(path)[1] for path in patch if path.startswith("keywords/")}
     edits = []
     for change, keywords in ((FlagChangeMode.ADD, named & new_keywords), (FlagChangeMode.REMOVE, named - new_keywords)):
         if keywords:
@@ -291,6 +345,13 @@ def _find_arrival(raw: bytes) -> datetime | None:
     return None if received is None else dates.parse_date(received.rpartition(b";")[2].strip())
 
 
+def _is_message(raw: bytes) -> bool:
+    """Tell whether a file can be mail, also with faults: its first paragraph is text and has a header field."""
+    start = raw[:_START_SIZE].replace(b"\r\n", b"\n").removeprefix(b"\xef\xbb\xbf").lstrip(b"\n").partition(b"\n\n")[0]
+    field = _MESSAGE_START.search(start)
+    return field is not None and not _BINARY.search(start, 0, field.start())
+
+
 async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str, Any]:
     """Answer Email/import."""
     context.check_writable()
@@ -304,13 +365,13 @@ async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str
             if unknown:
                 raise invalid_properties(f"there is no property {unknown[0][:100]}", *unknown[:20])
             destination = read_destination(context, before, value)
-            raw = await read_blob(context, str(value.get("blobId")))
+            raw = await read_blob(context, context.resolve_ids([str(value.get("blobId"))])[0])
             if raw is None:
                 raise invalid_properties("there is no such blob", "blobId")
             # Mail programs expect each line to end with CRLF.
             raw = raw.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
-            if not raw.strip():
-                raise SetError("invalidEmail", "the blob is empty")
+            if not _is_message(raw):
+                raise SetError("invalidEmail", "the blob is no message: it does not begin with header fields")
             arrival = destination.received_at or _find_arrival(raw)
             await storer.store(creation_id, raw, attrs.evolve(destination, received_at=arrival))
         except SetError as error:
@@ -344,17 +405,19 @@ async def parse_emails(context: JmapContext, command: ParseEmails) -> dict[str, 
     """Answer Email/parse."""
     check_count(context, command.blob_ids)
     selection = command.select(_PARSED)
-    parsed, not_found = {}, []
-    for blob_id in command.blob_ids:
+    parsed, not_found, not_parsable = {}, [], []
+    for blob_id in dict.fromkeys(context.resolve_ids(command.blob_ids)):
         raw = await read_blob(context, blob_id)
         if raw is None:
             not_found.append(blob_id)
+        elif not _is_message(raw):
+            not_parsable.append(blob_id)
         else:
             parsed[blob_id] = await context.services.user.run_parsing(show_parsed, raw, selection, blob_id)
     return {
         "accountId": context.account_id,
         "parsed": parsed or None,
-        "notParsable": None,
+        "notParsable": not_parsable or None,
         "notFound": not_found or None,
     }
 

@@ -1,7 +1,7 @@
 """Stores new messages for Email/set and Email/import, and finds the ids of the new Emails."""
 
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from datetime import datetime
 from typing import Any, Final
 
@@ -11,10 +11,11 @@ from sora.core.ids import MailboxId
 from sora.front.http.jmap.context import JmapContext
 from sora.jmap.arguments import read_moment
 from sora.jmap.errors import SetError, invalid_properties
-from sora.jmap.keywords import read_keywords, split_keywords
+from sora.jmap.keywords import merge_keywords, read_keywords, split_keywords, write_keywords
 from sora.jmap.object_ids import ObjectKind, read_id, write_id, write_message_blob_id
 from sora.mail.account_view import AccountView, EmailCopy
 from sora.mail.append import NewMail
+from sora.mail.undo import UndoSteps
 from sora.store.model import FetchWant
 
 _CREATED: Final = FetchWant.EMAIL | FetchWant.THREAD | FetchWant.SIZE | FetchWant.BODY_REF
@@ -52,7 +53,7 @@ def read_mailbox_ids(context: JmapContext, view: AccountView, value: Any) -> tup
             found.append(MailboxId(number))
     if not found:
         raise invalid_properties("an Email is in one mailbox at least", "mailboxIds")
-    return tuple(found)
+    return tuple(dict.fromkeys(found))
 
 
 def read_destination(context: JmapContext, view: AccountView, value: Mapping[str, Any]) -> StoringTarget:
@@ -82,7 +83,10 @@ class EmailStorer:
     async def store(
         self, creation_id: str, raw: bytes, destination: StoringTarget, *, replaces: EmailCopy | None = None
     ) -> None:
-        """Store a message, and remove the one that it `replaces` in the same transaction. Raises `SoraError`."""
+        """Store a message in all its mailboxes or in none. Raises `SoraError`.
+
+        A message with only one mailbox can replace another one, which is removed in the same transaction.
+        """
         user, services, view = self._context.user, self._context.services.user, self._view
         # The copies in the other mailboxes are made from the first one, which has to be read for that.
         first, *others = sorted(destination.mailboxes, key=lambda id: not view.mailboxes[id].is_readable)
@@ -97,15 +101,23 @@ class EmailStorer:
         await services.changer.record_append([inserted], user.address)
         services.wake_uploader()
         services.quota_watch.record_arrival(user.account, inserted.quota_fill)
+        if others:
+            await self._copy_to(first, inserted.uid, others)
         self.remember(creation_id, inserted.mailbox, inserted.uid)
         permitted = destination.limit_keywords(view)
         if permitted != destination.keywords:
             self._changed_keywords[creation_id] = dict.fromkeys(sorted(permitted), True)
-        if others:
+
+    async def _copy_to(self, first: MailboxId, uid: int, others: Sequence[MailboxId]) -> None:
+        """Copy a new message to further mailboxes; if one refuses it, remove it from all. Raises `SoraError`."""
+        user, services, view = self._context.user, self._context.services.user, self._view
+        async with UndoSteps() as undo:
+            undo.add(services.messages.remove, first, [uid], user.actor)
             opened = await services.live.open(user.account, view.find_path(first), claim_recent=False)
             try:
                 for other in others:
-                    await services.changer.copy(opened, [inserted.uid], view.find_target(other), user.address)
+                    copied = await services.changer.copy(opened, [uid], view.find_target(other), user.address)
+                    undo.add(services.messages.remove, other, list(copied.target_uids), user.actor)
             finally:
                 opened.close()
 
@@ -135,6 +147,11 @@ class EmailStorer:
             if creation_id in created:
                 created[creation_id]["keywords"] = keywords
         return created
+
+
+def show_keywords(copies: Sequence[EmailCopy]) -> dict[str, bool]:
+    """Return the property `keywords` of the Email that has these messages."""
+    return merge_keywords(write_keywords(copy.flags, copy.keywords) for copy in copies)
 
 
 def make_not_found() -> SetError:
