@@ -138,6 +138,16 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await use(MailboxId(987_654), "\\Junk")
 
+    async def test_the_listing_has_the_sort_order_that_was_set(self) -> None:
+        for order in (7, 0, None):
+            await self.store.mailboxes.set_sort_order(self.work, order)
+            rows = (await self.store.mailboxes.read_listing(self.account)).mailboxes
+            self.assertEqual(
+                {row.id: row.sort_order for row in rows}, {row.id: None for row in rows} | {self.work: order}
+            )
+        with self.assertRaises(NoSuchMailbox):
+            await self.store.mailboxes.set_sort_order(MailboxId(987_654), 1)
+
     async def test_an_account_with_nothing_but_inbox_is_furnished_once(self) -> None:
         account = await self.store.accounts.create("new@example.org", HASH, FIRST[:1])
         self.assertTrue((await self.store.accounts.find_login_account("new@example.org")).has_only_inbox)

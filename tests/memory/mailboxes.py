@@ -98,7 +98,8 @@ class MemoryMailboxes:
         owner = self._state.accounts.get(account)
         if owner is None:
             return MailboxListing((), ())
-        rows = [self._state.make_row(owner.mailboxes[name]) for name in sorted(owner.mailboxes)]
+        stored = [owner.mailboxes[name] for name in sorted(owner.mailboxes)]
+        rows = [attrs.evolve(self._state.make_row(mailbox), sort_order=mailbox.sort_order) for mailbox in stored]
         return MailboxListing(tuple(rows), tuple(sorted(owner.subscriptions)))
 
     @returns_fired_deferred
@@ -135,6 +136,12 @@ class MemoryMailboxes:
         if use is not None and any(other.special_use == use for other in others):
             raise SpecialUseTaken("another mailbox has this special use")
         stored.special_use = use
+        self._state.announce((get_account_feed_id(stored.account), 0))
+
+    @returns_fired_deferred
+    def set_sort_order(self, mailbox: MailboxId, order: int | None) -> None:
+        stored = self._state.get_mailbox(mailbox)
+        stored.sort_order = order
         self._state.announce((get_account_feed_id(stored.account), 0))
 
     @returns_fired_deferred

@@ -137,6 +137,7 @@ class StoredMailbox:
     name: str
     special_use: str | None
     uid_validity: int
+    sort_order: int | None = None
     uid_next: int = 1
     highest_modseq: int = 1
     recent_from: int = 1

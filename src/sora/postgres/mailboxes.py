@@ -53,7 +53,7 @@ from sora.store.model import (
 
 _LISTING: Final = SqlStatement(f"""
 SELECT m.*, s.name
-  FROM (SELECT {MAILBOX_COLUMNS} FROM mailboxes AS b WHERE b.account_id = %(account)s) AS m
+  FROM (SELECT {MAILBOX_COLUMNS}, b.sort_order FROM mailboxes AS b WHERE b.account_id = %(account)s) AS m
   FULL JOIN (SELECT name FROM subscriptions WHERE account_id = %(account)s) AS s ON s.name = m.name
  ORDER BY coalesce(m.name, s.name)
 """)
@@ -131,8 +131,8 @@ class PostgresMailboxes(SqlStore):
         before = self._cached_listings.mark_scope(account)
         rows = await self._database.fetch(_LISTING, {"account": account})
         found = MailboxListing(
-            mailboxes=tuple(make_mailbox_row(row) for row in rows if row[0] is not None),
-            subscriptions=tuple(row[MAILBOX_WIDTH] for row in rows if row[MAILBOX_WIDTH] is not None),
+            mailboxes=tuple(_make_listed_row(row) for row in rows if row[0] is not None),
+            subscriptions=tuple(row[-1] for row in rows if row[-1] is not None),
         )
         about = ((get_account_feed_id(account), 0), *[(row.id, row.highest_modseq) for row in found.mailboxes])
         self._cached_listings.store(account, about, before, found)
@@ -191,6 +191,10 @@ class PostgresMailboxes(SqlStore):
     @returns_deferred
     async def set_special_use(self, mailbox_: MailboxId, use: str | None) -> None:
         await self._database.call("set_special_use", {"mailbox": mailbox_, "use": use})
+
+    @returns_deferred
+    async def set_sort_order(self, mailbox_: MailboxId, order: int | None) -> None:
+        await self._database.call("set_sort_order", {"mailbox": mailbox_, "order": order})
 
     @returns_deferred
     async def adopt_uid_numbering(self, mailbox_: MailboxId, uid_validity: int, uid_next: int) -> bool:
@@ -351,6 +355,11 @@ class PostgresMailboxes(SqlStore):
             "readers": format_integers(reader for _, _, _, reader in asked),
         }
         return _match_answers(await self._database.fetch(CHANGES_PRIVATE, parameters), len(asked))
+
+
+def _make_listed_row(row: Sequence[Any]) -> MailboxRow:
+    found, order = make_mailbox_row(row), row[MAILBOX_WIDTH]
+    return found if order is None else attrs.evolve(found, sort_order=order)
 
 
 def _match_answers(rows: "Rows", count: int) -> list[MailboxChanges | None]:

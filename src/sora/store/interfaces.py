@@ -110,6 +110,9 @@ class MailboxStore(Protocol):
     def set_special_use(self, mailbox: MailboxId, use: str | None) -> "Deferred[None]":
         """Set the special use of a mailbox, or with None remove it. Raises `NoSuchMailbox`, `SpecialUseTaken`."""
 
+    def set_sort_order(self, mailbox: MailboxId, order: int | None) -> "Deferred[None]":
+        """Set the position of a mailbox among others, or with None remove it. Raises `NoSuchMailbox`."""
+
     def adopt_uid_numbering(self, mailbox: MailboxId, uid_validity: int, uid_next: int) -> "Deferred[bool]":
         """Set UIDVALIDITY and UIDNEXT to those of another server, and return whether the mailbox has them now.
 

@@ -51,6 +51,8 @@ class MailboxRow:
     """The rights of the account that asked."""
     has_foreign_unique_ids: bool = False
     """Whether some messages have POP3 unique ids that another server assigned."""
+    sort_order: int | None = None
+    """The position among other mailboxes that the owner has chosen. Only the owner's listing has it."""
 
 
 @value

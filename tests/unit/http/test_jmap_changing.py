@@ -201,7 +201,7 @@ class MailboxSetTests(ChangingTestCase):
     """Mailboxes are created, renamed and destroyed."""
 
     def test_mailboxes_are_created_in_the_order_that_their_parents_need(self) -> None:
-        create = {"b": {"name": "Below", "parentId": "#a"}, "a": {"name": "Above", "isSubscribed": True}}
+        create = {"b": {"name": "Below", "parentId": "#a", "isSubscribed": False}, "a": {"name": "Above"}}
         created = self.set("Mailbox", create=create)["created"]
         [below] = self.method("Mailbox/get", ids=[created["b"]["id"]])["list"]
         self.assertEqual((below["name"], below["parentId"]), ("Below", created["a"]["id"]))

@@ -93,6 +93,18 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION set_special_use IS 'Set the special use of a mailbox, or with NULL remove it.';
 
+CREATE OR REPLACE FUNCTION set_sort_order(box_id bigint, new_order integer) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    account bigint;
+BEGIN
+    UPDATE mailboxes SET sort_order = new_order WHERE id = box_id RETURNING account_id INTO account;
+    IF NOT FOUND THEN
+        RAISE EXCEPTION USING ERRCODE = 'SO001', MESSAGE = 'the mailbox was deleted';
+    END IF;
+    PERFORM announce_names(account);
+END $$;
+COMMENT ON FUNCTION set_sort_order IS 'Set the position of a mailbox among others, or with NULL remove it.';
+
 CREATE OR REPLACE FUNCTION furnish_account(
     account bigint, names text[], uses text[], subscribed boolean[], mailboxes_default bigint DEFAULT NULL
 ) RETURNS void LANGUAGE plpgsql AS $$

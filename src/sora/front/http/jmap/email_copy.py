@@ -72,7 +72,7 @@ class _EmailCopier:
         check_state(originals, command.if_from_in_state)
         check_state(before, command.if_in_state)
         copies: dict[str, _CopyRequest] = {}
-        for creation_id, value in command.create.items():
+        async for creation_id, value in target.budget.iterate(command.create.items()):
             try:
                 copies[creation_id] = self._read_request(originals, before, value)
             except SetError as error:
@@ -151,7 +151,9 @@ class _EmailCopier:
         after = await self._target.get_view()
         for creation_id, (email, keywords) in wanted.items():
             messages = after.find_email(email)
-            present = show_keywords(messages).keys() if messages else copies[creation_id].destination.limit_keywords(view)
+            present = (
+                show_keywords(messages).keys() if messages else copies[creation_id].destination.limit_keywords(view)
+            )
             if set(present) != keywords:
                 self._result.created[creation_id]["keywords"] = dict.fromkeys(sorted(present), True)
 

@@ -112,7 +112,7 @@ class EmailSetter:
 
     async def _create(self, view: AccountView) -> None:
         storer = EmailStorer(self._context, view)
-        for creation_id, value in self._command.create.items():
+        async for creation_id, value in self._context.budget.iterate(self._command.create.items()):
             try:
                 destination = read_destination(self._context, view, value)
                 replaced = self._find_replaced(view) if len(destination.mailboxes) == 1 else None
@@ -173,7 +173,7 @@ class EmailSetter:
         context, editor = self._context, self._context.services.editor
         view = await context.get_view()
         updates: dict[str, EmailUpdate] = {}
-        for given, patch in self._command.update.items():
+        async for given, patch in context.budget.iterate(self._command.update.items()):
             try:
                 id = context.resolve_id(given)
                 if id in self._command.destroy:
@@ -181,6 +181,8 @@ class EmailSetter:
                 updates[given] = self.read_update(view, id, await self._omit_unchanged(view, id, patch))
             except SetError as error:
                 self._result.not_updated[given] = error
+            except SoraError as error:
+                self._result.not_updated[given] = make_set_error(error)
         changes: dict[int, EmailChange] = {}
         for given, update in list(updates.items()):
             if update.email in changes:
@@ -254,7 +256,7 @@ class EmailSetter:
         context.forget_view()
         view = await context.get_view()
         emails: dict[str, int] = {}
-        for id in self._command.destroy:
+        async for id in context.budget.iterate(self._command.destroy):
             number = read_number(ObjectKind.EMAIL, context.resolve_ids([id])[0])
             if id in self._result.destroyed:
                 self._touched.add(id)
@@ -345,6 +347,12 @@ def _find_arrival(raw: bytes) -> datetime | None:
     return None if received is None else dates.parse_date(received.rpartition(b";")[2].strip())
 
 
+def _prepare_import(raw: bytes) -> tuple[bytes, datetime | None]:
+    """Return a message with CRLF at the end of each line, as mail programs expect it, and when it was received."""
+    raw = raw.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
+    return raw, _find_arrival(raw)
+
+
 def _is_message(raw: bytes) -> bool:
     """Tell whether a file can be mail, also with faults: its first paragraph is text and has a header field."""
     start = raw[:_START_SIZE].replace(b"\r\n", b"\n").removeprefix(b"\xef\xbb\xbf").lstrip(b"\n").partition(b"\n\n")[0]
@@ -359,7 +367,7 @@ async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str
     before = await context.get_view()
     check_state(before, command.if_in_state)
     storer, result = EmailStorer(context, before), SetResult()
-    for creation_id, value in command.emails.items():
+    async for creation_id, value in context.budget.iterate(command.emails.items()):
         try:
             unknown = sorted(value.keys() - {"blobId", "mailboxIds", "keywords", "receivedAt"})
             if unknown:
@@ -368,11 +376,10 @@ async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str
             raw = await read_blob(context, context.resolve_ids([str(value.get("blobId"))])[0])
             if raw is None:
                 raise invalid_properties("there is no such blob", "blobId")
-            # Mail programs expect each line to end with CRLF.
-            raw = raw.replace(b"\r\n", b"\n").replace(b"\n", b"\r\n")
             if not _is_message(raw):
                 raise SetError("invalidEmail", "the blob is no message: it does not begin with header fields")
-            arrival = destination.received_at or _find_arrival(raw)
+            raw, arrival = await context.services.user.run_parsing(_prepare_import, raw)
+            arrival = destination.received_at or arrival
             await storer.store(creation_id, raw, attrs.evolve(destination, received_at=arrival))
         except SetError as error:
             result.not_created[creation_id] = error
@@ -413,7 +420,7 @@ async def parse_emails(context: JmapContext, command: ParseEmails) -> dict[str, 
         elif not _is_message(raw):
             not_parsable.append(blob_id)
         else:
-            parsed[blob_id] = await context.services.user.run_parsing(show_parsed, raw, selection, blob_id)
+            parsed[blob_id] = await context.show_content(show_parsed, raw, selection, blob_id)
     return {
         "accountId": context.account_id,
         "parsed": parsed or None,

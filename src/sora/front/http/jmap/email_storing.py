@@ -93,6 +93,7 @@ class EmailStorer:
         target = view.find_target(first)
         whose: Any = {"account": user.account, "address": user.address}
         mail = destination.describe(raw)
+        self._context.budget.storing.spend(len(raw))
         if replaces is None:
             [inserted] = await services.appender.append_all(target, [mail], **whose)
         else:

@@ -1,15 +1,21 @@
-"""Mailbox/set (RFC 8621 2.5)."""
+"""Mailbox/set (RFC 8621 2.5).
 
-from collections.abc import Mapping
+Each object is checked first, and then changed in steps that are undone if one is refused. The order of the objects in
+the call does not matter if the result of the whole call is valid (RFC 8620 5.3).
+"""
+
+import secrets
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from functools import partial
 from typing import Any, Final
 
 import attrs
 
-from sora.core.errors import SoraError
+from sora.core.errors import Impossible, MailboxExists, MailboxHasChildren, SoraError, SpecialUseTaken
 from sora.core.ids import MailboxId
 from sora.front.http.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.front.http.jmap.error_mapping import make_set_error
-from sora.front.http.jmap.mailbox_sharing import SHARE_WITH, change_shares
+from sora.front.http.jmap.mailbox_sharing import SHARE_WITH, ShareChange, change_shares, plan_shares
 from sora.front.http.jmap.mailboxes import (
     know_mailboxes,
     list_properties,
@@ -19,14 +25,22 @@ from sora.front.http.jmap.mailboxes import (
 from sora.front.http.jmap.objects import SetObjects, SetResult, check_set
 from sora.jmap.arguments import argument, read_boolean
 from sora.jmap.errors import MethodError, SetError, invalid_properties
+from sora.jmap.mailbox_rights import MAY_SHARE
 from sora.jmap.object_ids import ObjectKind, read_id, write_id
 from sora.jmap.patches import apply_patch
 from sora.jmap.states import write_mailbox_state
 from sora.mail.account_view import AccountView, MailboxView
-from sora.mail.mailbox_rules import SPECIAL_USES
+from sora.mail.mailbox_rules import SPECIAL_USES, validate_mailbox_name
+from sora.mail.sharing import DENIED_TEXT
+from sora.mail.undo import UndoSteps
 from sora.mailbox.names import SEPARATOR
 
 _SETTABLE: Final = ("name", "parentId", "role", "isSubscribed", "sortOrder")
+_SORT_ORDER_MAX: Final = 2**31 - 1
+_CONFLICTS: Final = (MailboxExists, SpecialUseTaken, MailboxHasChildren, Impossible)
+"""Errors that another change of the same call may remove."""
+_ROUNDS_MAX: Final = 4
+"""How often the changes of one call are tried."""
 
 
 @attrs.frozen
@@ -34,6 +48,16 @@ class SetMailboxes(SetObjects):
     """The arguments of Mailbox/set."""
 
     on_destroy_remove_emails: bool = argument(read_boolean, False)
+
+
+@attrs.frozen(eq=False)
+class _PendingChange:
+    """The creation, update or destruction of one mailbox."""
+
+    id: str
+    run: Callable[[UndoSteps], Awaitable[None]]
+    failures: dict[str, SetError]
+    """Where its error is recorded."""
 
 
 class _MailboxSetter:
@@ -45,22 +69,31 @@ class _MailboxSetter:
         self._services = context.services.user
         self._result = SetResult()
         self._touched: set[str] = set()
+        self._properties = frozenset(list_properties(context)) | ({MAY_SHARE} if context.shows_sharing else set())
 
     async def run(self) -> dict[str, Any]:
         """Return the response."""
-        context, command = self._context, self._command
+        context, command, result = self._context, self._command, self._result
         before = await context.get_view()
         known = know_mailboxes(before)
         if command.if_in_state not in (None, write_mailbox_state(known)):
             raise MethodError("stateMismatch", "the mailboxes have changed")
-        for creation_id, value in _sort_by_parents(command.create):
-            await self._try(creation_id, self._create(creation_id, value), self._result.not_created)
-        for id, patch in command.update.items():
-            await self._try(id, self._update(id, patch), self._result.not_updated)
+        pending = [
+            _PendingChange(id, partial(self._create, id, value), result.not_created)
+            for id, value in _sort_by_parents(command.create)
+        ]
+        pending += [
+            _PendingChange(id, partial(self._update, id, patch), result.not_updated)
+            for id, patch in command.update.items()
+        ]
         # Mailboxes below others are deleted first.
         names = {write_id(ObjectKind.MAILBOX, id): box.row.name for id, box in before.mailboxes.items()}
-        for id in sorted(command.destroy, key=lambda id: names.get(id, ""), reverse=True):
-            await self._try(id, self._destroy(id), self._result.not_destroyed)
+        for id in sorted(dict.fromkeys(command.destroy), key=lambda id: names.get(id, ""), reverse=True):
+            pending.append(_PendingChange(id, partial(self._destroy, id), result.not_destroyed))
+        pending = await self._run_in_rounds(pending)
+        blocked = [change.id for change in pending if change.failures is result.not_updated]
+        if len(blocked) > 1 and await self._update_together(blocked):
+            await self._run_in_rounds([change for change in pending if change.failures is not result.not_updated])
         after = await self._look_again()
         present = know_mailboxes(after)
         changed = {id for id in known.keys() | present.keys() if known.get(id) != present.get(id)}
@@ -69,33 +102,98 @@ class _MailboxSetter:
             context, None if others else write_mailbox_state(known), write_mailbox_state(present)
         )
 
-    async def _try(self, id: str, work: Any, failures: dict[str, SetError]) -> None:
+    async def _run_in_rounds(self, pending: Sequence[_PendingChange]) -> Sequence[_PendingChange]:
+        """Make changes, and repeat those that others may have made possible. Return those that are still blocked."""
+        for _ in range(_ROUNDS_MAX):
+            blocked = [change async for change in self._context.budget.iterate(pending) if await self._try(change)]
+            if len(blocked) == len(pending):
+                break
+            pending = blocked
+        return pending
+
+    async def _try(self, change: _PendingChange) -> bool:
+        """Make a change completely, or record its error. Return whether another change may remove the error."""
+        change.failures.pop(change.id, None)
         try:
-            await work
+            async with UndoSteps() as undo:
+                await change.run(undo)
         except SetError as error:
-            failures[id] = error
+            change.failures[change.id] = error
+            # The mailbox or its parent may be one whose creation is blocked.
+            names_mailbox = error.type == "notFound" or error.details.get("properties") == ["parentId"]
+            return names_mailbox and bool(self._result.not_created)
         except SoraError as error:
-            failures[id] = make_set_error(error)
+            self._context.forget_view()
+            change.failures[change.id] = make_set_error(error)
+            return isinstance(error, _CONFLICTS)
+        return False
+
+    async def _update_together(self, ids: Sequence[str]) -> bool:
+        """Make updates that wait for each other's names or roles, all or none. Return whether they were made."""
+        context, view = self._context, await self._look_again()
+        try:
+            async with UndoSteps() as undo:
+                patches = {}
+                async for id in context.budget.iterate(ids):
+                    box, patch = self._find_mailbox(view, id), self._command.update[id]
+                    shown = show_mailbox(view, box, frozenset(("name", "parentId", "role")))
+                    patches[id] = {**shown, **patch}
+                    await self._vacate(id, {name for name, value in shown.items() if patches[id][name] != value}, undo)
+                async for id, patch in context.budget.iterate(patches.items()):
+                    await self._update(id, patch, undo)
+        except (SetError, SoraError) as error:
+            if isinstance(error, SoraError) and error.temporary:
+                raise
+            context.forget_view()
+            for id in ids:
+                self._result.updated.pop(id, None)
+            return False
+        for id in ids:
+            del self._result.not_updated[id]
+        return True
+
+    async def _vacate(self, id: str, changing: set[str], undo: UndoSteps) -> None:
+        """Free the role and the name of a mailbox, as far as they are about to change."""
+        view = await self._look_again()
+        box = self._find_mailbox(view, id)
+        if "role" in changing:
+            await self._change_role(view, box, None, undo)
+        if changing - {"role"}:
+            await self._rename(view, box, f"{box.row.name} {secrets.token_hex(4)}", undo)
+        self._context.forget_view()
 
     async def _look_again(self) -> AccountView:
         self._context.forget_view()
         return await self._context.get_view()
 
-    async def _create(self, creation_id: str, value: Mapping[str, Any]) -> None:
+    async def _create(self, creation_id: str, value: Mapping[str, Any], undo: UndoSteps) -> None:
         for name in value:
             if name not in _SETTABLE and not (name == SHARE_WITH and self._context.shows_sharing):
                 raise invalid_properties(f"{name[:100]} cannot be set", name[:100])
-        context, user = self._context, self._context.user.account
-        name = self._make_name(await context.get_view(), value.get("name"), value.get("parentId"))
-        use = _read_role(value.get("role"))
-        made = await self._services.mailboxes.create(user, context.find_path(name), special_use=use)
-        if _read_boolean(value, "isSubscribed"):
-            await self._services.mailboxes.subscribe(user, made.name)
+        context, user, view = self._context, self._context.user, await self._context.get_view()
+        name = self._make_name(view, value.get("name"), value.get("parentId"))
+        use, order = _read_role(value.get("role")), _read_sort_order(value.get("sortOrder"))
+        is_subscribed = _read_boolean(value, "isSubscribed", default=not view.is_shared)
+        if await plan_shares(context, (), value.get(SHARE_WITH)) and view.is_shared:
+            # The new mailbox inherits the rights, and the caller may be unable to delete it again.
+            parent = self._find_mailbox(view, value["parentId"]) if value.get("parentId") else None
+            if parent is None or "a" not in parent.row.rights:
+                raise SetError("forbidden", DENIED_TEXT)
+        made = await self._services.mailboxes.create(user.account, context.find_path(name), special_use=use)
+        undo.add(self._services.mailbox_store.delete, context.account, name, user.actor)
+        if is_subscribed != made.subscribed:
+            await self._subscribe(name, is_subscribed, undo)
+        if order is not None and not view.is_shared:
+            await self._services.mailbox_store.set_sort_order(made.id, order)
         if value.get(SHARE_WITH):
-            shares = (await self._look_again()).shares.get(made.id, ())
-            await change_shares(context, name, shares, value[SHARE_WITH])
+            inherited = (await self._look_again()).shares.get(made.id, ())
+            await change_shares(context, name, await plan_shares(context, inherited, value[SHARE_WITH]), undo)
         view = await self._look_again()
-        shown = show_mailbox(view, view.mailboxes[made.id], frozenset(list_properties(context)))
+        # The user may have removed their own rights.
+        box = view.mailboxes.get(made.id)
+        shown = (
+            {"id": write_id(ObjectKind.MAILBOX, made.id)} if box is None else show_mailbox(view, box, self._properties)
+        )
         self._context.created_ids[creation_id] = shown["id"]
         self._result.created[creation_id] = {
             name: member for name, member in shown.items() if value.get(name) != member
@@ -107,12 +205,12 @@ class _MailboxSetter:
         if not isinstance(name, str) or not name or SEPARATOR in name:
             raise invalid_properties(f"a mailbox needs a name without {SEPARATOR}", "name")
         if parent_id is None:
-            return name
+            return validate_mailbox_name(name)
         try:
             parent = self._find_mailbox(view, parent_id)
         except SetError:
             raise invalid_properties("there is no such parent", "parentId") from None
-        return parent.row.name + SEPARATOR + name
+        return validate_mailbox_name(parent.row.name + SEPARATOR + name)
 
     def _find_mailbox(self, view: AccountView, id: Any) -> MailboxView:
         number = read_id(ObjectKind.MAILBOX, self._context.resolve_id(id)) if isinstance(id, str) else None
@@ -121,29 +219,42 @@ class _MailboxSetter:
             raise SetError("notFound", "there is no such mailbox")
         return box
 
-    async def _update(self, id: str, patch: Mapping[str, Any]) -> None:
-        context, user, mailboxes = self._context, self._context.user, self._services.mailboxes
+    async def _update(self, id: str, patch: Mapping[str, Any], undo: UndoSteps) -> None:
+        context, store = self._context, self._services.mailbox_store
         view = await context.get_view()
         box = self._find_mailbox(view, id)
         settable = _SETTABLE + (SHARE_WITH,) * context.shows_sharing
-        shown = show_mailbox(view, box, frozenset(list_properties(context)))
+        shown = show_mailbox(view, box, self._properties)
         # A patch can add the first account to share with.
         shares = shown.get(SHARE_WITH) or {}
         target = apply_patch({**shown, SHARE_WITH: shares} if context.shows_sharing else shown, patch)
         for name, value in target.items():
             if name not in settable and shown.get(name) != value:
                 raise invalid_properties(f"{name[:100]} cannot be changed", name[:100])
+        if isinstance(target["parentId"], str):
+            [target["parentId"]] = context.resolve_ids([target["parentId"]])
+        is_renamed = (target["name"], target["parentId"]) != (shown["name"], shown["parentId"])
+        name = self._make_name(view, target["name"], target["parentId"]) if is_renamed else box.row.name
+        order, is_subscribed = _read_sort_order(target["sortOrder"]), _read_boolean(target, "isSubscribed")
+        grants: Sequence[ShareChange] = ()
+        if (target.get(SHARE_WITH) or {}) != shares:
+            if "a" not in box.row.rights:
+                raise SetError("forbidden", DENIED_TEXT)
+            grants = await plan_shares(context, view.shares.get(box.row.id, ()), target[SHARE_WITH])
+
         self._touched.add(shown["id"])
         if target["role"] != shown["role"]:
-            await self._change_role(view, box, target["role"])
-        name = box.row.name
-        if (target["name"], target["parentId"]) != (shown["name"], shown["parentId"]):
-            name = await self._rename(view, box, self._make_name(view, target["name"], target["parentId"]))
-        if target["isSubscribed"] != shown["isSubscribed"]:
-            is_wanted = _read_boolean(target, "isSubscribed")
-            await (mailboxes.subscribe if is_wanted else mailboxes.unsubscribe)(user.account, context.find_path(name))
-        if (target.get(SHARE_WITH) or {}) != shares:
-            await change_shares(context, name, view.shares.get(box.row.id, ()), target[SHARE_WITH])
+            await self._change_role(view, box, target["role"], undo)
+        # The order of shared mailboxes is their owner's; the response tells the caller that it stays.
+        if order != shown["sortOrder"] and not view.is_shared:
+            await store.set_sort_order(box.row.id, order)
+            undo.add(store.set_sort_order, box.row.id, box.row.sort_order)
+        if is_subscribed != box.row.subscribed and not is_renamed:
+            await self._subscribe(name, is_subscribed, undo)
+        if is_renamed:
+            await self._rename(view, box, name, undo, is_subscribed=is_subscribed)
+        if grants:
+            await change_shares(context, name, grants, undo)
         view = await self._look_again()
         # The user may have removed their own rights.
         present = view.mailboxes.get(box.row.id)
@@ -153,34 +264,50 @@ class _MailboxSetter:
         self._touched.update(write_id(ObjectKind.MAILBOX, mailbox) for mailbox in _list_below(view, name))
         self._result.updated[id] = surprises or None
 
-    async def _change_role(self, view: AccountView, box: MailboxView, role: Any) -> None:
+    async def _change_role(self, view: AccountView, box: MailboxView, role: Any, undo: UndoSteps) -> None:
         if "inbox" in (role, role_of(box.row)):
             raise invalid_properties("the inbox stays what it is", "role")
         if view.is_shared:
             raise SetError("forbidden", "only the owner of a mailbox can give it a role")
         await self._services.mailbox_store.set_special_use(box.row.id, _read_role(role))
+        undo.add(self._services.mailbox_store.set_special_use, box.row.id, box.row.special_use)
 
-    async def _rename(self, view: AccountView, box: MailboxView, name: str) -> str:
-        """Rename a mailbox with all mailboxes below it, and return its new full name."""
+    async def _subscribe(self, name: str, is_wanted: bool, undo: UndoSteps) -> None:
+        """Begin or end the subscription to a full name."""
+        mailboxes, account, path = self._services.mailboxes, self._context.user.account, self._context.find_path(name)
+        await (mailboxes.subscribe if is_wanted else mailboxes.unsubscribe)(account, path)
+        undo.add(mailboxes.unsubscribe if is_wanted else mailboxes.subscribe, account, path)
+
+    async def _rename(
+        self, view: AccountView, box: MailboxView, name: str, undo: UndoSteps, *, is_subscribed: bool | None = None
+    ) -> None:
+        """Rename a mailbox with all mailboxes below it. `is_subscribed` is for the new name; None: as before."""
         if role_of(box.row) == "inbox":
             raise invalid_properties("the inbox cannot be renamed", "name")
-        mailboxes, find_path, user = self._services.mailboxes, self._context.find_path, self._context.user
-        await mailboxes.rename(user.account, find_path(box.row.name), find_path(name), user.actor)
+        context, old = self._context, box.row.name
+        user = context.user
+        await self._services.mailboxes.rename(user.account, context.find_path(old), context.find_path(name), user.actor)
+        # The caller may lack the right to create a mailbox where this one was.
+        undo.add(self._services.mailbox_store.rename, context.account, name, old)
         # Subscriptions stay with their names.
-        for old in [box_below.row.name for box_below in view.mailboxes.values() if box_below.row.subscribed]:
-            if (old + SEPARATOR).startswith(box.row.name + SEPARATOR):
-                await mailboxes.subscribe(user.account, find_path(name + old[len(box.row.name) :]))
-                await mailboxes.unsubscribe(user.account, find_path(old))
-        return name
+        async for moved in context.budget.iterate([box, *(view.mailboxes[id] for id in _list_below(view, old))]):
+            if moved.row.subscribed:
+                await self._subscribe(moved.row.name, False, undo)
+            if is_subscribed if moved is box and is_subscribed is not None else moved.row.subscribed:
+                await self._subscribe(name + moved.row.name[len(old) :], True, undo)
 
-    async def _destroy(self, id: str) -> None:
+    async def _destroy(self, id: str, undo: UndoSteps) -> None:
         view, user = await self._look_again(), self._context.user
         box = self._find_mailbox(view, id)
         # A caller who may not read the mailbox must not learn whether it has messages.
         may_have_emails = not box.is_readable or any(True for _ in box.list_visible())
         if may_have_emails and not self._command.on_destroy_remove_emails:
             raise SetError("mailboxHasEmail", "the mailbox has messages")
+        # Afterwards the client could not end the subscription, because it names mailboxes by their ids.
+        if box.row.subscribed:
+            await self._subscribe(box.row.name, False, undo)
         await self._services.mailboxes.delete(user.account, view.find_path(box.row.id), user.actor)
+        self._context.forget_view()
         self._touched.add(write_id(ObjectKind.MAILBOX, box.row.id))
         self._result.destroyed.append(id)
 
@@ -211,10 +338,16 @@ def _read_role(value: Any) -> str | None:
     return use
 
 
-def _read_boolean(value: Mapping[str, Any], name: str) -> bool:
-    if not isinstance(value.get(name, False), bool):
+def _read_sort_order(value: Any) -> int | None:
+    if value is not None and (type(value) is not int or not 0 <= value <= _SORT_ORDER_MAX):
+        raise invalid_properties(f"sortOrder is not a number from 0 to {_SORT_ORDER_MAX}", "sortOrder")
+    return value
+
+
+def _read_boolean(value: Mapping[str, Any], name: str, *, default: bool = False) -> bool:
+    if not isinstance(value.get(name, default), bool):
         raise invalid_properties(f"{name} is neither true nor false", name)
-    return bool(value.get(name, False))
+    return bool(value.get(name, default))
 
 
 async def set_mailboxes(context: JmapContext, command: SetMailboxes) -> dict[str, Any]:

@@ -2,18 +2,32 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Sequence
+from functools import partial
 from typing import Any, Final
+
+import attrs
 
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit, RightsGrant, combine_grants
 from sora.front.http.jmap.context import JmapContext
 from sora.jmap.errors import invalid_properties
 from sora.jmap.mailbox_rights import read_rights
 from sora.jmap.object_ids import ObjectKind, write_id
+from sora.mail.undo import UndoSteps
 from sora.store.grants import ANYONE, DomainPrincipal, MailboxShare
 
 SHARE_WITH: Final = "shareWith"
 EVERYONE: Final = "everyone"
 """The id of the principal that stands for all accounts of the domain."""
+
+
+@attrs.frozen
+class ShareChange:
+    """The change of one entry of an access control list."""
+
+    identifier: str
+    is_negative: bool
+    before: Rights
+    after: Rights
 
 
 def write_principal_id(principal: DomainPrincipal) -> str:
@@ -31,14 +45,8 @@ def find_shared_rights(shares: Sequence[MailboxShare]) -> dict[str, Rights]:
     return {id: rights for id, given in grants.items() if (rights := combine_grants(given))}
 
 
-async def change_shares(context: JmapContext, name: str, shares: Sequence[MailboxShare], new_shares: Any) -> None:
-    """Set the rights in the mailbox `name` to those of the property. Raises `SetError`, `NotPermitted`."""
-    services, user = context.services.user, context.user
-    mailbox = (
-        await services.sharing.find_administered(
-            user.account, user.address, context.find_path(name), services.mailboxes.find
-        )
-    ).mailbox
+async def plan_shares(context: JmapContext, shares: Sequence[MailboxShare], new_shares: Any) -> list[ShareChange]:
+    """Return the changes after which an access control list is what the property says. Raises `SetError`."""
     if not isinstance(new_shares, dict | None):
         raise invalid_properties(f"{SHARE_WITH} is not a map from principals to rights", SHARE_WITH)
     changes: dict[str, Rights] = {}
@@ -56,13 +64,34 @@ async def change_shares(context: JmapContext, name: str, shares: Sequence[Mailbo
         if rights != present_rights:
             changes[id] = rights
     identifiers = await _find_identifiers(context, shares, changes)
-    denied = {write_principal_id(share.principal) for share in shares if share.grant.negative}
+    entries = {(write_principal_id(share.principal), share.grant.negative): share.grant.rights for share in shares}
+    planned = []
     for id, rights in changes.items():
-        for is_negative in [False] + [True] * (id in denied):
-            given = NO_RIGHTS if is_negative else rights
-            await services.sharing.grant(
-                mailbox, identifiers[id], RightsEdit.REPLACE, given, negative=is_negative, by=user.account
-            )
+        planned.append(ShareChange(identifiers[id], False, entries.get((id, False), NO_RIGHTS), rights))
+        if (id, True) in entries:
+            planned.append(ShareChange(identifiers[id], True, entries[id, True], NO_RIGHTS))
+    # The server may refuse rights for everyone, and the others should not be notified of rights that are undone.
+    return sorted(planned, key=lambda change: change.identifier != ANYONE)
+
+
+async def change_shares(context: JmapContext, name: str, changes: Sequence[ShareChange], undo: UndoSteps) -> None:
+    """Change the access control list of the mailbox `name`. Raises `NotPermitted`, `NoSuchAccount`."""
+    services, user = context.services.user, context.user
+    path = context.find_path(name)
+    mailbox = (
+        await services.sharing.find_administered(user.account, user.address, path, services.mailboxes.find)
+    ).mailbox
+    async for change in context.budget.iterate(changes):
+        grant = partial(
+            services.sharing.grant,
+            mailbox,
+            change.identifier,
+            RightsEdit.REPLACE,
+            negative=change.is_negative,
+            by=user.account,
+        )
+        await grant(change.after)
+        undo.add(grant, change.before)
 
 
 async def _find_identifiers(

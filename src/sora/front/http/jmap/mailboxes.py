@@ -39,6 +39,11 @@ def role_of(row: MailboxRow) -> str | None:
     return None if row.special_use is None else row.special_use.removeprefix("\\").lower()
 
 
+def find_sort_order(row: MailboxRow) -> int:
+    """Return the position that the owner has given a mailbox, or else that of its role."""
+    return _SORT_ORDERS.get(role_of(row) or "", _SORT_ORDER) if row.sort_order is None else row.sort_order
+
+
 def find_mailbox(view: AccountView, name: str) -> MailboxView | None:
     """Return the mailbox with a full name."""
     return next((box for box in view.mailboxes.values() if box.row.name == name), None)
@@ -74,7 +79,7 @@ def show_mailbox(view: AccountView, box: MailboxView, property_names: frozenset[
         "name": name,
         "parentId": None if parent is None else write_id(ObjectKind.MAILBOX, parent.row.id),
         "role": role,
-        "sortOrder": _SORT_ORDERS.get(role or "", _SORT_ORDER),
+        "sortOrder": find_sort_order(row),
         "myRights": _show_rights(row, with_sharing=MAY_SHARE in property_names),
         "isSubscribed": row.subscribed,
     }
@@ -90,9 +95,8 @@ def show_mailbox(view: AccountView, box: MailboxView, property_names: frozenset[
 def _hash_properties(row: MailboxRow, shares: Sequence[MailboxShare]) -> int:
     """Return a number that changes with the properties that are not counts."""
     given = {id: format_rights(rights) for id, rights in find_shared_rights(shares).items()}
-    text = json.dumps(
-        [row.name, row.special_use, row.subscribed, format_rights(row.rights), *([given] if given else [])]
-    )
+    optional = [*([given] if given else []), *([] if row.sort_order is None else [row.sort_order])]
+    text = json.dumps([row.name, row.special_use, row.subscribed, format_rights(row.rights), *optional])
     return int.from_bytes(hashlib.blake2s(text.encode(), digest_size=5).digest())
 
 
@@ -115,7 +119,7 @@ def order_mailboxes(view: AccountView, sort: Sequence[SortComparator], *, as_tre
 
 def _find_sort_key(view: AccountView, box: MailboxView, property: str) -> Any:
     if property == "sortOrder":
-        return _SORT_ORDERS.get(role_of(box.row) or "", _SORT_ORDER)
+        return find_sort_order(box.row)
     parent, name = split_name(view, box.row)
     return fold_text(name if property == "name" else "" if parent is None else parent.row.name)
 

@@ -60,7 +60,10 @@ class ObjectType:
         raise NotImplementedError
 
     async def update_object(self, context: JmapContext, before: JsonObject, target: JsonObject) -> JsonObject:
-        """Change an object and return its new state. A property without a value is None. Raises `SetError`."""
+        """Change an object and return its new state. A property without a value is None. Raises `SetError`.
+
+        A refused update changes nothing: check all properties first, then write once, or use `UndoSteps`.
+        """
         raise NotImplementedError
 
     async def destroy_object(self, context: JmapContext, before: JsonObject) -> None:
@@ -144,13 +147,13 @@ class ObjectSetter:
         before = await self.objects.read_state(context)
         if command.if_in_state not in (None, str(before)):
             raise MethodError("stateMismatch", f"objects of the type {self.objects.name} have changed")
-        for creation_id, value in command.create.items():
+        async for creation_id, value in context.budget.iterate(command.create.items()):
             await _record_failure(self._create(creation_id, value), result.not_created, creation_id)
         named = context.resolve_ids([*command.update, *command.destroy])
         self.found = dict(await self.objects.read_objects(context, named)) if named else {}
-        for id, patch in command.update.items():
+        async for id, patch in context.budget.iterate(command.update.items()):
             await _record_failure(self._update(id, patch), result.not_updated, id)
-        for id in command.destroy:
+        async for id in context.budget.iterate(command.destroy):
             await _record_failure(self._destroy(id), result.not_destroyed, id)
         await self.finish()
         return await self._show_result(before)
