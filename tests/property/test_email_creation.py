@@ -1,4 +1,4 @@
-"""Whatever Email/set accepts is valid mail, and reads back as it was given: for sora, and for Python's email package."""
+"""Whatever Email/set accepts is valid mail, and reads back as it was given: for sora and Python's email package."""
 
 import json
 import random
@@ -58,6 +58,11 @@ def make_text(chance: random.Random, pieces: tuple[str, ...] = PIECES) -> str:
     return unicodedata.normalize("NFC", f"a{middle}z")
 
 
+def make_file_name(chance: random.Random) -> str:
+    """Return a name that is shown in full: without a path, and not too long."""
+    return make_text(chance).replace("\\", "")[:200] + ".pdf"
+
+
 def make_email(chance: random.Random) -> tuple[dict[str, Any], dict[str, bytes]]:
     """Return an Email object and its blobs."""
     blobs = {f"U{number}": chance.randbytes(chance.randrange(200)) for number in range(chance.randrange(3))}
@@ -71,7 +76,7 @@ def make_email(chance: random.Random) -> tuple[dict[str, Any], dict[str, bytes]]
         "references": [f"{make_text(chance, ID_PIECES)}@{make_text(chance, ID_PIECES)}" for _ in range(2)],
         "textBody": [{"partId": "t"}],
         "bodyValues": {"t": {"value": make_text(chance, TEXT_PIECES)}},
-        "attachments": [{"blobId": id, "type": "application/pdf", "name": make_text(chance)} for id in blobs],
+        "attachments": [{"blobId": id, "type": "application/pdf", "name": make_file_name(chance)} for id in blobs],
     }
     return email, blobs
 

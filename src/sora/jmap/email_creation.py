@@ -250,7 +250,7 @@ class _PartReader:
         if not texts:
             body = NewPart("text/plain", text="")
         markup = texts[-1] if "htmlBody" in short else None
-        named = {form for url in _CID_URL.findall(markup and markup.text or "") for form in (url, unquote(url))}
+        named = {form for url in _CID_URL.findall((markup and markup.text) or "") for form in (url, unquote(url))}
         related, files = list[NewPart](), list[NewPart]()
         for attachment in attachments:
             given = self._check_object(attachment, "attachments")

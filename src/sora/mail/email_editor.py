@@ -83,12 +83,8 @@ def plan_filing(
     flags = []
     for copy in messages:
         needed = [edit for edit in edits if edit.find_steps(copy.flags, copy.keywords)]
-        changes = [
-            FlagChange((copy.uid,), edit.change, edit.flags, edit.keywords)
-            for edit in (needed + inherited if copy in staying else needed)
-        ]
-        if changes:
-            flags.append((copy.mailbox.row.id, changes))
+        for edit in needed + inherited if copy in staying else needed:
+            flags.append((copy.mailbox.row.id, [FlagChange((copy.uid,), edit.change, edit.flags, edit.keywords)]))
     return attrs.evolve(filing, flags=flags) if flags else filing
 
 

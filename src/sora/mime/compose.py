@@ -40,6 +40,8 @@ _NO_LOCAL_PART: Final = re.compile(r'["<>@,;]|\A\s|\s\Z')
 """What shows that a text is a slip of the pen or several addresses, although quotes could make it a local part."""
 _LONG_LINE: Final = re.compile(rb"^[^\n]{%d}[^\r\n]" % LINE_MAX, re.MULTILINE)
 _QUOTED_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)++"')
+_BRACKETED_PIECE: Final = re.compile(r"(?:\\.|.){1,150}", re.DOTALL)
+"""A part of a long message id that fits into a line, and does not end within a quoted pair."""
 _TOKEN: Final = re.compile(r"[A-Za-z0-9!#$&+.^_`|~-]+")
 _NAME_MAX: Final = 400
 """Maximum characters of a name or a parameter that is written in quotes, where each may need a backslash."""
@@ -67,8 +69,7 @@ def write_bracketed_field(name: str, values: Sequence[str], separator: str = "")
     words = []
     for value in values:
         text = f"<{value}>{separator}"
-        step = _WORD_MAX if text.isascii() else _WORD_MAX // 4
-        words += [text[at : at + step] for at in range(0, len(text), step)]
+        words += [text] if len(text.encode("utf-8", "replace")) <= _WORD_MAX else _BRACKETED_PIECE.findall(text)
     words[-1] = words[-1].removesuffix(separator)
     return _fold_field(name, filter(None, words))
 

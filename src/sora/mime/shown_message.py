@@ -77,9 +77,11 @@ def find_file_name(part: MimePart) -> str:
             continue
         _, charset = parameters.find_encoded_parameters(params).get(key, (b"", b""))
         name = decode.decode_text(value, charset) if charset else decode.decode_words(value)
-        name = "".join(
-            character for character in name.replace("\\", "/").rpartition("/")[2] if character.isprintable()
-        ).strip(" .")
+        name = name.replace("\\", "/").rpartition("/")[2]
+        # Persian words and many emoji need the joiners.
+        name = "".join(filter(lambda character: character.isprintable() or character in "\u200c\u200d", name)).strip(
+            " ."
+        )
         if name:
             return name[:_NAME_MAX]
     return ""

@@ -378,9 +378,9 @@ async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str
                 raise invalid_properties("there is no such blob", "blobId")
             if not _is_message(raw):
                 raise SetError("invalidEmail", "the blob is no message: it does not begin with header fields")
-            raw, arrival = await context.services.user.run_parsing(_prepare_import, raw)
+            message, arrival = await context.services.user.run_parsing(_prepare_import, raw)
             arrival = destination.received_at or arrival
-            await storer.store(creation_id, raw, attrs.evolve(destination, received_at=arrival))
+            await storer.store(creation_id, message, attrs.evolve(destination, received_at=arrival))
         except SetError as error:
             result.not_created[creation_id] = error
         except SoraError as error:

@@ -102,7 +102,7 @@ class _MailboxSetter:
             context, None if others else write_mailbox_state(known), write_mailbox_state(present)
         )
 
-    async def _run_in_rounds(self, pending: Sequence[_PendingChange]) -> Sequence[_PendingChange]:
+    async def _run_in_rounds(self, pending: list[_PendingChange]) -> list[_PendingChange]:
         """Make changes, and repeat those that others may have made possible. Return those that are still blocked."""
         for _ in range(_ROUNDS_MAX):
             blocked = [change async for change in self._context.budget.iterate(pending) if await self._try(change)]
