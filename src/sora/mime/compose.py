@@ -66,7 +66,7 @@ def write_text_field(name: str, value: str, *, is_literal: bool = False) -> byte
 
 def write_bracketed_field(name: str, values: Sequence[str], separator: str = "") -> bytes:
     """Return a field with message ids or URLs. Values that exceed a line are broken; readers remove the folds."""
-    words = []
+    words: list[str] = []
     for value in values:
         text = f"<{value}>{separator}"
         words += [text] if len(text.encode("utf-8", "replace")) <= _WORD_MAX else _BRACKETED_PIECE.findall(text)

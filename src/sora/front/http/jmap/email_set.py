@@ -420,7 +420,7 @@ async def parse_emails(context: JmapContext, command: ParseEmails) -> dict[str, 
         elif not _is_message(raw):
             not_parsable.append(blob_id)
         else:
-            parsed[blob_id] = await context.show_content(show_parsed, raw, selection, blob_id)
+            parsed[blob_id] = await context.show_content(show_parsed, raw, selection, blob_id, passes=selection.passes)
     return {
         "accountId": context.account_id,
         "parsed": parsed or None,
