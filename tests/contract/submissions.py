@@ -2,11 +2,12 @@
 
 from typing import Any
 
-from sora.core.errors import LimitReached, NoSuchMailbox
+from sora.core.errors import LimitReached, NoSuchMailbox, NotPermitted
 from sora.core.flags import DRAFT, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
+from sora.store.accounts import AccountStatus
 from sora.store.model import FetchWant, FlagChange
-from sora.store.outbox import DeliveryWishes, OutgoingReason
+from sora.store.outbox import DeliveryWishes, OutgoingReason, RememberedKey
 from sora.store.submissions import (
     SUBMISSION_TYPE,
     EmailFiling,
@@ -17,6 +18,7 @@ from sora.store.submissions import (
     SubmissionStatus,
 )
 from tests.contract.base import ADDRESS, StoreContract
+from tests.contract.outbox import outgoing
 
 TO = "bob@example.net"
 CC = "Zoë@example.com"
@@ -171,3 +173,36 @@ class SubmissionsContract(StoreContract):
         self.assertEqual(len(await self.store.submissions.list_submissions(self.account)), 2)
         await self.store.outbox.delete_expired(failed=60.0, submissions=-1.0)
         self.assertEqual([one.id for one in await self.store.submissions.list_submissions(self.account)], [pending.id])
+
+    async def count(self, *messages: int | None, hourly_max: int) -> None:
+        """Count recipients towards the account's limit."""
+        await self.store.submissions.count_recipients(self.account, messages, hourly_max=hourly_max)
+
+    async def test_submissions_receipts_and_other_mail_share_one_limit(self) -> None:
+        await self.submit(TO, hourly_max=4)
+        receipts = [outgoing(TO, account=self.account), outgoing(CC, account=self.account)]
+        await self.store.submissions.submit_receipts(self.account, receipts, hourly_max=4)
+        with self.assertRaises(LimitReached):
+            await self.store.submissions.submit_receipts(self.account, receipts, hourly_max=4)
+        with self.assertRaises(LimitReached):
+            await self.count(None, None, hourly_max=4)
+        await self.count(None, hourly_max=4)
+        with self.assertRaises(LimitReached):
+            await self.submit(TO, hourly_max=4)
+        self.assertEqual(len(await self.store.outbox.list_messages()), 3)
+
+    async def test_queued_message_counts_once(self) -> None:
+        await self.submit(TO, hourly_max=2)
+        receipt = outgoing(account=self.account, once=RememberedKey(self.account, b"k" * 32, 60.0))
+        for _ in range(2):
+            await self.store.submissions.submit_receipts(self.account, [receipt], hourly_max=2)
+        ids = [mail.id for mail in await self.store.outbox.list_messages()]
+        await self.count(*ids, hourly_max=1)
+        with self.assertRaises(LimitReached):
+            await self.count(max(ids) + 1, hourly_max=2)
+
+    async def test_account_that_is_not_active_may_not_send(self) -> None:
+        for status in (AccountStatus.SUSPENDED, AccountStatus.DELETED):
+            await self.store.accounts.set_status(self.account, status)
+            with self.assertRaises(NotPermitted):
+                await self.count(hourly_max=9)

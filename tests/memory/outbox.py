@@ -146,8 +146,14 @@ class MemoryOutbox:
                 expires_at=None if new.lifetime is None else now + timedelta(seconds=new.lifetime),
             )
 
-    def queue_submission(self, id: int, submission: NewSubmission, send_at: datetime) -> None:
-        """Queue the messages of a submission."""
+    def queue_receipts(self, receipts: Sequence[NewOutgoing]) -> list[int]:
+        """Queue messages, and return the ids of those that were not sent before."""
+        before = set(self._rows)
+        self._queue_messages(receipts)
+        return [id for id in self._rows if id not in before]
+
+    def queue_submission(self, id: int, submission: NewSubmission, send_at: datetime) -> list[int]:
+        """Queue the messages of a submission, and return their ids."""
         for address, wishes in submission.recipients:
             number = self._state.take_number("outgoing")
             self._submissions[number] = id
@@ -168,6 +174,7 @@ class MemoryOutbox:
                 skip=submission.skip,
             )
         self._state.announce((OUTGOING_QUEUE, 0))
+        return [number for number, owner in self._submissions.items() if owner == id]
 
     def withdraw(self, submission: int, count: int) -> bool:
         """Delete the messages of a submission; return False if one of them has been claimed or is missing."""

@@ -2,19 +2,21 @@
 
 from collections.abc import Sequence
 from datetime import timedelta
-from hashlib import sha256
 
 import attrs
 
 from sora.aio import returns_deferred
 from sora.core.errors import LimitReached
 from sora.core.ids import AccountId
+from sora.store.accounts import AccountStatus
 from sora.store.model import TransferResult
+from sora.store.outbox import NewOutgoing
 from sora.store.submissions import (
     SUBMISSION_TYPE,
     NewSubmission,
     QueuedSubmission,
     RecipientOutcome,
+    SenderInactive,
     StoredSubmission,
     SubmissionStatus,
 )
@@ -36,7 +38,7 @@ class MemorySubmissions:
 
     @returns_deferred
     async def submit(self, submission: NewSubmission, *, hourly_max: int) -> QueuedSubmission:
-        self._count(submission, hourly_max)
+        self._check_limit(submission.account, len(submission.recipients), hourly_max)
         filing, transfers = submission.filing, list[TransferResult]()
         for mailbox, changes in filing.flags:
             await self._messages.store_flags(mailbox, changes)
@@ -46,7 +48,7 @@ class MemorySubmissions:
         for mailbox, uid in filing.removals:
             await self._messages.remove(mailbox, [uid], submission.actor)
         id, send_at = self._state.take_number("submission"), self._state.now() + timedelta(seconds=submission.delay)
-        self._outbox.queue_submission(id, submission, send_at)
+        self._count(submission.account, self._outbox.queue_submission(id, submission, send_at))
         self._rows[id] = (
             submission.account,
             StoredSubmission(
@@ -63,18 +65,33 @@ class MemorySubmissions:
         self._state.log_object_change(submission.account, SUBMISSION_TYPE, f"S{id}", is_new=True)
         return QueuedSubmission(id, send_at, transfers)
 
-    def _count(self, submission: NewSubmission, hourly_max: int) -> None:
-        now, mark = self._state.seconds(), b"submitted"
-        known = [
-            key
-            for (account, key), until in self._state.remembered_keys.items()
-            if account == submission.account and until > now and key.startswith(mark)
-        ]
-        if len(known) + len(submission.recipients) > hourly_max:
+    @returns_fired_deferred
+    def submit_receipts(self, account: AccountId, receipts: Sequence[NewOutgoing], *, hourly_max: int) -> None:
+        new = [one for one in receipts if one.once is None or not self._is_remembered(account, one.once.key)]
+        self._check_limit(account, len(new), hourly_max)
+        self._count(account, self._outbox.queue_receipts(receipts))
+
+    @returns_fired_deferred
+    def count_recipients(self, account: AccountId, messages: Sequence[int | None], *, hourly_max: int) -> None:
+        stored = self._state.accounts.get(account)
+        if stored is None or stored.status is not AccountStatus.ACTIVE:
+            raise SenderInactive
+        ids = [-self._state.take_number("sent mail") if id is None else id for id in messages]
+        new = [id for id in ids if not self._is_remembered(account, b"submitted %d" % id)]
+        self._check_limit(account, len(new), hourly_max)
+        self._count(account, new)
+
+    def _is_remembered(self, account: AccountId, key: bytes) -> bool:
+        return self._state.remembered_keys.get((account, key), 0.0) > self._state.seconds()
+
+    def _check_limit(self, account: AccountId, more: int, hourly_max: int) -> None:
+        keys = [key for owner, key in self._state.remembered_keys if owner == account and key.startswith(b"submitted")]
+        if more and sum(self._is_remembered(account, key) for key in keys) + more > hourly_max:
             raise LimitReached("too many recipients within an hour")
-        for _ in submission.recipients:
-            key = mark + sha256(str(self._state.take_number("sent mail")).encode()).digest()
-            self._state.remembered_keys[submission.account, key] = now + 3_600
+
+    def _count(self, account: AccountId, messages: Sequence[int]) -> None:
+        for id in messages:
+            self._state.remembered_keys[account, b"submitted %d" % id] = self._state.seconds() + 3_600
 
     @returns_fired_deferred
     def list_submissions(self, account: AccountId, ids: Sequence[int] | None = None) -> list[StoredSubmission]:

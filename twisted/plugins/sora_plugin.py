@@ -28,6 +28,7 @@ sora_managesieve = OneTypeServiceMaker("ManageSieve", "managesieve", "its Manage
 sora_pop3 = OneTypeServiceMaker("POP3", "pop3", "its POP3 servers")
 sora_acme = OneTypeServiceMaker("ACME", "acme", "what answers certificate authorities")
 sora_dovecot_auth = OneTypeServiceMaker("Dovecot auth", "dovecot_auth", "its servers for sign-ins by SMTP")
+sora_milter = OneTypeServiceMaker("milter", "milter", "its servers that check outgoing mail for Postfix")
 sora_policy = OneTypeServiceMaker("policy", "policy", "its servers for Postfix's policy questions")
 sora_socketmap = OneTypeServiceMaker("socketmap", "socketmap", "its servers for lookups by Postfix")
 sora_imap_proxy = OneTypeServiceMaker("IMAP proxy", "imap_proxy", "its IMAP proxies")

@@ -249,6 +249,8 @@ JMAP_IDENTITIES_MAX: Final = 1_000
 """Identities that the user of one account may make beside those of the account's addresses."""
 JMAP_SIGNATURE_MAX: Final = 1_000_000
 """Characters of a signature: some contain pictures."""
+JMAP_IDENTITIES_SIZE_MAX: Final = 4_000_000
+"""Characters of the names, signatures and addresses of all identities of one account."""
 JMAP_STATE_MAX: Final = 200_000
 """Characters of a state string from a client: enough for some 10,000 mailboxes."""
 
@@ -338,6 +340,18 @@ POP3_READ_AHEAD_OCTETS_MAX: Final = 262_144
 """Octets of bodies that are read ahead for such a client."""
 POP3_SIZES_PAGE: Final = 25_000
 """Messages whose sizes are read from the database at once."""
+
+# Outgoing mail
+SENT_HEADER_MAX: Final = 1_048_576
+"""Octets of the header of a message that an account sends."""
+ORIGINATOR_FIELDS_MAX: Final = 16_384
+"""Octets of its From, Sender, Resent-From and Resent-Sender fields together."""
+QUEUED_HEAD_MAX: Final = 65_536
+"""Octets of its header before the last Bcc field. The queue stores them for each recipient."""
+QUEUED_HEADS_MAX: Final = 8_388_608
+"""The same for all recipients together, and octets of a read receipt for all its recipients."""
+MILTER_SIGNING_FIELDS_MAX: Final = 20
+"""Fields `X-Sora-Sign-For` that the milter removes from one message."""
 
 # Lookups of mail servers
 MTA_REQUEST_MAX: Final = 32_768

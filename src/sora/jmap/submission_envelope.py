@@ -7,17 +7,25 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.address import write_envelope_address
+from sora.core.address import normalize_domain_name, write_envelope_address
 from sora.core.delivery_parameters import RECIPIENT_REPORT_PARAMETERS, SENDER_REPORT_PARAMETERS
 from sora.core.errors import AddressInvalid
+from sora.core.limits import ADDRESS_LIST_MAX, ADDRESSES_MAX
 from sora.jmap.arguments import read_moment
 from sora.jmap.errors import SetError, invalid_properties
 from sora.jmap.header_forms import HeaderProperty, show_header_properties
 from sora.mime import headers
+from sora.mime.addresses import parse_addresses
+from sora.mime.originators import Originators, OriginatorsInvalid, read_originators, split_sent_header
 
-_ADDRESS_FIELDS: Final = tuple(
-    HeaderProperty(name, name.encode(), "Addresses", is_all=True) for name in ("from", "sender", "to", "cc", "bcc")
+_RECIPIENT_FIELDS: Final = tuple(
+    HeaderProperty(name, name.encode(), "Addresses", is_all=True) for name in ("to", "cc", "bcc")
 )
+_CLOSED: Final = re.compile(
+    rb'(?:[^"(<]++|"(?:[^"\\]|\\.)*+"|\((?:[^()\\]|\\.|\([^()]*+\))*+\)|<(?:[^<>"]++|"(?:[^"\\]|\\.)*+")*+>)*+',
+    re.DOTALL,
+)
+"""The value of an address field in which each quotation mark, comment and bracket is closed."""
 _BCC: Final = re.compile(rb"^(?:resent-)?bcc[ \t]*+:[^\n]*+(?:\n[ \t][^\n]*+)*+(?:\n|\Z)", re.IGNORECASE | re.MULTILINE)
 _TRANSPORT_PARAMETERS: Final = frozenset(("SIZE", "BODY", "SMTPUTF8"))
 """Parameters that the server sets itself when it sends the message."""
@@ -129,35 +137,53 @@ def check_recipients(recipients: Sequence[SubmissionAddress], count_max: int) ->
 class SentHeader:
     """The header of a message that is sent, and the addresses in it."""
 
-    authors: tuple[str, ...]
-    """From."""
-    sender: str
-    """Sender, or From if there is none."""
+    originators: Originators
     recipients: tuple[str, ...]
     """To, Cc and Bcc."""
+    unreadable: tuple[str, ...]
+    """The entries of these fields that are no addresses, and the fields that cannot be read completely."""
     octets: bytes
-    """The header as recipients get it: without Bcc, and with a date and a Message-ID."""
+    """The beginning of the header as recipients get it: with a date and a Message-ID, and without Bcc."""
     stored_size: int
-    """Octets of the stored header that this one replaces."""
+    """Octets of the stored header that this beginning replaces: those up to the end of its last Bcc field."""
 
 
-def read_sent_header(header: bytes, date: str, message_id: str) -> SentHeader:
-    """Return the header for sending from a stored header block. `date` and `message_id` are added if it lacks them.
+def read_sent_header(header: bytes, date: str, unique: str) -> SentHeader:
+    """Return the header for sending from a stored header block. Raises `SetError` if its author is not clear.
 
-    Raises `SetError` if the header has no author.
+    If the header lacks them, `date` is added, and a Message-ID of `unique` and the author's domain.
     """
-    shown = show_header_properties(header, _ADDRESS_FIELDS)
-    found = {name: tuple(address["email"] for field in fields for address in field) for name, fields in shown.items()}
-    if not found["from"]:
-        raise SetError("invalidEmail", "the message does not say whom it is from", properties=["from"])
-    senders = found["sender"] or found["from"]
-    if len(senders) > 1:
-        raise SetError("invalidEmail", "a message from several people needs one Sender", properties=["sender"])
-    present = {name for name, _ in headers.split_raw_fields(header)}
+    try:
+        header = header[: split_sent_header(header)[1]]
+        originators = read_originators(header)
+        domain = normalize_domain_name(originators.authors[0].rpartition("@")[2])
+    except OriginatorsInvalid as error:
+        name = error.field if error.field in ("from", "sender") else f"header:{error.field.title()}"
+        raise SetError("invalidEmail", str(error), properties=[name]) from None
+    except AddressInvalid as error:
+        raise SetError("forbiddenFrom", f"From is not an address of this account: {error}") from None
+    shown = show_header_properties(header, _RECIPIENT_FIELDS)
+    recipients = tuple(address["email"] for fields in shown.values() for field in fields for address in field)
+    fields = headers.parse_fields(header)
+    present = {name for name, _ in fields}
     missing = [
         f"{name}: {value}\r\n".encode()
-        for name, value in (("Date", date), ("Message-ID", f"<{message_id}>"))
+        for name, value in (("Date", date), ("Message-ID", f"<{unique}@{domain}>"))
         if name.lower().encode() not in present
     ]
-    octets = b"".join(missing) + _BCC.sub(b"", header)
-    return SentHeader(found["from"], senders[0], (*found["to"], *found["cc"], *found["bcc"]), octets, len(header))
+    size = max((field.end() for field in _BCC.finditer(header)), default=0)
+    unreadable = [text for name, value in fields if name in (b"to", b"cc", b"bcc") for text in _list_unreadable(value)]
+    return SentHeader(
+        originators, recipients, tuple(unreadable), b"".join(missing) + _BCC.sub(b"", header[:size]), size
+    )
+
+
+def _list_unreadable(value: bytes) -> list[str]:
+    """Return the entries of an address field that have no domain; the whole field if it cannot be read completely."""
+    addresses = parse_addresses(value)
+    is_cut = len(value) > ADDRESS_LIST_MAX or value.count(b"@") > len(addresses) >= ADDRESSES_MAX
+    if is_cut or not _CLOSED.fullmatch(value):
+        found = [value.strip()]
+    else:
+        found = [local or name or b"" for name, _, local, host in addresses if host == b""]
+    return [text[:300].decode("utf-8", "replace") for text in found]

@@ -2,7 +2,7 @@
 
 Any process sends any message: it claims a message under a lease and extends the lease while it works. If the process
 dies, another one sends the message after the lease has ended. The message may then arrive twice, which SMTP cannot rule
-out, but it is never lost.
+out, but it is never lost. Each attempt passes the outgoing gate first.
 
 Failures have three scopes. A failed message is retried at growing intervals until it is given up. A failing destination
 is paused for a short time, and never gets more than a few connections. While the relay cannot be reached, all mail
@@ -24,11 +24,13 @@ from twisted.python.failure import Failure
 
 from sora import aio
 from sora.core.config.outgoing import RelayQueueSection
-from sora.core.errors import BodyUnavailable, SoraError, Temporary
+from sora.core.errors import BodyUnavailable, CommitUnknown, LimitReached, NotPermitted, SoraError, Temporary
 from sora.core.events import OUTGOING_QUEUE
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.mail.automatic_messages import DeliveryFailure, is_delay_report_wanted, is_failure_report_wanted, write_report
+from sora.mail.outgoing_gate import OutgoingGate
 from sora.mail.script_facts import make_remembered_key
+from sora.mime.originators import OriginatorsInvalid
 from sora.observe import metrics, storage_metrics
 from sora.observe.server_metrics import SUCCESS
 from sora.store.carrier import (
@@ -40,7 +42,16 @@ from sora.store.carrier import (
     OutgoingLetter,
 )
 from sora.store.interfaces import BodyReader, ChangeFeed
-from sora.store.outbox import TRAINING_REASONS, OutgoingMessage, OutgoingQueue, RememberedKey, get_destination
+from sora.store.outbox import (
+    TRAINING_REASONS,
+    DeliveryWishes,
+    OutgoingMessage,
+    OutgoingQueue,
+    OutgoingReason,
+    RememberedKey,
+    get_destination,
+)
+from sora.store.submissions import SenderInactive
 
 log = Logger()
 
@@ -57,6 +68,8 @@ METRICS_INTERVAL: Final = 5.0
 REFUSALS_WARNED: Final = 10
 """After this number of refused messages in a row a warning is logged: the relay is probably misconfigured."""
 CLEAN_INTERVAL: Final = 3_600.0
+LIMIT_PAUSE: Final = 300.0
+"""Seconds until a message is tried again after the gate has stopped it."""
 
 
 class OutgoingMailSender(BackgroundWorker):
@@ -68,6 +81,7 @@ class OutgoingMailSender(BackgroundWorker):
         carrier: MailCarrier | None,
         bodies: BodyReader,
         *,
+        gate: OutgoingGate,
         clock: IReactorTime,
         hostname: str,
         settings: RelayQueueSection,
@@ -84,6 +98,7 @@ class OutgoingMailSender(BackgroundWorker):
         """
         super().__init__("relay", clock=clock, interval=settings.worker_interval)
         self._outbox = outbox
+        self._gate = gate
         self._carrier = carrier
         self._spam_trainer = spam_trainer
         self._prepare = prepare
@@ -259,12 +274,15 @@ class OutgoingMailSender(BackgroundWorker):
         wishes = mail.wishes
         if left is not None:
             wishes = attrs.evolve(wishes, by=f"{left};{(wishes.by or '').partition(';')[2]}")
+        letter = await self._pass_gate(mail, content, wishes)
+        if letter is None:
+            return
         since = self._clock.seconds()
         carrier = self._spam_trainer if mail.reason in TRAINING_REASONS else self._carrier
         try:
             if carrier is None:
                 raise CarrierPostponed("no relay is configured")
-            taken = await carrier.send(OutgoingLetter(mail.sender, mail.recipient, content, wishes))
+            taken = await carrier.send(letter)
         except CarrierRefused as error:
             self._count_attempt(mail, "permanent_failure", since)
             await self._handle_refused(mail, content, error)
@@ -278,6 +296,33 @@ class OutgoingMailSender(BackgroundWorker):
         else:
             self._count_attempt(mail, SUCCESS, since)
             await self._handle_accepted(mail, taken)
+
+    async def _pass_gate(self, mail: OutgoingMessage, content: bytes, wishes: DeliveryWishes) -> OutgoingLetter | None:
+        """Return what the gate lets leave; None if the message waits or was given up."""
+        try:
+            return await self._gate.admit_queued(mail, content, wishes)
+        except (Temporary, CommitUnknown) as error:
+            why, pause = str(error), RELAY_PAUSES[0]
+        except (LimitReached, NotPermitted, OriginatorsInvalid) as error:
+            why, pause = str(error), LIMIT_PAUSE
+            log.info("a message of {address} may not leave: {why}", address=f"account {mail.account}", why=why)
+            if not self._may_wait(mail, error):
+                # An inactive account causes no mail at all, except that a stranger's message is returned.
+                is_silent = isinstance(error, SenderInactive) and mail.reason is not OutgoingReason.REDIRECT
+                await self._give_up(mail, content, DeliveryFailure(why, "5.7.1"), is_silent=is_silent)
+                return None
+        await self._record_outcome(mail, "mark_failure", lambda: self._outbox.release([mail.id], pause, error=why))
+        return None
+
+    def _may_wait(self, mail: OutgoingMessage, error: SoraError) -> bool:
+        """Tell whether a message that the gate has stopped is tried again.
+
+        Automatic messages never wait, or incoming mail could fill the queue with them. An account's own messages do
+        not wait for the end of its suspension, because they may be the reason for it.
+        """
+        if mail.reason is OutgoingReason.REDIRECT:
+            return (self._now() - mail.created_at).total_seconds() < self._settings.max_age
+        return mail.reason is OutgoingReason.SUBMISSION and isinstance(error, LimitReached)
 
     async def _handle_accepted(self, mail: OutgoingMessage, taken: CarrierAccepted) -> None:
         metrics.RELAY_SENT.inc()
@@ -391,10 +436,10 @@ class OutgoingMailSender(BackgroundWorker):
             mail, "mark_failure", lambda: self._outbox.postpone(mail.id, why, pause, pauses=pauses)
         )
 
-    async def _give_up(self, mail: OutgoingMessage, content: bytes, trouble: DeliveryFailure) -> None:
+    async def _give_up(self, mail: OutgoingMessage, content: bytes, trouble: DeliveryFailure, *, is_silent: bool = False) -> None:
         report = (
             write_report(mail, content, trouble, host=self._hostname, now=self._now())
-            if is_failure_report_wanted(mail)
+            if is_failure_report_wanted(mail) and not is_silent
             else None
         )
         await self._record_outcome(

@@ -2,7 +2,9 @@
 
 import unicodedata
 from collections.abc import Callable, Collection
+from contextlib import suppress
 from datetime import UTC, datetime
+from itertools import filterfalse, islice
 from typing import Final
 
 import attrs
@@ -25,6 +27,7 @@ from sora.mail.automatic_messages import (
 from sora.mail.automatic_messages import normalize_address as canonical_address
 from sora.mail.decision import ArrivalInfo, FiledCopy, FilingDecision, MessageToSend
 from sora.mail.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
+from sora.mail.outgoing_gate import is_from_account
 from sora.mail.redirects import RedirectRules
 from sora.mail.script_facts import (
     DecodeName,
@@ -37,12 +40,19 @@ from sora.mail.script_facts import (
 )
 from sora.mail.sharing import MailboxSharing
 from sora.mailbox.names import INBOX
+from sora.mime.compose import write_address_field
+from sora.mime.originators import (
+    OriginatorsInvalid,
+    find_originator_fields,
+    is_originator_field,
+    parse_originator_fields,
+)
 from sora.sieve import actions
 from sora.sieve.actions import describe_action
 from sora.sieve.message import ScriptMessage, parse_mail_addresses, read_field_name
 from sora.sieve.replies import parse_mailto
 from sora.sieve.run import ScriptResult
-from sora.store.accounts import AccountStore, RecipientRow
+from sora.store.accounts import AccountStatus, AccountStore, RecipientRow
 from sora.store.interfaces import MailboxStore
 from sora.store.model import MailboxByName, NewMailbox
 from sora.store.outbox import NewOutgoing, OutgoingReason, RememberedKey
@@ -232,6 +242,12 @@ class ScriptOutcomes:
 
     # ------------------------------------------------------------ sending
 
+    def _find_sending_obstacle(self, recipient: RecipientRow) -> str | None:
+        """Return why no mail of an account can leave, or None."""
+        if not self._has_relay:
+            return "no relay is configured"
+        return None if recipient.status is AccountStatus.ACTIVE else "the account is not active"
+
     async def _add_redirects(
         self,
         arrival: ArrivalInfo,
@@ -242,14 +258,13 @@ class ScriptOutcomes:
     ) -> list[RememberedKey] | None:
         """Add redirects to `sending` and return their rate limit keys; None if the message must be kept instead."""
         recipient = arrival.recipient
-        reason = self._redirects.find_loop_reason(message, recipient.address)
-        counted = None if reason else await self._redirects.claim_rate_slots(recipient.account, len(wishes))
-        if not self._has_relay or reason or counted is None:
-            why = (
-                "no relay is configured" if not self._has_relay else reason or "it has sent on too much within an hour"
-            )
+        why = self._find_sending_obstacle(recipient) or self._redirects.find_loop_reason(message, recipient.address)
+        counted = None if why else await self._redirects.claim_rate_slots(recipient.account, len(wishes))
+        if counted is None:
             self.log.warn(
-                "a message for {address} is kept instead of redirected: {why}", address=recipient.address, why=why
+                "a message for {address} is kept instead of redirected: {why}",
+                address=recipient.address,
+                why=why or "it has sent on too much within an hour",
             )
             return None
         for wish in wishes:
@@ -270,18 +285,28 @@ class ScriptOutcomes:
         return list(counted)
 
     async def _restore_foreign_from(self, recipient: RecipientRow, original: bytes, changed: bytes) -> bytes:
-        """Return the changed message, with its original From unless the new addresses belong to the script's owner."""
+        """Return the changed message, with its original From, Sender and Resent-From unless their changes are allowed.
+
+        A script may add only addresses of its owner, and must leave the header unambiguous.
+        """
         message, found = ScriptMessage(original), ScriptMessage(changed)
-        if found.get_raw_values("from") == message.get_raw_values("from"):
+        before, after = (
+            list(islice(find_originator_fields(each.raw[: each.body_start]), _ADDRESSES_MAX))
+            for each in (message, found)
+        )
+        if before == after:
             return changed
-        if found.body_start <= ADDRESSES_READ_MAX:
-            senders = set(found.get_addresses("from")).difference(message.get_addresses("from"))
-            if await self._are_own(recipient, senders):
+        with suppress(OriginatorsInvalid):
+            new = parse_originator_fields(after)
+            added = set(new.addresses)
+            with suppress(OriginatorsInvalid):
+                old = parse_originator_fields(before)
+                # The original Sender must not become an author.
+                added = (added - old.addresses) | ({*new.authors} - {*old.authors})
+            if len(after) < _ADDRESSES_MAX and await self._are_own(recipient, added):
                 return changed
-        before = [piece for piece in message.split_header() if read_field_name(piece) == b"from"]
-        return found.with_header(
-            [*before, *[field for field in found.split_header() if read_field_name(field) != b"from"]]
-        ).raw
+        restored = filter(_names_origin, message.split_header())
+        return found.with_header([*restored, *filterfalse(_names_origin, found.split_header())]).raw
 
     async def _are_own(self, recipient: RecipientRow, addresses: Collection[str]) -> bool:
         return len(await find_own_addresses(self._accounts, recipient.account, addresses)) == len(addresses)
@@ -290,7 +315,7 @@ class ScriptOutcomes:
         """Return the From of an automatic message, which must belong to the script's owner."""
         if wanted is None:
             return recipient.address
-        if await self._are_own(recipient, set(parse_mail_addresses(wanted))):
+        if await is_from_account(self._accounts, recipient.account, write_address_field("From", wanted)):
             return wanted
         self.log.info(
             "{address} cannot send as {wanted}: the main address is used", address=recipient.address, wanted=wanted
@@ -323,7 +348,7 @@ class ScriptOutcomes:
     ) -> None:
         recipient, to = arrival.recipient, arrival.sender
         is_short = message.body_start <= ADDRESSES_READ_MAX
-        if not self._has_relay or not is_short or not may_be_answered(message, to):
+        if self._find_sending_obstacle(recipient) or not is_short or not may_be_answered(message, to):
             return
         if not await self._is_personal(arrival, wish, message):
             return
@@ -360,7 +385,7 @@ class ScriptOutcomes:
         sending: list[MessageToSend],
     ) -> None:
         target = parse_mailto(wish.method)
-        if target is None or not self._has_relay or is_submitted_automatically(message):
+        if target is None or self._find_sending_obstacle(arrival.recipient) or is_submitted_automatically(message):
             # Notifications about notifications could go on for ever (RFC 5436 2.7).
             return
         recipient = arrival.recipient
@@ -393,7 +418,7 @@ class ScriptOutcomes:
         """
         plain = " ".join(unicodedata.normalize("NFKD", wish.reason).encode("ascii", "ignore").decode("ascii").split())
         is_whole = wish.reason.isascii() or wish.in_protocol
-        if is_whole or not self._has_relay or not arrival.sender or is_automatic(message):
+        if is_whole or self._find_sending_obstacle(arrival.recipient) or not arrival.sender or is_automatic(message):
             return Rejected("".join(filter(str.isprintable, plain)) or "refused by the recipient")
         written = automatic_messages.write_rejection(
             wish.reason,
@@ -404,3 +429,7 @@ class ScriptOutcomes:
             host=self._hostname,
         )
         return self._make_message(arrival, OutgoingReason.REJECTION, arrival.sender, written)
+
+
+def _names_origin(field: bytes) -> bool:
+    return is_originator_field(read_field_name(field).decode("latin-1"))

@@ -207,7 +207,7 @@ class PostgresOutbox:
                     return done * len(messages)
                 if messages[1:]:
                     done += await self._messages.insert_in_transaction(transaction, messages[1:])
-            await _queue_messages(transaction, outgoing)
+            await queue_messages(transaction, outgoing)
             if remember:
                 await transaction.fetch(_REMEMBER, _make_remembered_parameters(remember))
             return done
@@ -216,7 +216,7 @@ class PostgresOutbox:
 
     @returns_deferred
     async def add(self, outgoing: Sequence[NewOutgoing]) -> None:
-        await self._database.transact(lambda transaction: _queue_messages(transaction, outgoing))
+        await self._database.transact(lambda transaction: queue_messages(transaction, outgoing))
 
     @returns_deferred
     async def set_training(self, wanted: bool) -> None:
@@ -269,7 +269,7 @@ class PostgresOutbox:
         async def body(transaction: DatabaseTransaction) -> None:
             rows = await transaction.fetch(_GIVE_UP, {"id": id, "error": clean_text(error)})
             if rows[0][0] and report is not None:
-                await _queue_messages(transaction, [report])
+                await queue_messages(transaction, [report])
 
         await self._database.transact(body)
 
@@ -309,7 +309,7 @@ class PostgresOutbox:
         return QueueBacklog(*(await self._database.fetch(_BACKLOG))[0])
 
 
-async def _queue_messages(transaction: DatabaseTransaction, outgoing: Sequence[NewOutgoing]) -> None:
+async def queue_messages(transaction: DatabaseTransaction, outgoing: Sequence[NewOutgoing]) -> None:
     if not outgoing:
         return
     places = await _store_bodies(transaction, [message.body for message in outgoing if message.body is not None])

@@ -10,17 +10,19 @@ from sora.aio import returns_deferred
 from sora.core.events import get_objects_feed_id
 from sora.core.ids import AccountId, EmailId, MailboxId, ModSeq, ThreadId
 from sora.postgres.binary import make_text_array
-from sora.postgres.database_client import DatabaseClient
+from sora.postgres.database_client import DatabaseClient, DatabaseTransaction
 from sora.postgres.messages import PostgresMessages
-from sora.postgres.outbox import DELETE_OUTGOING, write_wishes
+from sora.postgres.outbox import DELETE_OUTGOING, queue_messages, write_wishes
 from sora.postgres.rows import clean_text
 from sora.postgres.statement import SqlStatement, format_integers
 from sora.store.model import TransferResult
+from sora.store.outbox import NewOutgoing
 from sora.store.submissions import (
     EmailFiling,
     NewSubmission,
     QueuedSubmission,
     RecipientOutcome,
+    SenderInactive,
     StoredSubmission,
     SubmissionStatus,
 )
@@ -34,6 +36,15 @@ WITH made AS MATERIALIZED (
 SELECT s.id, now() + make_interval(secs => %(delay)s::float8), b.id, b.uid_validity, b.uid_next, b.highest_modseq
   FROM made AS s LEFT JOIN mailboxes AS b ON b.id = ANY (%(mailboxes)s::bigint[])
 """
+_COUNT: Final = SqlStatement("""
+SELECT count_recipients(id, %(messages)s::bigint[], %(hourly_max)s) FROM accounts
+ WHERE id = %(account)s AND status = 'active'
+""")
+# now() is the beginning of the transaction, so this finds the messages that it has queued.
+_COUNT_QUEUED: Final = SqlStatement("""
+SELECT count_recipients(
+    %(account)s, ARRAY(SELECT id FROM outbox WHERE account_id = %(account)s AND created_at = now()), %(hourly_max)s)
+""")
 # In the order in which all statements lock mailboxes.
 _LOCK_MAILBOXES: Final = "SELECT FROM mailboxes WHERE id = ANY (%(mailboxes)s::bigint[]) ORDER BY id FOR NO KEY UPDATE"
 _LIST: Final = SqlStatement("""
@@ -92,6 +103,21 @@ class PostgresSubmissions:
         for mailbox, (_, _, modseq) in found.items():
             self._database.announce_modseq(mailbox, modseq)
         return QueuedSubmission(rows[0][0], rows[0][1], _list_transfers(filing, found))
+
+    @returns_deferred
+    async def submit_receipts(self, account: AccountId, receipts: Sequence[NewOutgoing], *, hourly_max: int) -> None:
+
+        async def body(transaction: DatabaseTransaction) -> None:
+            await queue_messages(transaction, receipts)
+            await transaction.fetch(_COUNT_QUEUED, {"account": account, "hourly_max": hourly_max})
+
+        await self._database.transact(body)
+
+    @returns_deferred
+    async def count_recipients(self, account: AccountId, messages: Sequence[int | None], *, hourly_max: int) -> None:
+        given = {"account": account, "messages": format_integers(messages), "hourly_max": hourly_max}
+        if not await self._database.change(_COUNT, given, mailboxes=()):
+            raise SenderInactive
 
     @returns_deferred
     async def list_submissions(self, account: AccountId, ids: Sequence[int] | None = None) -> list[StoredSubmission]:

@@ -1,6 +1,7 @@
 """Sends messages to SMTP servers (RFC 5321), each over its own connection to the first server that accepts it."""
 
 import os
+import re
 from base64 import b64encode
 from collections.abc import Callable, Sequence
 from functools import partial
@@ -34,6 +35,7 @@ After a timeout of the last reply, the message may be delivered twice.
 """
 RETRY_SERVER_AFTER: Final = 60.0
 """Seconds for which an unreachable server is tried only after the others."""
+_NULS_BEFORE_DOT: Final = re.compile(rb"(?<![^\r\n])\0++(?=\.)")
 
 
 @attrs.frozen
@@ -74,7 +76,12 @@ class SmtpSettings:
 
 
 def stuff_dots(content: bytes) -> bytes:
-    """Return a message as DATA transfers it, without the final dot."""
+    """Return a message as DATA transfers it, without the final dot.
+
+    No server can find an end of the message in the result: all lines end with CRLF, and no NUL hides a leading dot.
+    """
+    if b"\0." in content:
+        content = _NULS_BEFORE_DOT.sub(b"", content)
     stuffing = DotStuffer()
     return (stuffing.feed(content) + stuffing.finish()).removesuffix(b".\r\n")
 
@@ -312,6 +319,9 @@ class SmtpCarrier:
     @returns_deferred
     async def send(self, letter: OutgoingLetter) -> CarrierAccepted:
         """Send a message to the first server that accepts it or refuses it for good."""
+        words = (letter.sender, letter.recipient, letter.wishes.notify, letter.wishes.ret, letter.wishes.by)
+        if any(character in (word or "") for word in words for character in "\r\n\0"):
+            raise CarrierRefused("the envelope has a line break or a NUL", "5.1.3")
         failures: list[CarrierPostponed | _LacksExtension] = []
         for server in self._order_servers():
             try:

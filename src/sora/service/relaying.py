@@ -12,6 +12,7 @@ from sora.jobs.outgoing_mail import OutgoingMailSender
 from sora.relay.http import HttpCarrier, SpamTrainer
 from sora.service.parsing_pool import ParsingPool
 from sora.service.storage import OpenStorage
+from sora.service.use_cases import make_outgoing_gate
 from sora.store.carrier import MailCarrier
 from sora.store.outbox import OutgoingQueue
 
@@ -43,6 +44,7 @@ def _make_relay_job(
         outbox,
         carrier,
         storage.bodies,
+        gate=make_outgoing_gate(configuration, storage.store, hostname),
         clock=reactor,
         hostname=hostname,
         settings=configuration.relay_queue,

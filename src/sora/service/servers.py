@@ -37,6 +37,7 @@ from sora.front.imap.services import CapabilityFilter, ImapServices, find_hidden
 from sora.front.imap.table import COMMANDS
 from sora.front.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpMemory, LmtpServices
 from sora.front.managesieve import ManageSieveFactory, ManageSieveServices
+from sora.front.milter import MilterFactory, MilterServices
 from sora.front.mta import PolicyFactory, PolicyServices, SocketmapFactory, SocketmapServices
 from sora.front.pop3 import Pop3Factory, Pop3Services
 from sora.imap import acl_parse
@@ -64,7 +65,7 @@ from sora.service.proxy_listeners import ProxyListeners
 from sora.service.startup_retry import retry_while_starting
 from sora.service.storage import OpenStorage
 from sora.service.tokens import make_token_verifier
-from sora.service.use_cases import UseCases, make_delivery_journal
+from sora.service.use_cases import UseCases, make_delivery_journal, make_outgoing_gate
 
 if TYPE_CHECKING:
     from sora.front.http.user.caller import UserEventListener
@@ -164,6 +165,7 @@ class MailListeners(ProxyListeners):
         self.pop3: list[Pop3Factory] = []
         self.socketmap: list[ClientConnectionFactory[Any]] = []
         self.policy: list[ClientConnectionFactory[Any]] = []
+        self.milter: list[ClientConnectionFactory[Any]] = []
         self.dovecot_auth: list[ClientConnectionFactory[Any]] = []
         self.user_apis: dict[str, UserApiFactory] = {}
         self.sending_memory = SendingRoom()
@@ -176,6 +178,7 @@ class MailListeners(ProxyListeners):
             "pop3": (self._make_pop3_services, Pop3Factory, self.pop3),
             "socketmap": (self._make_socketmap_services, SocketmapFactory, self.socketmap),
             "policy": (self._make_policy_services, PolicyFactory, self.policy),
+            "milter": (self._make_milter_services, MilterFactory, self.milter),
             "dovecot_auth": (self._make_dovecot_auth_services, DovecotAuthFactory, self.dovecot_auth),
         }
         TENANTS.configure(make_tenant_settings(configuration))
@@ -391,6 +394,10 @@ class MailListeners(ProxyListeners):
             ),
             defer_when_unavailable=server.unavailable_action == "defer",
         )
+
+    def _make_milter_services(self, server: ServerSection) -> MilterServices:
+        gate = make_outgoing_gate(self.configuration, self.storage.store, self.hostname)
+        return MilterServices(self._make_mta_limits(server), gate, self.configuration.submission.max_recipients)
 
     def _make_socketmap_services(self, server: ServerSection) -> SocketmapServices:
         return SocketmapServices(

@@ -10,6 +10,7 @@ from sora.mail.delivery_journal import DeliveryJournal
 from sora.mail.event_recorder import MailboxEventRecorder
 from sora.mail.filing import FilingSettings, MessageFiler
 from sora.mail.metadata import MetadataUseCases
+from sora.mail.outgoing_gate import OutgoingGate
 from sora.mail.part_reader import BackgroundRunner
 from sora.mail.programs import ScriptUseCases
 from sora.mail.quota import QuotaWatch
@@ -28,6 +29,18 @@ from sora.store.mailbox_events import SCRIPT_ENTRY
 def make_delivery_journal(configuration: Configuration, store: MailStore, reactor: Any) -> DeliveryJournal | None:
     """Return the recorder of the delivery trace, which the caller must stop; None if it is switched off."""
     return DeliveryJournal(store.deliveries, reactor) if configuration.cleanup.delivery_retention else None
+
+
+def make_outgoing_gate(configuration: Configuration, store: MailStore, hostname: str) -> OutgoingGate:
+    """Return the gate that all outgoing mail passes."""
+    tickets = configuration.relay.signing_tickets
+    return OutgoingGate(
+        store.accounts,
+        store.submissions,
+        hostname=hostname,
+        rate_limit=configuration.submission.rate_limit,
+        issues_tickets=bool(configuration.list_started_servers("milter")) if tickets is None else tickets,
+    )
 
 
 class UseCases:

@@ -10,15 +10,23 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import attrs
 
+from sora.core.errors import NotPermitted
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ThreadId
 from sora.store.model import Actor, FlagChange, TransferResult
-from sora.store.outbox import DeliveryWishes
+from sora.store.outbox import DeliveryWishes, NewOutgoing
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 SUBMISSION_TYPE: Final = "EmailSubmission"
 """The type of submissions in the log of changes."""
+
+
+class SenderInactive(NotPermitted):
+    """The account that would send mail is suspended or deleted."""
+
+    def __init__(self) -> None:
+        super().__init__("the account is not active")
 
 
 class SubmissionStatus(Enum):
@@ -118,6 +126,20 @@ class SubmissionStore(Protocol):
 
         Raises `LimitReached` if the account would send mail to more than `hourly_max` recipients within an hour, and
         the errors of the changes in `NewSubmission.filing`.
+        """
+
+    def submit_receipts(
+        self, account: AccountId, receipts: Sequence[NewOutgoing], *, hourly_max: int
+    ) -> "Deferred[None]":
+        """Queue messages of an account that have no submission, all or none. Raises `LimitReached` as `submit` does."""
+
+    def count_recipients(
+        self, account: AccountId, messages: Sequence[int | None], *, hourly_max: int
+    ) -> "Deferred[None]":
+        """Count recipients towards an account's sending limit, all or none.
+
+        `messages` has an item for each recipient: the id of its message in the outgoing queue, which counts only once
+        within an hour, or None. Raises `SenderInactive`, and `LimitReached` as `submit` does.
         """
 
     def list_submissions(

@@ -107,15 +107,39 @@ class PostfixTests(CliTestCase):
                 "smtpd_end_of_data_restrictions": "check_policy_service unix:sora/policy",
                 "smtpd_tls_cert_file": "/etc/sora/tls/tls-cert.pem",
                 "smtpd_tls_key_file": "/etc/sora/tls/tls-key.pem",
+                "smtpd_milters": "{unix:sora/milter,default_action=tempfail}",
+                "smtpd_forbid_bare_newline": "yes",
+                "message_size_limit": "52428800",
+                "mailbox_size_limit": "0",
+                "local_recipient_maps": "$alias_maps",
+                "alias_maps": "hash:/etc/aliases, inline:{root=ann@example.org,postmaster=ann@example.org}",
             },
         )
 
     def test_a_second_time_changes_nothing(self) -> None:
         done = after(postfix.plan_settings(SITE, present(STOCK)), STOCK)
         self.assertEqual(postfix.plan_settings(SITE, present(done)), [])
-        [service] = postfix.plan_services(present(STOCK))
-        done_services = {**SMTP, postfix.SUBMISSION_SERVICE: (service.new or "").replace(" ", "   ")}
-        self.assertEqual(postfix.plan_services(present(STOCK, done_services)), [])
+        services = {one.name: (one.new or "").replace(" ", "   ") for one in postfix.plan_services(present(STOCK))}
+        self.assertEqual(postfix.plan_services(present(done, SMTP | services)), [])
+
+    def test_host_of_the_released_quickstart_gets_the_gate_before_the_signer(self) -> None:
+        released = STOCK | dict.fromkeys(("smtpd_milters", "non_smtpd_milters"), spam_filter.MILTER)
+        done = after(postfix.plan_settings(SITE, present(released), has_spam_filter=True), released)
+        self.assertEqual(done["smtpd_milters"], f"{postfix.GATE_MILTER}, {spam_filter.MILTER}")
+        self.assertEqual(done["non_smtpd_milters"], "")
+        self.assertEqual(postfix.plan_settings(SITE, present(done), has_spam_filter=True), [])
+
+    def test_both_submission_services_have_the_gate_and_the_operators_milters(self) -> None:
+        settings = STOCK | {"smtpd_milters": "{ inet:a:1, default_action = accept } unix:b"}
+        milters = f" -o smtpd_milters={postfix.GATE_MILTER},{{inet:a:1,default_action=accept}},unix:b"
+        services = postfix.plan_services(present(settings))
+        self.assertEqual([one.name for one in services], ["submissions/inet", "submission/inet"])
+        self.assertTrue(all((one.new or "").endswith(milters) for one in services), services)
+
+    def test_limits_that_the_operator_has_set_stay(self) -> None:
+        own = {"message_size_limit": "1000", "local_recipient_maps": "", "smtpd_forbid_bare_newline": "reject"}
+        changed = after(postfix.plan_settings(SITE, present(STOCK | own)), {})
+        self.assertFalse(own.keys() & changed.keys())
 
     def test_what_others_have_set_stays_beside_it(self) -> None:
         settings = {
@@ -144,7 +168,7 @@ class PostfixTests(CliTestCase):
 
     def test_whoever_has_the_port_for_people_who_send_makes_room(self) -> None:
         services = {"smtp/inet": "smtp inet n - n - - smtpd", "smtps/inet": "smtps inet n - n - - smtpd"}
-        old, new = postfix.plan_services(present(STOCK, services))
+        old, new, _ = postfix.plan_services(present(STOCK, services))
         self.assertEqual((old.name, old.new), ("smtps/inet", None))
         self.assertRegex(new.new or "", r"\Asubmissions inet n - n - - smtpd -o ")
 
@@ -159,7 +183,7 @@ class FileTests(CliTestCase):
             parse_configuration('[servers.lmtp]\naddr = "127.0.0.1:24"\n'), SITE, SOCKETS
         )
         self.assertIn("[servers.lmtp] at /var/spool/postfix/sora/lmtp", lacking)
-        self.assertEqual(len(lacking), 7)
+        self.assertEqual(len(lacking), 8)
 
     def test_each_part_of_the_service_is_configured_where_the_host_allows_it(self) -> None:
         for parts in ServiceParts.list_all():
@@ -173,6 +197,23 @@ class FileTests(CliTestCase):
                 self.assertEqual(made.spam_training.enabled, parts.has_spam_filter)
                 self.assertTrue(configuration.is_own_text(text, SITE, SOCKETS))
         self.assertFalse(configuration.is_own_text(f"{text}\n", SITE, SOCKETS))
+
+    def test_released_configuration_is_recognised_and_a_changed_one_gets_the_milter(self) -> None:
+        text = configuration.make_text(SITE, SOCKETS)
+        released = text.partition("\n[servers.milter]")[0].replace('place = "/var/backups/sora"\nkeep = "30d"\n', "")
+        self.assertTrue(configuration.is_own_text(released, SITE, SOCKETS))
+        changed = f"{released}[quota]\n# mine"
+        for _ in range(2):
+            standing = parse_configuration(changed, SITE.config, secrets=SecretRequirement.WHEN_NEEDED)
+            changed = configuration.add_milter(changed, standing, SOCKETS)
+        self.assertEqual(configuration.find_missing(standing, SITE, SOCKETS), [])
+        self.assertEqual((changed.count("[servers.milter]"), changed.count("# mine\n")), (1, 1))
+
+    def test_file_of_the_operator_keeps_its_mode(self) -> None:
+        file = TextFile(path=self.folder / "own.toml", text="new", keeps_access=True)
+        file.path.touch(0o600)
+        file.write_file()
+        self.assertEqual(file.path.stat().st_mode & 0o777, 0o600)
 
     def test_the_unit_in_etc_is_the_one_that_is_written(self) -> None:
         self.assertEqual((ETC / "sora.service").read_text(), unit.make_unit(), "`make docs` writes it")
@@ -301,13 +342,13 @@ class CommandTests(CliTestCase):
         shown = self.done("quickstart", "example.org", "--dry-run", "-c", str(self.config))
         self.assertIn("another program has port 80 or 443, so the webmail gets port 8444", shown)
         self.assertIn("run `apt-get update`", shown)
-        self.assertNotIn("milters", shown)
+        self.assertNotIn(spam_filter.MILTER, shown)
 
     def test_a_configuration_from_quickstart_changes_with_the_host(self) -> None:
         self.config.write_text(configuration.make_text(attrs.evolve(SITE, config=self.config), SOCKETS))
         shown = self.done("quickstart", "example.org", "--dry-run", "-c", str(self.config))
         self.assertIn('    +provider = "letsencrypt"', shown)
-        self.assertIn("+smtpd_milters = inet:127.0.0.1:11332", shown)
+        self.assertIn(f"+smtpd_milters = {postfix.GATE_MILTER}, inet:127.0.0.1:11332", shown)
 
     def test_each_domain_gets_certificates_for_the_hosts_that_mail_programs_ask(self) -> None:
         options = ("--dry-run", "-c", str(self.config))
@@ -357,7 +398,7 @@ class CommandTests(CliTestCase):
         self.patch(host, "install_packages", lambda _: found.extend(sorted(one.name for one in settings.iterdir())))
         here = attrs.evolve(SITE, config=self.config)
         self.assertEqual(list(plan.make_plan(here, None, Path("/opt/sora/bin")).apply_changes()), [])
-        self.assertEqual(found, ["arc.conf", "dkim_signing.conf", "redis.conf"])
+        self.assertEqual(found, ["local.d", "override.d"])
         self.assertTrue(self.config.exists())
 
     def test_a_configuration_that_has_what_is_needed_stays(self) -> None:

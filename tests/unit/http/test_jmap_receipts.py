@@ -3,6 +3,10 @@
 from email import message_from_bytes, policy
 from typing import Any
 
+import attrs
+
+from sora.jmap.limits import SendingLimits
+from sora.store.identities import IdentitySettings
 from tests.unit.http.jmap_calling import JmapTestCase
 from tests.unit.http.mail_calling import ANN
 from tests.unit.http.test_jmap_reading import RAW
@@ -51,6 +55,20 @@ class ReceiptTests(JmapTestCase):
         parsed = self.method("MDN/parse", blobIds=[blob])["parsed"][blob]
         self.assertEqual((parsed["forEmailId"], parsed["disposition"]), (self.email_id, DISPOSITION))
         self.assertEqual((parsed["subject"], parsed["extensionFields"]), ("Read", {"x-note": "é"}))
+
+    def test_receipts_count_towards_the_sending_limit(self) -> None:
+        self.jmap = attrs.evolve(self.jmap, sending=SendingLimits(rate_limit=2))
+        self.make_responder()
+        self.send()
+        self.upload(b"Disposition-Notification-To: a@example.net, b@example.net\r\n" + RAW)
+        [other] = set(self.emails()) - {self.email_id}
+        self.assertEqual(self.refuse(forEmailId=other), "rateLimit")
+        self.assertEqual(len(self.queue()), 1)
+
+    def test_receipt_from_an_address_that_the_account_has_lost_is_refused(self) -> None:
+        add = self.store.identities.add_identity(self.ids[ANN], "boss@example.org", IdentitySettings(), count_max=1)
+        self.identity = self.successResultOf(add).id
+        self.assertEqual(self.refuse(finalRecipient=f"rfc822;{ANN}"), "forbiddenFrom")
 
     def test_no_receipt_is_sent_twice(self) -> None:
         self.send()

@@ -7,6 +7,7 @@ from typing import Any
 import attrs
 
 from sora.core.errors import OverQuota
+from sora.front.http.jmap import identities
 from sora.jmap.limits import SendingLimits
 from sora.store.outbox import OutgoingMessage
 from tests.unit.http.mail_calling import ANN, BOB
@@ -312,3 +313,58 @@ class LaterTests(SendingTestCase):
         self.method("EmailSubmission/set", destroy=[first["id"]])
         self.assertEqual(self.method("EmailSubmission/changes", sinceState=state)["destroyed"], [first["id"]])
         self.assertEqual(len(self.queue()), 1)
+
+
+class ImportedMessageTests(SendingTestCase):
+    """Messages whose octets the client has chosen."""
+
+    def store_message(self, header: str) -> str:
+        """Return the id of a new Email with a header."""
+        before = set(self.emails())
+        self.upload(f"{header}To: {TO}\r\n\r\nText\r\n".encode())
+        [id] = set(self.emails()) - before
+        return str(id)
+
+    def test_header_that_names_somebody_else_is_refused(self) -> None:
+        for header, error in (
+            (f"Subject: x\rFrom: {BOB}\r\rText\r\nFrom: {ANN}\r\n", "invalidEmail"),
+            (f"From: <{ANN}> {BOB}\r\n", "invalidEmail"),
+            (f"From: {ANN}\r\nFrom: {BOB}:;\r\n", "invalidEmail"),
+            (f"From: {ANN}\r\nResent-From: {BOB}\r\n", "forbiddenFrom"),
+            (f'From: {ANN}\r\nCc: "Bob <{BOB}>\r\n', "invalidRecipients"),
+        ):
+            self.assertEqual(self.refused(self.store_message(header))["type"], error, header)
+
+    def test_long_header_is_not_queued_for_each_recipient(self) -> None:
+        filler = f"X-Filler: {'x' * 900}\r\n" * 80
+        self.assertEqual(
+            self.refused(self.store_message(f"From: {ANN}\r\n{filler}Bcc: {HIDDEN}\r\n"))["type"], "invalidEmail"
+        )
+        many = {"mailFrom": {"email": ANN}, "rcptTo": [{"email": f"r{number}@example.net"} for number in range(300)]}
+        before_bcc = self.store_message(f"From: {ANN}\r\n{filler[: len(filler) // 2]}Bcc: {HIDDEN}\r\n")
+        self.assertEqual(self.refused(before_bcc, x_envelope=many)["type"], "invalidEmail")
+        self.submit(self.store_message(f"From: {ANN}\r\nBcc: {HIDDEN}\r\n{filler}"))
+        for mail in self.queue():
+            self.assertLess(len(mail.head), 200)
+            self.assertIn(f"From: {ANN}\r\n{filler}To: {TO}\r\n\r\n".encode(), self.read(mail))
+        self.assertEqual(len(self.queue()), 2)
+
+    def test_canceled_submission_is_not_shown_as_queued(self) -> None:
+        id = self.submit()[0]["created"]["k"]["id"]
+        self.method("EmailSubmission/set", update={id: {"undoStatus": "canceled"}})
+        self.assertEqual(self.submission(id)["deliveryStatus"][TO]["delivered"], "no")
+
+
+class IdentitySizeTests(SendingTestCase):
+    """All identities of an account have one limit."""
+
+    def test_identities_beyond_the_limit_are_refused_and_may_shrink(self) -> None:
+        self.patch(identities, "JMAP_IDENTITIES_SIZE_MAX", 100)
+        made = self.method("Identity/set", create={name: {"email": ANN, "textSignature": "x" * 60} for name in "ab"})
+        self.assertEqual((list(made["created"]), made["notCreated"]["b"]["type"]), (["a"], "overQuota"))
+        grown = self.method("Identity/set", update={self.identity: {"bcc": [{"email": TO}] * 3}})
+        self.assertEqual(grown["notUpdated"][self.identity]["type"], "overQuota")
+        self.patch(identities, "JMAP_IDENTITIES_SIZE_MAX", 10)
+        self.assertTrue(
+            self.method("Identity/set", update={made["created"]["a"]["id"]: {"textSignature": "x" * 50}})["updated"]
+        )

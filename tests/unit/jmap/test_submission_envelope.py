@@ -5,6 +5,7 @@ from typing import Any
 
 from twisted.trial import unittest
 
+from sora.core.limits import ADDRESSES_MAX
 from sora.jmap.errors import SetError
 from sora.jmap.submission_envelope import SubmissionAddress, check_recipients, read_envelope, read_sent_header
 
@@ -13,7 +14,9 @@ NOW = datetime(2026, 12, 24, tzinfo=UTC)
 
 def sent(header: str) -> bytes:
     """Return a header as recipients get it."""
-    return read_sent_header(header.replace("\n", "\r\n").encode(), "today", "1@x").octets
+    stored = header.replace("\n", "\r\n").encode()
+    found = read_sent_header(stored, "today", "1")
+    return found.octets + stored[found.stored_size :]
 
 
 class HeaderTests(unittest.SynchronousTestCase):
@@ -39,12 +42,27 @@ class HeaderTests(unittest.SynchronousTestCase):
         header = b'From: A <a@b>\r\nTo: G: c@d, "e f"@g;\r\nCc: C@D\r\nBcc: h@i\r\n\r\n'
         found = read_sent_header(header, "today", "1@x")
         self.assertEqual(found.recipients, ("c@d", "e f@g", "C@D", "h@i"))
-        self.assertEqual(found.stored_size, len(header))
+        self.assertEqual(found.stored_size, len(header) - 2)
         addresses = [one.email for one in check_recipients([SubmissionAddress(one) for one in found.recipients], 9)]
         self.assertEqual(addresses, ["c@d", '"e f"@g', "C@D", "h@i"])
 
+    def test_added_message_id_names_the_domain_of_from(self) -> None:
+        self.assertIn(b"Message-ID: <1@xn--bcher-kva.example>", sent("From: a@bücher.example\n\n"))
+
+    def test_recipients_that_cannot_be_read_are_listed(self) -> None:
+        many = ", ".join(f"r{number}@b" for number in range(ADDRESSES_MAX + 1))
+        for value, is_unreadable in (
+            ('"Bob Smith", c@d', True),
+            ('"Bob <b@c>, d@e', True),
+            ("b@c (Bob, d@e", True),
+            (many, True),
+            ('Nobody:;, "a, (b" <c@d> (e (f))', False),
+        ):
+            found = read_sent_header(f"From: a@b\r\nCc: {value}\r\n\r\n".encode(), "", "")
+            self.assertEqual(bool(found.unreadable), is_unreadable, value[:50])
+
     def test_one_person_is_the_sender(self) -> None:
-        self.assertEqual(read_sent_header(b"From: a@b\r\nSender: c@d\r\n\r\n", "", "").sender, "c@d")
+        self.assertEqual(read_sent_header(b"From: a@b\r\nSender: c@d\r\n\r\n", "", "").originators.sender, "c@d")
         with self.assertRaises(SetError):
             read_sent_header(b"From: a@b, c@d\r\n\r\n", "", "")
 

@@ -15,7 +15,9 @@ from sora.core.config.outgoing import RelayQueueSection
 from sora.core.errors import DatabaseUnavailable
 from sora.core.ids import MailboxId
 from sora.jobs.outgoing_mail import OutgoingMailSender
+from sora.mail.outgoing_gate import OutgoingGate
 from sora.store.carrier import CarrierAccepted, CarrierPostponed, CarrierRefused, CarrierUnreachable, OutgoingLetter
+from sora.store.model import NewMailbox
 from sora.store.outbox import DeliveryWishes, NewOutgoing, OutboxState, OutgoingMessage, OutgoingReason
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
@@ -40,22 +42,32 @@ class Carrier:
         return succeed(None)
 
 
-class RelayTests(SynchronousTestCase):
-    """Messages on their way."""
+class RelayTestCase(SynchronousTestCase):
+    """The job with a queue, an account and a relay."""
 
     def setUp(self) -> None:
         self.patch(random, "random", lambda: 0.5)
         self.clock = Clock()
         self.clock.advance(1_800_000_000)
         self.store = MemoryStore(self.clock)
+        self.account = self.successResultOf(self.store.accounts.create("a@example.org", "", [NewMailbox("INBOX")]))
         self.carrier = Carrier()
         self.make()
 
-    def make(self, *, carries: bool = True, **options: Any) -> None:
+    def make(
+        self, *, carries: bool = True, rate_limit: int = 2_000, issues_tickets: bool = False, **options: Any
+    ) -> None:
         self.relay = OutgoingMailSender(
             self.store.outbox,
             self.carrier if carries else None,
             UncachedBodyReader(self.store.bodies, MemoryObjects(self.clock)),
+            gate=OutgoingGate(
+                self.store.accounts,
+                self.store.submissions,
+                hostname="mx.example.org",
+                rate_limit=rate_limit,
+                issues_tickets=issues_tickets,
+            ),
             clock=self.clock,
             hostname="mx.example.org",
             feed=self.store.feed,
@@ -74,11 +86,15 @@ class RelayTests(SynchronousTestCase):
         return found
 
     def add(self, **around: Any) -> None:
-        self.successResultOf(self.store.outbox.add([outgoing(**around)]))
+        self.successResultOf(self.store.outbox.add([outgoing(**{"account": self.account, **around})]))
         self.clock.advance(0)
 
     def queue(self) -> list[OutgoingMessage]:
         return self.successResultOf(self.store.outbox.list_messages())
+
+
+class RelayTests(RelayTestCase):
+    """Messages on their way."""
 
     def test_new_mail_is_sent_at_once_with_its_body(self) -> None:
         raw = message("On")
@@ -183,8 +199,8 @@ class RelayTests(SynchronousTestCase):
             return fail(ZeroDivisionError()) if letter.recipient.startswith("bad") else succeed(CarrierAccepted("x"))
 
         self.carrier.answer = answer
-        bad: NewOutgoing = outgoing("bad@example.net")
-        self.successResultOf(self.store.outbox.add([bad, outgoing()]))
+        bad: NewOutgoing = outgoing("bad@example.net", account=self.account)
+        self.successResultOf(self.store.outbox.add([bad, outgoing(account=self.account)]))
         self.clock.advance(0)
         self.assertEqual([row.recipient for row in self.queue()], ["bad@example.net"])
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
@@ -225,7 +241,7 @@ class RelayTests(SynchronousTestCase):
             return hanging[-1]
 
         self.carrier.answer = answer
-        slow: list[NewOutgoing] = [outgoing(f"{number}@slow.example") for number in range(30)]
+        slow: list[NewOutgoing] = [outgoing(f"{number}@slow.example", account=self.account) for number in range(30)]
         self.successResultOf(self.store.outbox.add(slow))
         self.clock.advance(0)
         self.assertEqual(len(self.sent_to()), 5)
@@ -283,7 +299,7 @@ class RelayTests(SynchronousTestCase):
         turned_away: Deferred[CarrierAccepted] = Deferred()
         answers = [taken, turned_away]
         self.carrier.answer = lambda _: answers.pop(0) if answers else succeed(CarrierAccepted("x"))
-        self.successResultOf(self.store.outbox.add([outgoing(), outgoing()]))
+        self.successResultOf(self.store.outbox.add([outgoing(account=self.account), outgoing(account=self.account)]))
         self.clock.advance(0)
         taken.callback(CarrierAccepted("x"))
         turned_away.errback(CarrierUnreachable("421 too many connections"))
@@ -371,14 +387,13 @@ class RelayTests(SynchronousTestCase):
         self.assertEqual(limits, ["100;R", "100;N", "39;R", "39;N"])
 
     def test_the_owner_of_a_filter_hears_once_that_a_message_is_late(self) -> None:
-        owner = self.successResultOf(self.store.accounts.create("a@example.org", "x", []))
         self.successResultOf(self.relay.stopService())
         self.make(max_attempts=9, max_age=100_000.0)
         self.carrier.answer = lambda letter: (
             fail(CarrierPostponed("451 later")) if letter.sender else succeed(CarrierAccepted("x"))
         )
         for notify in (None, "FAILURE"):
-            self.add(account=owner, wishes=DeliveryWishes(by="70;N", notify=notify))
+            self.add(wishes=DeliveryWishes(by="70;N", notify=notify))
         for _ in range(2_000):
             self.clock.advance(1.0)
         (told,) = [one for one in self.carrier.letters if not one.sender]

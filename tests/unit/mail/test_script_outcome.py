@@ -9,7 +9,10 @@ from typing import Any
 
 from sora.mail import filing, script_outcome
 from sora.mail.part_reader import run_at_once
+from sora.mime.originators import read_originators
+from sora.store.accounts import AccountStatus
 from sora.store.outbox import OutgoingMessage, OutgoingReason
+from tests.memory.store import UncachedBodyReader
 from tests.unit.mail.test_filing import ANN, MAIL, FilingCase
 
 
@@ -320,3 +323,36 @@ class PlaceTests(ScriptMailCase):
             self.patch(filing, "AT_ONCE_WORK_MAX", 1_000)
             self.deliver()
         self.assertEqual((self.counts(), ran), ({"Work": 2}, ["run_scripts"] * 2))
+
+
+class GateTests(ScriptMailCase):
+    """Scripts make only mail that the outgoing gate lets leave."""
+
+    def test_suspended_account_keeps_its_mail_and_sends_none(self) -> None:
+        self.script(
+            'require ["vacation", "enotify"]; vacation "Away"; notify "mailto:z@example.net"; redirect "z@example.net";'
+        )
+        self.successResultOf(self.store.accounts.set_status(self.owner, AccountStatus.SUSPENDED))
+        self.assertEqual(self.deliver(), [])
+        self.assertEqual(self.successResultOf(self.store.mailboxes.read_listing(self.owner)).mailboxes[0].messages, 1)
+
+    def test_from_of_a_reply_with_text_behind_the_address_is_replaced(self) -> None:
+        self.script(f'require "vacation"; vacation :from "<{ANN}> boss@example.org" "Away";')
+        [reply] = self.deliver()
+        self.assertIn(f"From: {ANN}\r\n".encode(), reply.head)
+
+    def test_redirect_keeps_its_originators_if_a_script_forges_them(self) -> None:
+        for edit in (
+            f'deleteheader "From"; addheader "From" "<{ANN}> boss@example.org";',
+            f'addheader "From" "{ANN}";',
+            'addheader "Sender" "boss@example.org";',
+            'addheader "Resent-From" "boss@example.org";',
+        ):
+            self.script(f'require "editheader"; {edit} redirect "z@example.net";')
+            [mail] = self.deliver()
+            assert mail.body is not None
+            sent = self.successResultOf(UncachedBodyReader(self.store.bodies, self.objects).read_bodies([mail.body]))[
+                mail.body.id
+            ]
+            assert isinstance(sent, bytes)
+            self.assertEqual(read_originators(sent), read_originators(MAIL), edit)

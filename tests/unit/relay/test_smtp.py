@@ -99,6 +99,19 @@ class DialogTests(SynchronousTestCase):
             self.assertTrue(stuff_dots(content).endswith(b"\r\n..\r\nend\r\n"))
         self.assertEqual(stuff_dots(b".\n."), b"..\r\n..\r\n")
 
+    def test_no_spelling_of_the_final_dot_is_sent_within_a_message(self) -> None:
+        for end in (b"\n.\n", b"\r.\r", b"\r\n.\n", b"\n.\r\n", b"\r\n\0.\r\n", b"\r\0\0.\n"):
+            self.assertEqual(stuff_dots(b"a" + end + b"MAIL FROM:<b@c>"), b"a\r\n..\r\nMAIL FROM:<b@c>\r\n", end)
+
+    def test_envelope_with_a_line_break_is_refused_without_a_connection(self) -> None:
+        carrier = SmtpCarrier(SmtpSettings(servers=(SERVER,), hostname="mx.example.org"), None)
+        for letter in (
+            OutgoingLetter("a@b>\r\nRCPT TO:<c@d", "e@f", b""),
+            OutgoingLetter("", "e@f>\nDATA", b""),
+            OutgoingLetter("", "e@f", b"", DeliveryWishes(notify="NEVER\rDATA")),
+        ):
+            self.failureResultOf(carrier.send(letter), CarrierRefused)
+
     # ------------------------------------------------------------ extensions
 
     def test_wishes_are_told_to_a_server_that_understands_them(self) -> None:

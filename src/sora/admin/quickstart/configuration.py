@@ -10,6 +10,7 @@ import toml
 
 from sora.admin.quickstart.site import MailSite
 from sora.admin.quickstart.spam_filter import TRAINING_URL
+from sora.admin.quickstart.unit import BACKUP_RETENTION, BACKUPS
 from sora.certificates.pair import make_pair_path
 from sora.core.config.letsencrypt import DIRECTORY
 from sora.core.config.model import Configuration
@@ -20,7 +21,13 @@ TLS_FOLDER: Final = Path("/etc/sora/tls")
 """The folder from which both sora and Postfix read the certificate. A new certificate needs no changed settings."""
 CERTIFICATE_FILE: Final = TLS_FOLDER / "tls-cert.pem"
 KEY_FILE: Final = TLS_FOLDER / "tls-key.pem"
-POSTFIX_SOCKETS: Final = {"lmtp": "lmtp", "policy": "policy", "socketmap": "socketmap", "dovecot_auth": "auth"}
+POSTFIX_SOCKETS: Final = {
+    "lmtp": "lmtp",
+    "policy": "policy",
+    "socketmap": "socketmap",
+    "dovecot_auth": "auth",
+    "milter": "milter",
+}
 """The types of the servers that Postfix connects to, and the names of their sockets."""
 
 BACKUP_KEY: Final = Path("/etc/sora/backup-key")
@@ -41,11 +48,11 @@ hostname = {hostname}
 [embedded]
 state = {state}
 
-{tls}
+{logging}{tls}
 # `sora-admin backup` encrypts with this key. Keep a copy of it on another host.
 [backup]
 key = {backup_key}
-
+{backup_place}
 # What mail programs are told besides the servers below: Postfix sends their mail.
 [autoconfig]
 services = [{submission}]
@@ -95,6 +102,8 @@ provider = "letsencrypt"
 [tls.letsencrypt]
 domains = [{hostname}]
 {authority}"""
+_BACKUP_PLACE_TEXT: Final = f'place = "{BACKUPS}"\nkeep = "{BACKUP_RETENTION}"\n'
+_LOGGING_TEXT: Final = '[logging]\noutput = "journald"\n\n'
 _AUTOCONFIG_TEXT: Final = """\
 # For mail programs that ask for their settings. It also answers the authority of the certificate.
 [servers.autoconfig]
@@ -119,11 +128,13 @@ class ServiceParts:
     has_letsencrypt: bool = False
     """The server orders its certificate. This needs port 80."""
     has_spam_filter: bool = False
+    has_journal: bool = False
+    """systemd runs the server."""
 
     @classmethod
     def list_all(cls) -> "Iterator[ServiceParts]":
         """Yield all combinations."""
-        for values in product((True, False), repeat=3):
+        for values in product((True, False), repeat=len(attrs.fields(cls))):
             yield cls(**dict(zip(attrs.fields_dict(cls), values, strict=True)))
 
 
@@ -147,14 +158,25 @@ def make_text(site: MailSite, sockets: Path, parts: ServiceParts = DEFAULT_PARTS
         state=_format_toml(site.state),
         tls=tls,
         backup_key=_format_toml(f"file:{BACKUP_KEY}"),
+        backup_place=_BACKUP_PLACE_TEXT,
+        logging=_LOGGING_TEXT if parts.has_journal else "",
         web_port=WEB_PORT if parts.has_web_ports else OTHER_WEB_PORT,
         dashboard_port=DASHBOARD_PORT,
         more=more,
         submission=_format_toml(f"submissions://{site.hostname}"),
     )
-    return head + "\n".join(
-        f"[servers.{type}]\naddr = {_format_toml(f'unix:{sockets / name}')}\n" for type, name in POSTFIX_SOCKETS.items()
-    )
+    return head + "\n".join(_make_socket_section(type, sockets) for type in POSTFIX_SOCKETS)
+
+
+def _make_socket_section(type: str, sockets: Path) -> str:
+    return f"[servers.{type}]\naddr = {_format_toml(f'unix:{sockets / POSTFIX_SOCKETS[type]}')}\n"
+
+
+def add_milter(text: str, configuration: Configuration, sockets: Path) -> str:
+    """Return the text of a configuration with the milter, which earlier versions of quickstart did not write."""
+    if "milter" in configuration.servers or any(server.type == "milter" for server in configuration.servers.values()):
+        return text
+    return f"{text.rstrip()}\n\n{_make_socket_section('milter', sockets)}"
 
 
 def _list_order_settings(site: MailSite) -> Iterator[tuple[str, str]]:
@@ -170,11 +192,13 @@ def _list_order_settings(site: MailSite) -> Iterator[tuple[str, str]]:
 def is_own_text(text: str, site: MailSite, sockets: Path) -> bool:
     """Tell whether quickstart has written a configuration, and the operator has not changed it.
 
-    Earlier runs may have written it for fewer domains.
+    Earlier runs may have written it for fewer domains, or without the milter and the place of backups.
     """
     domains = site.autoconfig_domains
     earlier = [attrs.evolve(site, autoconfig_domains=domains[:count]) for count in range(len(domains) + 1)]
-    return any(text == make_text(known, sockets, parts) for known in earlier for parts in ServiceParts.list_all())
+    texts = [make_text(known, sockets, parts) for known in earlier for parts in ServiceParts.list_all()]
+    milter = "\n" + _make_socket_section("milter", sockets)
+    return any(text in (own, own.replace(_BACKUP_PLACE_TEXT, "").removesuffix(milter)) for own in texts)
 
 
 def list_absent_parts(configuration: Configuration, site: MailSite, parts: ServiceParts) -> list[str]:

@@ -9,7 +9,7 @@ from typing import Final
 
 import attrs
 
-from sora.disk.root_access import read_file_safely, write_file_safely
+from sora.disk.root_access import FileOwner, read_file_safely, write_file_safely
 
 _FILE_MAX: Final = 16_777_216
 
@@ -21,6 +21,8 @@ class TextFile:
     path: Path
     text: str
     mode: int = 0o644
+    keeps_access: bool = False
+    """Whether the file keeps the owner and the mode that it has: the operator may have put secrets into it."""
 
     def read_present(self) -> str | None:
         """Return the present content of the file, or None if it does not exist."""
@@ -44,7 +46,11 @@ class TextFile:
     def write_file(self) -> Path | None:
         """Write the file in one step; returns the path of the copy of the former file, if there was one."""
         kept = keep_copy(self.path) if self.path.exists() else None
-        write_file_safely(self.path, self.text.encode(), self.mode)
+        mode, owner = self.mode, None
+        if self.keeps_access:
+            status = self.path.stat()
+            mode, owner = stat.S_IMODE(status.st_mode), FileOwner(status.st_uid, status.st_gid)
+        write_file_safely(self.path, self.text.encode(), mode, owner)
         return kept
 
 

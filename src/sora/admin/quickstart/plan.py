@@ -164,6 +164,7 @@ def _choose_parts(config: Path, *, has_certificate: bool, wants_spam_filter: boo
         has_web_ports=has_web_ports,
         has_letsencrypt=has_web_ports and not has_certificate,
         has_spam_filter=wants_spam_filter and spam_filter.is_available(),
+        has_journal=host.has_systemd(),
     )
 
 
@@ -180,7 +181,7 @@ def _list_remarks(parts: ServiceParts, *, wants_spam_filter: bool) -> list[str]:
             "Rspamd cannot be installed from this host's packages, so spam is not filtered and mail is not signed: "
             "run `apt-get update`, or install it from rspamd.com, then run this again"
         )
-    return remarks
+    return remarks + (spam_filter.list_remarks() if parts.has_spam_filter else [])
 
 
 def _make_units(in_force: Configuration, config: Path, programs: Path, *, has_spam_filter: bool) -> list[TextFile]:
@@ -219,6 +220,8 @@ def make_plan(
     if standing_text is not None and not configuration.is_own_text(standing_text, site, mail_server.sockets):
         try:
             standing = load_configuration(site.config, secrets=SecretRequirement.WHEN_NEEDED)
+            completed = configuration.add_milter(standing_text, standing, mail_server.sockets)
+            standing = parse_configuration(completed, site.config, secrets=SecretRequirement.WHEN_NEEDED)
         except ConfigurationInvalid as error:
             remarks += [f"what is there cannot be used: {complaint}" for complaint in error.complaints]
         else:
@@ -226,8 +229,9 @@ def make_plan(
                 remarks.append(f"{site.config} lacks {', '.join(lacking)}")
             else:
                 # The operator has changed the file, and it works, so it stays.
-                files, in_force = [], standing
-                remarks.append(f"{site.config} stays as it is: it has all that is needed")
+                files, in_force = [TextFile(path=site.config, text=completed, keeps_access=True)], standing
+                fate = "stays as it is: it has all that is needed" if completed == standing_text else "gets the milter"
+                remarks.append(f"{site.config} {fate}")
                 if absent := configuration.list_absent_parts(standing, site, parts):
                     step = f"move {site.config} away and run this again, or add them yourself"
                     remarks.append(f"    a new one would also have {', '.join(absent)}: {step}")
@@ -258,8 +262,9 @@ def make_plan(
             present,
             configuration.find_certificate_files(in_force, site.hostname),
             has_spam_filter=parts.has_spam_filter,
+            message_max=in_force.limits.message_max,
         ),
-        master_changes=postfix.plan_services(present),
+        master_changes=postfix.plan_services(present, has_spam_filter=parts.has_spam_filter),
         certificate=given,
         packages=spam_filter.list_missing_packages() if parts.has_spam_filter else (),
         has_spam_filter=parts.has_spam_filter,

@@ -15,17 +15,22 @@ from sora.admin.quickstart import configuration, host
 from sora.admin.quickstart.files import keep_copy
 from sora.admin.quickstart.site import MailSite
 from sora.admin.quickstart.spam_filter import MILTER
+from sora.core import limits
 
 SOCKET_FOLDER: Final = "sora"
 """The folder for the sockets below Postfix's queue directory, because its processes may be confined to that."""
 POLICY_CHECK: Final = f"check_policy_service unix:{SOCKET_FOLDER}/policy"
 DOMAINS_MAP: Final = f"socketmap:unix:{SOCKET_FOLDER}/socketmap:domains"
-SUBMISSION_SERVICE: Final = "submissions/inet"
-OLD_SERVICE_NAMES: Final = ("smtps/inet", "465/inet")
-"""Former names of the submission service."""
+GATE_MILTER: Final = f"{{unix:{SOCKET_FOLDER}/milter,default_action=tempfail}}"
+"""The milter that checks users' mail. No mail may go past it, whatever `milter_default_action` says."""
+SUBMISSION_SERVICES: Final = {
+    "submissions": "smtpd_tls_wrappermode=yes",
+    "submission": "smtpd_tls_security_level=encrypt",
+}
+"""The services for ports 465 and 587, each with its way of starting TLS."""
+OLD_SERVICE_NAMES: Final = ("smtps/inet", "465/inet", "587/inet")
+"""Other names of the submission services."""
 _SERVICE_OPTIONS: Final = (
-    "syslog_name=postfix/submissions",
-    "smtpd_tls_wrappermode=yes",
     "smtpd_sasl_auth_enable=yes",
     "smtpd_sasl_type=dovecot",
     f"smtpd_sasl_path={SOCKET_FOLDER}/auth",
@@ -67,9 +72,46 @@ def _add_policy_check(restrictions: str) -> str:
     )
 
 
-def _add_milter(milters: str) -> str:
-    """Return milters that end with Rspamd."""
-    return milters if MILTER in _SEPARATORS.split(milters) else ", ".join(filter(None, (milters, MILTER)))
+def _join_milters(milters: str) -> str:
+    """Return a list of milters without spaces, as an option in master.cf needs it."""
+    return _SEPARATORS.sub(",", re.sub(r"(?<=[{=])\s+|\s+(?=[}=])", "", milters)).strip(",")
+
+
+def _plan_milters(now: Mapping[str, str], *, has_spam_filter: bool) -> dict[str, str]:
+    """Return the settings for milters. sora's comes first, because it tells Rspamd which mail to sign."""
+    milters = now.get("smtpd_milters", "")
+    if not _join_milters(milters).startswith(GATE_MILTER):
+        others = _join_milters(_join_milters(milters).replace(GATE_MILTER, ""))
+        milters = ", ".join(filter(None, (GATE_MILTER, others)))
+    if not has_spam_filter:
+        return {"smtpd_milters": milters}
+    settings = {
+        "smtpd_milters": milters if MILTER in re.split(r"[,\s{}]+", milters) else f"{milters}, {MILTER}",
+        # Without Rspamd mail still comes in.
+        "milter_default_action": now.get("milter_default_action", "accept"),
+    }
+    # Mail from `sendmail` must leave while sora is away, so it passes no gate, and must not reach the signer.
+    local = _join_milters(now.get("non_smtpd_milters", "")).split(",")
+    if MILTER in local and f"{{{MILTER}" not in local:
+        settings["non_smtpd_milters"] = ",".join(milter for milter in local if milter != MILTER)
+    return settings
+
+
+def _plan_defaults(site: MailSite, now: Mapping[str, str], message_max: int) -> dict[str, str]:
+    """Return better values for settings that the operator has not made."""
+    defaults = {
+        "message_size_limit": str(message_max),
+        # Postfix delivers nothing to local users if this is below message_size_limit.
+        "mailbox_size_limit": "0",
+        # Otherwise strangers can fill the mailboxes of system accounts.
+        "local_recipient_maps": "$alias_maps",
+    }
+    settings = {name: now.get(name, value) for name, value in defaults.items()}
+    aliases = now.get("alias_maps", "hash:/etc/aliases")
+    if "inline:{root=" not in aliases:
+        own = f"inline:{{root={site.email},postmaster={site.email}}}"
+        settings["alias_maps"] = ", ".join(filter(None, (aliases, own)))
+    return settings
 
 
 def plan_settings(
@@ -78,6 +120,7 @@ def plan_settings(
     certificate_files: tuple[Path, Path] = (configuration.CERTIFICATE_FILE, configuration.KEY_FILE),
     *,
     has_spam_filter: bool = False,
+    message_max: int = limits.MESSAGE_MAX,
 ) -> list[PostfixChange]:
     """Return the changes to main.cf. `certificate_files` are the certificate and its key, which may be one file."""
     now = present.settings
@@ -101,11 +144,10 @@ def plan_settings(
         settings["smtpd_tls_chain_files"] = ", ".join(dict.fromkeys(map(str, reversed(certificate_files))))
     else:
         settings["smtpd_tls_cert_file"], settings["smtpd_tls_key_file"] = map(str, certificate_files)
-    if has_spam_filter:
-        # Replies of Postfix and of programs on this host are signed too. Without Rspamd mail still comes in.
-        for name in ("smtpd_milters", "non_smtpd_milters"):
-            settings[name] = _add_milter(now.get(name, ""))
-        settings["milter_default_action"] = now.get("milter_default_action", "accept")
+    settings |= _plan_milters(now, has_spam_filter=has_spam_filter) | _plan_defaults(site, now, message_max)
+    if now.get("smtpd_forbid_bare_newline") not in ("normalize", "reject"):
+        # Against SMTP smuggling. "yes" means "normalize", which the first versions with this setting do not know.
+        settings["smtpd_forbid_bare_newline"] = "yes"
     for side in ("smtpd", "smtp"):
         if not now.get(f"{side}_tls_security_level") and now.get(f"{side}_enforce_tls") != "yes":
             settings[f"{side}_tls_security_level"] = "may"
@@ -116,19 +158,24 @@ def plan_settings(
     ]
 
 
-def plan_services(present: PostfixSettings) -> list[PostfixChange]:
-    """Return the changes to master.cf, which add a submission service on port 465."""
+def plan_services(present: PostfixSettings, *, has_spam_filter: bool = False) -> list[PostfixChange]:
+    """Return the changes to master.cf, which add the submission services on ports 465 and 587."""
     found = [
         PostfixChange(name=name, old=present.services[name], new=None)
         for name in OLD_SERVICE_NAMES
         if name in present.services
     ]
-    # The new service uses the chroot setting of the SMTP service.
+    # The new services use the chroot setting of the SMTP service.
     chroot = (present.services.get("smtp/inet", "").split() + ["-"] * 5)[4]
-    entry = " ".join(["submissions inet n -", chroot, "- - smtpd", *(f"-o {option}" for option in _SERVICE_OPTIONS)])
-    old = present.services.get(SUBMISSION_SERVICE)
-    if old is None or old.split() != entry.split():
-        found.append(PostfixChange(name=SUBMISSION_SERVICE, old=old, new=entry))
+    # They repeat the milters, so that a later change of main.cf does not end the checks of users' mail.
+    milters = _plan_milters(present.settings, has_spam_filter=has_spam_filter)
+    repeated = [f"{name}={_join_milters(value)}" for name, value in milters.items() if name != "non_smtpd_milters"]
+    for name, tls in SUBMISSION_SERVICES.items():
+        options = (f"syslog_name=postfix/{name}", tls, *_SERVICE_OPTIONS, *repeated)
+        entry = " ".join([name, "inet n -", chroot, "- - smtpd", *(f"-o {option}" for option in options)])
+        old = present.services.get(f"{name}/inet")
+        if old is None or old.split() != entry.split():
+            found.append(PostfixChange(name=f"{name}/inet", old=old, new=entry))
     return found
 
 

@@ -250,6 +250,12 @@ def set_up_restored_host(config: Path, domains: Sequence[str], *, wants_spam_fil
                 print_text(line)
 
 
+def _is_serving_postfix(planned: QuickstartPlan) -> bool:
+    """Tell whether the server is ready, with all its sockets for Postfix. An older configuration lacks one."""
+    sockets = (planned.postfix.sockets / name for name in configuration.POSTFIX_SOCKETS.values())
+    return _find_problem(planned.site.state) is None and all(socket.exists() for socket in sockets)
+
+
 def _set_up(planned: QuickstartPlan, programs: Path) -> None:
     """Apply the plan, and start or restart both servers. Raises `HostCommandFailed`."""
     state, changes, begun = planned.site.state, bool(planned.files), time.time()
@@ -268,13 +274,13 @@ def _set_up(planned: QuickstartPlan, programs: Path) -> None:
             host.run_program("systemctl", "enable", "sora")
             # The loop below waits until the server is ready or has failed, so systemctl need not wait.
             host.run_program("systemctl", "restart", "--no-block", "sora")
-    elif _find_problem(state) is not None:
+    elif not _is_serving_postfix(planned):
         command = join(host.make_server_command(programs, planned.site.config))
         has_place = planned.configuration.backup.place is not None
         backup = unit.make_backup_command(programs=programs, config=planned.site.config, has_place=has_place)
         print_text(
-            f"sora-admin: systemd does not run here; start the server, and then this again:\n\n{command}\n\n"
-            f"Run a backup every night:\n\n{backup}",
+            "sora-admin: systemd does not run here; start or restart the server, and then run this again:\n\n"
+            f"{command}\n\nRun a backup every night:\n\n{backup}",
             err=True,
         )
         sys.exit(TEMPORARY)

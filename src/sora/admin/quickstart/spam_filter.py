@@ -12,6 +12,7 @@ from sora.admin.quickstart import host
 from sora.admin.quickstart.files import TextFile
 from sora.autoconfig.records import format_record
 from sora.certificates.pair import make_private_key
+from sora.mail.outgoing_gate import SIGNING_FIELD
 
 PACKAGES: Final = ("rspamd", "redis-server")
 """Debian's packages, with programs of the same names. Rspamd remembers in Redis what it has learnt."""
@@ -25,7 +26,7 @@ TRAINING_URL: Final = "http://127.0.0.1:11334/learn{type}"
 KEY_FOLDER: Final = Path("/var/lib/rspamd/dkim")
 SELECTOR: Final = "sora"
 GROUP: Final = "_rspamd"
-_SETTINGS_FOLDER: Final = Path("/etc/rspamd/local.d")
+_SETTINGS_FOLDER: Final = Path("/etc/rspamd")
 _TXT_STRING_MAX: Final = 255
 """Octets of one string in a TXT record (RFC 1035 3.3)."""
 _KEYS: Final = f"""\
@@ -34,12 +35,34 @@ path = "{KEY_FOLDER}/$domain.$selector.key";
 selector = "{SELECTOR}";
 use_esld = false;
 """
+_SIGNING_RULE: Final = f"""\
+# From `sora-admin quickstart`. Only mail that sora's milter has checked is signed, for the domain that it names.
+allow_hdrfrom_mismatch = true;
+allow_username_mismatch = true;
+use_domain_custom = <<EOD
+return function(task)
+  local domain = task:get_header('{SIGNING_FIELD}')
+  if domain then
+    require('lua_mime').modify_headers(task, {{remove = {{['{SIGNING_FIELD}'] = 0}}}})
+    return domain:match('^[%w_.-]+$')
+  end
+end
+EOD
+"""
+_VERDICTS: Final = """\
+# From `sora-admin quickstart`. Filters read the score in these fields, so those of senders are removed.
+use = ["x-spamd-result", "x-spam-status"];
+"""
 _FILES: Final = {
-    # Users may send from aliases in other domains. Postfix checks whose address it is.
-    "dkim_signing.conf": _KEYS + "allow_username_mismatch = true;\n",
+    "local.d/dkim_signing.conf": _KEYS,
+    # In a file of its own, so that it also applies on hosts that have the first one already.
+    "override.d/dkim_signing.conf": _SIGNING_RULE,
     # Mail from outside is sealed for the recipient's domain, so that it can be forwarded.
-    "arc.conf": _KEYS + 'sign_inbound = true;\nuse_domain = "recipient";\n',
-    "redis.conf": '# From `sora-admin quickstart`.\nservers = "127.0.0.1";\n',
+    "local.d/arc.conf": _KEYS + 'sign_inbound = true;\nuse_domain = "recipient";\n',
+    "local.d/redis.conf": '# From `sora-admin quickstart`.\nservers = "127.0.0.1";\n',
+    # The classifier needs 200 good messages, and users teach it only those that they move out of Junk.
+    "local.d/classifier-bayes.conf": "# From `sora-admin quickstart`.\nautolearn = true;\n",
+    "local.d/milter_headers.conf": _VERDICTS,
 }
 
 
@@ -70,9 +93,17 @@ def make_files() -> list[TextFile]:
     return [file for file in files if file.read_present() is None]
 
 
+def list_remarks() -> list[str]:
+    """Return what the operator's own settings lack."""
+    file = TextFile(path=_SETTINGS_FOLDER / "override.d/dkim_signing.conf", text=_SIGNING_RULE)
+    if SIGNING_FIELD in (file.read_present() or SIGNING_FIELD):
+        return []
+    return [f"{file.path} is yours, so Rspamd may sign forged mail: move it away and run this again"]
+
+
 def is_setting(path: Path) -> bool:
     """Tell whether a file has settings of Rspamd."""
-    return path.parent == _SETTINGS_FOLDER
+    return path.is_relative_to(_SETTINGS_FOLDER)
 
 
 def find_key_file(domain: str) -> Path:

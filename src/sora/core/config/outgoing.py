@@ -39,6 +39,13 @@ class RelaySection:
         TEXT, None, "URL that messages are posted to.", example="https://relay.example.org/send"
     )
     auth_token: Secret | None = setting(SECRET, None, "Bearer token for http_url.", example="env:SORA_RELAY_TOKEN")
+    signing_tickets: bool | None = setting(
+        BOOLEAN,
+        None,
+        "Mark accounts' own mail, so that sora's milter has it signed. Default: true if a server of type milter is "
+        "configured.",
+        example=True,
+    )
 
     @property
     def servers(self) -> tuple[str, ...]:
@@ -86,11 +93,13 @@ class RelayQueueSection:
 
 @attrs.frozen(kw_only=True)
 class SubmissionSection:
-    """Messages that users send over JMAP, through the relay."""
+    """Limits for the mail that accounts send: over JMAP, by filters, and through the milter."""
 
     max_recipients: int = setting(integer(1, 100_000), 1_000)
     rate_limit: int = setting(
-        integer(1, 1_000_000), 2_000, "Recipients to whom an account may send mail within an hour."
+        integer(1, 1_000_000),
+        2_000,
+        "Recipients to whom an account may send mail within an hour, in all ways together.",
     )
     max_delay: float = setting(
         DURATION, 366 * DAY, "How far ahead users can choose when a message is sent. 0: all are sent at once."

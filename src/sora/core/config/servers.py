@@ -51,8 +51,8 @@ PROXIES: Final = (*SIGNING_PROXIES, "lmtp_proxy", "user_api_proxy")
 SIGN_IN_TYPES: Final = (*MAIL, *SIGNING_PROXIES)
 """Types of servers with sign-ins."""
 HTTP: Final = (HTTP_API, USER_API, "user_api_proxy", METRICS)
-MTA: Final = ("dovecot_auth", "socketmap", "policy")
-"""Types of servers for other mail servers, which ask about addresses and passwords."""
+MTA: Final = ("dovecot_auth", "socketmap", "policy", "milter")
+"""Types of servers for other mail servers, which ask about addresses, passwords and messages."""
 TYPES: Final = (*dict.fromkeys(("imap", "lmtp", "pop3", "managesieve", *MTA, *PROXIES, *HTTP, AUTOCONFIG, CHALLENGES)),)
 IMAP: Final = ("imap", "imap_proxy")
 TIMEOUTS: Final = (

@@ -55,6 +55,11 @@ STORAGE_EVENTS: Final[dict[str, tuple[LogEvent, ...]]] = {
             "{reason} {id} from <{sender}> to <{recipient}> was refused: {why}",
             "For good. The sender is informed.",
         ),
+        info(
+            "sending-refused",
+            "a message of {address} may not leave: {why}",
+            "The account is not active, has reached `submission.rate_limit`, or does not own an address in From.",
+        ),
         info("relay-postponed", "{reason} {id} to <{recipient}> again in {pause:.0f} s: {why}"),
         warn(
             "relay-given-up",

@@ -1,32 +1,45 @@
 -- Messages that users send, until their outcome is known.
 
+CREATE OR REPLACE FUNCTION count_recipients(account bigint, messages bigint[], recipients_max integer)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    -- Each recipient of the last hour is a remembered key with this prefix.
+    mark constant bytea := substring(sha256('submitted recipients') FOR 16);
+    after constant bytea := mark || decode(repeat('ff', 17), 'hex');
+BEGIN
+    PERFORM pg_advisory_xact_lock(hashtextextended('sora sending limit', account));
+    INSERT INTO remembered AS r (account_id, key, until)
+    SELECT account, mark || coalesce(int8send(m), uuid_send(gen_random_uuid())), now() + interval '1 hour'
+      FROM unnest(messages) AS m
+        ON CONFLICT (account_id, key) DO UPDATE SET until = excluded.until WHERE r.until <= now();
+    IF FOUND AND recipients_max < (
+        SELECT count(*) FROM remembered WHERE account_id = account AND key > mark AND key < after AND until > now()
+    ) THEN
+        RAISE EXCEPTION USING ERRCODE = 'SO006',
+            MESSAGE = format('the account may send mail to at most %s recipients within an hour', recipients_max);
+    END IF;
+END $$;
+COMMENT ON FUNCTION count_recipients IS
+    'Count recipients towards the sending limit of an account. messages: for each recipient the id of its row of outbox, '
+    'which counts once within an hour, or NULL.';
+
 CREATE OR REPLACE FUNCTION submit_mail(
     account bigint, identity text, email bigint, thread bigint, envelope_text text, delay double precision,
     sender_address text, recipients text[], wishes_of text[], head_octets bytea, skipped integer, content_id bigint,
     recipients_max integer
 ) RETURNS bigint LANGUAGE plpgsql AS $$
 DECLARE
-    -- Each recipient of the last hour is a remembered key with this prefix.
-    mark constant bytea := substring(sha256('submitted recipients') FOR 16);
-    after constant bytea := mark || decode(repeat('ff', 17), 'hex');
     moment constant timestamptz := now() + make_interval(secs => delay);
     made bigint;
 BEGIN
-    -- The trigger that logs this insertion locks the account's submissions, so that the count is exact.
     INSERT INTO submissions (account_id, identity_id, email_id, thread_id, envelope, send_at)
     VALUES (account, identity, email, thread, envelope_text, moment) RETURNING id INTO made;
-    IF (SELECT count(*) FROM remembered WHERE account_id = account AND key > mark AND key < after AND until > now())
-       + cardinality(recipients) > recipients_max THEN
-        RAISE EXCEPTION USING ERRCODE = 'SO006',
-            MESSAGE = format('the account has sent mail to more than %s recipients within an hour', recipients_max);
-    END IF;
-    INSERT INTO remembered (account_id, key, until)
-    SELECT account, mark || uuid_send(gen_random_uuid()), now() + interval '1 hour' FROM unnest(recipients);
     INSERT INTO submission_recipients (submission_id, address) SELECT made, r FROM unnest(recipients) AS r;
     UPDATE bodies SET condemned_at = NULL WHERE condemned_at IS NOT NULL AND id = content_id;
     INSERT INTO outbox (account_id, reason, sender, recipient, head, body_id, skip, wishes, created_at, next_at, submission_id)
     SELECT account, 'submission', sender_address, u.recipient, head_octets, content_id, skipped, u.wishes::jsonb, moment, moment, made
       FROM unnest(recipients, wishes_of) WITH ORDINALITY AS u (recipient, wishes, n) ORDER BY u.n;
+    PERFORM count_recipients(account, ARRAY(SELECT id FROM outbox WHERE submission_id = made), recipients_max);
     PERFORM announce(ARRAY[0], ARRAY[0]);
     RETURN made;
 END $$;

@@ -33,7 +33,21 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         self.assertEqual(list(spam_filter.make_key_record("example.org")), [line], "a key was replaced")
 
     def test_settings_of_the_operator_stay(self) -> None:
-        self.assertEqual(len(spam_filter.make_files()), 3)
+        self.assertEqual(len(spam_filter.make_files()), 6)
         changed, *_ = spam_filter.make_files()
+        changed.path.parent.mkdir()
         changed.path.write_text('selector = "2024";\n')
         self.assertNotIn(changed.path, [file.path for file in spam_filter.make_files()])
+
+    def test_host_with_the_released_settings_gets_the_signing_rule(self) -> None:
+        keys, rule, *_ = spam_filter.make_files()
+        keys.path.parent.mkdir()
+        keys.path.write_text("allow_username_mismatch = true;\n")
+        self.assertIn(rule, spam_filter.make_files())
+        self.assertEqual(spam_filter.list_remarks(), [])
+
+    def test_operator_is_told_if_his_file_replaces_the_signing_rule(self) -> None:
+        _, rule, *_ = spam_filter.make_files()
+        rule.path.parent.mkdir()
+        rule.path.write_text("sign_local = true;\n")
+        self.assertIn("may sign forged mail", "".join(spam_filter.list_remarks()))

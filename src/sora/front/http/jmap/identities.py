@@ -3,9 +3,9 @@
 from collections.abc import Sequence
 from typing import Any, Final
 
-from sora.core.address import parse_recipient
+from sora.core.address import ADDRESS_MAX, parse_recipient
 from sora.core.errors import AddressInvalid
-from sora.core.limits import JMAP_IDENTITIES_MAX, JMAP_SIGNATURE_MAX
+from sora.core.limits import JMAP_IDENTITIES_MAX, JMAP_IDENTITIES_SIZE_MAX, JMAP_SIGNATURE_MAX
 from sora.front.http.jmap.context import SUBMISSION, JmapContext
 from sora.front.http.jmap.object_types import JsonObject, ObjectType
 from sora.jmap.errors import SetError, invalid_properties
@@ -13,6 +13,8 @@ from sora.mail.address_directory import find_own_addresses
 from sora.store.identities import IDENTITY_TYPE, IdentitySettings, StoredIdentity
 
 _CHANGEABLE: Final = frozenset(("name", "replyTo", "bcc", "textSignature", "htmlSignature"))
+_ADDRESSES_MAX: Final = 100
+"""Addresses in `replyTo` and in `bcc`."""
 
 
 class Identities(ObjectType):
@@ -32,10 +34,11 @@ class Identities(ObjectType):
     async def create_object(self, context: JmapContext, value: JsonObject) -> JsonObject:
         """Make a further identity for an address of the account. Raises `SetError`."""
         settings, email = _read_settings(value), value.get("email")
-        if not isinstance(email, str):
+        if not isinstance(email, str) or len(email) > ADDRESS_MAX:
             raise invalid_properties("an identity needs an address", "email")
         if not await find_own_addresses(context.services.user.accounts, context.account, [email]):
             raise SetError("forbiddenFrom", f"{email[:300]} is not an address of this account")
+        await _check_room(context, None, settings)
         return _show_identity(
             await context.services.identities.add_identity(
                 context.account, email, settings, count_max=JMAP_IDENTITIES_MAX
@@ -45,6 +48,7 @@ class Identities(ObjectType):
     async def update_object(self, context: JmapContext, before: JsonObject, target: JsonObject) -> JsonObject:
         """Change names, signatures and further addresses. Raises `SetError`."""
         settings = _read_settings(target)
+        await _check_room(context, before["id"], settings)
         await context.services.identities.set_identity(context.account, before["id"], settings)
         return {**before, **_show_settings(settings)}
 
@@ -53,6 +57,21 @@ class Identities(ObjectType):
         if not before["mayDelete"]:
             raise SetError("forbidden", "an address of the account cannot be deleted here")
         await context.services.identities.remove_identity(context.account, before["id"])
+
+
+async def _check_room(context: JmapContext, id: str | None, settings: IdentitySettings) -> None:
+    """Raise `SetError` if new settings would make the identities of the account too large. They may always shrink."""
+    identities = await context.services.identities.list_identities(context.account)
+    sizes: dict[str | None, int] = {identity.id: _measure_settings(identity.settings) for identity in identities}
+    growth = _measure_settings(settings) - sizes.get(id, 0)
+    if growth > 0 and sum(sizes.values()) + growth > JMAP_IDENTITIES_SIZE_MAX:
+        raise SetError("overQuota", f"all identities together have at most {JMAP_IDENTITIES_SIZE_MAX} characters")
+
+
+def _measure_settings(settings: IdentitySettings) -> int:
+    addresses = (*(settings.reply_to or ()), *(settings.bcc or ()))
+    texts = (settings.name, settings.text_signature, settings.html_signature)
+    return sum(map(len, texts)) + sum(len(name or "") + len(email) for name, email in addresses)
 
 
 def _show_identity(identity: StoredIdentity) -> JsonObject:
@@ -96,6 +115,8 @@ def _read_addresses(value: JsonObject, name: str) -> tuple[tuple[str | None, str
     given = value.get(name)
     if given is None:
         return None
+    if isinstance(given, list) and len(given) > _ADDRESSES_MAX:
+        raise invalid_properties(f"{name} has more than {_ADDRESSES_MAX} addresses", name)
     if not isinstance(given, list) or not all(map(_is_address, given)):
         raise invalid_properties(f"{name} is not a list of addresses", name)
     return tuple((address.get("name"), address["email"]) for address in given)

@@ -4,12 +4,15 @@
 
 import re
 from collections.abc import Mapping
+from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final
 
 import attrs
 
-from sora.core.errors import SoraError
+from sora.core import limits
+from sora.core.address import CATCH_ALL, write_envelope_address
+from sora.core.errors import AddressInvalid, LimitReached, SoraError
 from sora.front.http.jmap.blobs import read_blob
 from sora.front.http.jmap.context import MAIL, MDN, JmapContext, JmapMethod
 from sora.front.http.jmap.email_query import find_emails, parse_search
@@ -25,6 +28,7 @@ from sora.jmap.object_ids import ObjectKind, write_id
 from sora.jmap.object_ids import read_id as read_number
 from sora.jmap.requests import MethodCall
 from sora.mail.automatic_messages import RETURNED_MESSAGE_MAX, write_receipt, write_typed_address
+from sora.mail.outgoing_gate import is_from_account
 from sora.mail.script_facts import make_remembered_key
 from sora.mime.disposition import (
     ACTION_MODES,
@@ -70,7 +74,7 @@ async def send_receipts(context: JmapContext, command: SendReceipts) -> list[Met
     check_create(context, command.send)
     identity, before = await find_identity(context, {"identityId": command.identity_id}), await context.get_view()
     result, patches = SetResult(), dict[str, dict[str, Any]]()
-    for creation_id, value in command.send.items():
+    async for creation_id, value in context.budget.iterate(command.send.items()):
         patch = command.on_success_update_email.get(f"#{creation_id}", {})
         try:
             if not _sets_keyword(patch):
@@ -104,7 +108,7 @@ async def _send_receipt(context: JmapContext, identity: StoredIdentity, value: M
     _check_receipt(value)
     email, raw = await _read_email(context, value.get("forEmailId"))
     message = ScriptMessage(raw)
-    ids, askers = message.get_texts("message-id"), message.get_addresses("disposition-notification-to")[:_ASKERS_MAX]
+    ids, askers = message.get_texts("message-id"), _list_askers(message)
     if not askers:
         raise SetError("notFound", "the sender of the message has not asked for a notification")
     recipient = (value.get("finalRecipient") or "").rpartition(";")[2].strip() or identity.address
@@ -126,11 +130,13 @@ async def _send_receipt(context: JmapContext, identity: StoredIdentity, value: M
         is_small = len(raw) <= RETURNED_MESSAGE_MAX
         kind, shown = (b"message/rfc822", raw) if is_small else (b"text/rfc822-headers", raw[: message.body_start])
         returned = b"Content-Type: %b\r\n\r\n%b" % (kind, shown)
+    # An asterisk stands for other addresses, and is no address itself.
+    author = recipient if identity.address.startswith(f"{CATCH_ALL}@") else identity.address
     name = re.sub(r'(["\\])', r"\\\1", identity.settings.name)
     written = write_receipt(
         message,
         report,
-        sender=f'"{name}" <{identity.address}>' if name else identity.address,
+        sender=f'"{name}" <{author}>' if name else author,
         to=", ".join(askers),
         subject=value.get("subject"),
         text=value.get("textBody"),
@@ -138,22 +144,45 @@ async def _send_receipt(context: JmapContext, identity: StoredIdentity, value: M
         now=datetime.fromtimestamp(context.services.user.now(), UTC),
         host=identity.address.rpartition("@")[2],
     )
-    # A receipt has no envelope sender, so that it is never answered (RFC 8098 3).
-    whose: Any = {"account": context.account, "reason": OutgoingReason.SUBMISSION, "sender": ""}
-    await context.services.outbox.add(
-        [
-            NewOutgoing(
-                **whose,
-                recipient=asker,
-                head=written,
-                once=RememberedKey(context.account, make_remembered_key("mdn", str(email), asker), _REMEMBERED),
-            )
-            for asker in askers
-        ]
-    )
+    if not await is_from_account(context.services.user.accounts, context.account, written):
+        raise SetError("forbiddenFrom", f"{author[:300]} is not an address of this account")
+    await _queue_receipt(context, email, askers, written)
     return {
         name: member for name, member in _show_report(report).items() if member is not None and value.get(name) is None
     }
+
+
+def _list_askers(message: ScriptMessage) -> list[str]:
+    """Return the valid addresses that a message asks to notify, as SMTP writes them."""
+    askers = []
+    for address in message.get_addresses("disposition-notification-to")[:_ASKERS_MAX]:
+        with suppress(AddressInvalid):
+            askers.append(write_envelope_address(address))
+    return list(dict.fromkeys(askers))
+
+
+async def _queue_receipt(context: JmapContext, email: int, askers: list[str], written: bytes) -> None:
+    """Queue a notification for those who have not had one about an Email. Raises `SetError`."""
+    if len(written) * len(askers) > limits.QUEUED_HEADS_MAX:
+        raise SetError("tooLarge", f"the receipts for one message have at most {limits.QUEUED_HEADS_MAX} octets")
+    context.budget.storing.spend(len(written) * len(askers))
+    receipts = [
+        NewOutgoing(
+            account=context.account,
+            reason=OutgoingReason.SUBMISSION,
+            # A receipt has no envelope sender, so that it is never answered (RFC 8098 3).
+            sender="",
+            recipient=asker,
+            head=written,
+            once=RememberedKey(context.account, make_remembered_key("mdn", str(email), asker), _REMEMBERED),
+        )
+        for asker in askers
+    ]
+    services = context.services
+    try:
+        await services.submissions.submit_receipts(context.account, receipts, hourly_max=services.sending.rate_limit)
+    except LimitReached as error:
+        raise SetError("rateLimit", str(error)) from None
 
 
 def _check_receipt(value: Mapping[str, Any]) -> None:
@@ -223,7 +252,7 @@ async def parse_receipts(context: JmapContext, command: ParseReceipts) -> dict[s
         if raw is None:
             not_found.append(id)
             continue
-        found = await context.services.user.run_parsing(show_notification, raw)
+        found = await context.show_content(show_notification, raw)
         if found is None:
             not_parsable.append(id)
         else:

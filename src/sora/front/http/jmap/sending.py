@@ -10,6 +10,7 @@ from typing import Any
 import attrs
 from twisted.logger import Logger
 
+from sora.core import limits
 from sora.core.address import CATCH_ALL, parse_recipient, write_envelope_address
 from sora.core.errors import AddressInvalid, CommitUnknown, LimitReached, SoraError, Temporary
 from sora.core.ids import EmailId, ThreadId
@@ -59,10 +60,11 @@ async def send_email(
     identity = await find_identity(context, value)
     ref, header = await _read_header(context, copies[0])
     envelope = await _make_envelope(context, value, identity, header)
-    now, limits = datetime.fromtimestamp(context.services.user.now(), UTC), context.services.sending
-    delay = envelope.find_delay(now, default=min(limits.undo_delay, limits.max_delay))
-    if delay > limits.max_delay:
-        raise invalid_properties(f"a message can be held back for {limits.max_delay:.0f} seconds", "envelope")
+    _check_queued_head(context, header, len(envelope.recipients))
+    now, sending = datetime.fromtimestamp(context.services.user.now(), UTC), context.services.sending
+    delay = envelope.find_delay(now, default=min(sending.undo_delay, sending.max_delay))
+    if delay > sending.max_delay:
+        raise invalid_properties(f"a message can be held back for {sending.max_delay:.0f} seconds", "envelope")
     box, index = copies[0]
     email, thread = EmailId(box.columns.emails[index]), ThreadId(box.columns.threads[index])
     submission = NewSubmission(
@@ -149,9 +151,17 @@ async def _read_header(context: JmapContext, copy: EmailCopy) -> tuple[BodyRef, 
             raw = await read_body(context, row.ref)
             block = raw[: raw.find(b"\r\n\r\n") + 4] if b"\r\n\r\n" in raw else raw
         now = datetime.fromtimestamp(services.now(), UTC)
-        message_id = f"{secrets.token_hex(16)}@{context.user.address.rpartition('@')[2]}"
-        return row.ref, await services.run_parsing(read_sent_header, block, format_datetime(now), message_id)
+        return row.ref, await services.run_parsing(read_sent_header, block, format_datetime(now), secrets.token_hex(16))
     raise invalid_properties("there is no such Email", "emailId")
+
+
+def _check_queued_head(context: JmapContext, header: SentHeader, recipients: int) -> None:
+    """Raise `SetError` if the queue would have to store too much of a header, which it does for each recipient."""
+    size_max = min(limits.QUEUED_HEAD_MAX, limits.QUEUED_HEADS_MAX // recipients)
+    if len(header.octets) > size_max:
+        text = f"for {recipients} recipients, the header may have at most {size_max} octets before its Bcc field"
+        raise SetError("invalidEmail", text, properties=["bcc"])
+    context.budget.storing.spend(len(header.octets) * recipients)
 
 
 async def _plan_filing(
@@ -189,15 +199,19 @@ async def _make_envelope(
     context: JmapContext, value: Mapping[str, Any], identity: StoredIdentity, header: SentHeader
 ) -> SubmissionEnvelope:
     """Return the envelope that a client gives, or that follows from the header. Raises `SetError`."""
+    originators = header.originators
     if value.get("envelope") is None:
-        sender = header.sender if _covers(identity, header.sender) else identity.address
+        if header.unreadable:
+            text = f"{header.unreadable[0]} is not an address"
+            raise SetError("invalidRecipients", text, invalidRecipients=list(header.unreadable))
+        sender = originators.sender if _covers(identity, originators.sender) else identity.address
         recipients = tuple(map(SubmissionAddress, header.recipients))
         envelope = SubmissionEnvelope(SubmissionAddress(sender), recipients)
     else:
         envelope = read_envelope(value["envelope"])
     given = envelope.mail_from
-    own = await find_sender_addresses(context, {*header.authors, header.sender, given.email})
-    if not own.issuperset((*header.authors, header.sender)):
+    own = await find_sender_addresses(context, {*originators.addresses, given.email})
+    if not own.issuperset(originators.addresses):
         raise SetError("forbiddenFrom", "the message is not from an address of this account")
     try:
         if given.email not in own:

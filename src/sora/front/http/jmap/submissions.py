@@ -30,6 +30,7 @@ _DELIVERED: Final = {
     RecipientOutcome.FAILED: ("no", "550", "the message was given up"),
 }
 """The value of `delivered`, and the code and text of a reply if the relay has not given one."""
+_CANCELED: Final = (RecipientOutcome.FAILED, "the message was canceled")
 _LISTS: Final = {"identityIds": "identityId", "emailIds": "emailId", "threadIds": "threadId"}
 _SORT_PROPERTIES: Final = {"emailId": "emailId", "threadId": "threadId", "sentAt": "sendAt", "sendAt": "sendAt"}
 
@@ -156,7 +157,8 @@ def show_submission(submission: StoredSubmission) -> JsonObject:
         "sendAt": write_moment(submission.send_at),
         "undoStatus": submission.status.value,
         "deliveryStatus": {
-            address: _show_status(outcome, reply) for address, (outcome, reply) in submission.recipients.items()
+            address: _show_status(*(_CANCELED if submission.status is SubmissionStatus.CANCELED else result))
+            for address, result in submission.recipients.items()
         },
         "dsnBlobIds": [],
         "mdnBlobIds": [],

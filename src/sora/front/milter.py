@@ -1,0 +1,145 @@
+"""The server by which Postfix lets users' mail pass the outgoing gate, and learns which mail to sign."""
+
+from functools import partial
+
+import attrs
+
+from sora.core import limits
+from sora.core.errors import CommitUnknown, LimitReached, SoraError
+from sora.front.mta import QuestionProtocol
+from sora.mail.outgoing_gate import SIGNING_FIELD, OutgoingGate
+from sora.mime.originators import OriginatorsInvalid, is_originator_field, parse_originator_fields
+from sora.mta.milter import (
+    CONTINUE,
+    Event,
+    MilterField,
+    MilterFramer,
+    MilterOffer,
+    MilterRecipient,
+    MilterSender,
+    MilterStep,
+    format_field_addition,
+    format_field_removal,
+    format_smtp_reply,
+)
+from sora.net.client_connection import ClientConnectionFactory
+from sora.net.connection_limits import ConnectionLimits
+
+
+@attrs.frozen
+class MilterServices:
+    """The services that the connections of one server share."""
+
+    connection_limits: ConnectionLimits
+    gate: OutgoingGate
+    max_recipients: int
+    """Recipients of one message of a user."""
+
+
+@attrs.define
+class _ShownMessage:
+    """What the gate needs of the message that the mail server is showing."""
+
+    sender: MilterSender
+    recipients: int = 0
+    last_recipient: str = ""
+    fields: list[tuple[str, bytes]] = attrs.Factory(list)
+    """The originator fields, up to the first one beyond their limit."""
+    fields_size: int = 0
+    signing_fields: int = 0
+    ticket: bytes = b""
+    """The value of the first signing field."""
+
+    def add_field(self, field: MilterField) -> None:
+        """Keep a field if the gate needs it."""
+        if field.name == SIGNING_FIELD.lower():
+            self.ticket = self.ticket if self.signing_fields else field.value
+            self.signing_fields += 1
+        elif is_originator_field(field.name) and self.fields_size <= limits.ORIGINATOR_FIELDS_MAX:
+            self.fields.append((field.name, field.value))
+            self.fields_size += len(field.value) + 1
+
+
+class MilterProtocol(QuestionProtocol[Event]):
+    """One connection, which lasts as long as the SMTP session. If it ends, Postfix defers the message."""
+
+    def __init__(self, services: MilterServices) -> None:
+        super().__init__(services.connection_limits)
+        self._services = services
+        self._framer = MilterFramer()
+        self._message: _ShownMessage | None = None
+
+    def feed(self, data: bytes) -> list[Event]:
+        return self._framer.feed(data)
+
+    def make_temporary_answer(self, reason: str) -> bytes:
+        return b""
+
+    @property
+    def is_idle(self) -> bool:
+        return super().is_idle and self._message is None
+
+    async def handle_event(self, event: Event) -> None:
+        message = self._message
+        match event:
+            case MilterOffer(answer):
+                self.send(answer)
+            case MilterSender():
+                self._message = _ShownMessage(event)
+                self.send(CONTINUE)
+            case MilterRecipient(address) if message is not None:
+                self.send(self._add_recipient(message, address))
+            case MilterField() if message is not None:
+                message.add_field(event)
+                if event.needs_answer:
+                    self.send(CONTINUE)
+            case MilterStep.END_OF_MESSAGE if message is not None:
+                self.pause_reading()
+                self.send(await self._answer_message(message))
+                self._message = None
+            case MilterStep.ABORT:
+                self._message = None
+            case MilterStep.OTHER:
+                self.send(CONTINUE)
+            case _:
+                self.leaving = True
+
+    def _add_recipient(self, message: _ShownMessage, address: str) -> bytes:
+        if message.sender.login and message.recipients >= self._services.max_recipients:
+            return format_smtp_reply(f"452 4.5.3 a message has at most {self._services.max_recipients} recipients")
+        message.recipients += 1
+        message.last_recipient = address
+        return CONTINUE
+
+    async def _answer_message(self, message: _ShownMessage) -> bytes:
+        """Refuse a message, or replace its signing fields: only the gate may ask for a signature."""
+        if message.signing_fields > limits.MILTER_SIGNING_FIELDS_MAX:
+            return format_smtp_reply(f"550 5.6.0 the message has too many {SIGNING_FIELD} fields")
+        try:
+            domain = await self._find_signing_domain(message)
+        except SoraError as error:
+            if error.temporary or isinstance(error, CommitUnknown):
+                return format_smtp_reply(f"451 4.3.0 {error}")
+            self.log.info("a message of {address} may not leave: {why}", address=message.sender.login, why=error)
+            return format_smtp_reply(f"{'451 4.7.1' if isinstance(error, LimitReached) else '550 5.7.1'} {error}")
+        changes = [format_field_removal(SIGNING_FIELD, number) for number in range(message.signing_fields, 0, -1)]
+        if domain is not None:
+            changes.append(format_field_addition(SIGNING_FIELD, domain))
+        return b"".join(changes) + CONTINUE
+
+    async def _find_signing_domain(self, message: _ShownMessage) -> str | None:
+        """Return the domain to sign a message for, or None. Raises the errors of `OutgoingGate`."""
+        gate, sender = self._services.gate, message.sender
+        if sender.login:
+            originators = parse_originator_fields(message.fields)
+            return await gate.admit_submitted(sender.login, sender.address, originators, message.recipients)
+        if not message.ticket or message.recipients != 1:
+            return None
+        try:
+            originators = parse_originator_fields(message.fields)
+        except OriginatorsInvalid:
+            return None
+        return await gate.redeem_ticket(message.ticket, originators, message.last_recipient)
+
+
+MilterFactory = partial(ClientConnectionFactory, MilterProtocol)

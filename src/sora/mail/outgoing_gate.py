@@ -1,0 +1,137 @@
+"""The gate that all outgoing mail passes: from the queue to the relay, and from mail programs through Postfix.
+
+It checks that the account is active, that the message is from addresses of the account, and the account's sending
+limit. Only the gate makes the `OutgoingLetter` that a carrier takes, so mail is checked whichever code has queued it.
+
+A DKIM signer must know which mail has passed. The gate gives an account's own mail from the queue a ticket in
+`SIGNING_FIELD`; when the message reaches the milter, the ticket is replaced by the domain to sign for.
+"""
+
+import hmac
+import re
+import time
+from collections.abc import Callable, Collection, Sequence
+from typing import Final
+
+from sora.core.address import parse_recipient
+from sora.core.errors import AddressInvalid, NotPermitted
+from sora.core.ids import AccountId
+from sora.mail.address_directory import find_own_addresses
+from sora.mime.originators import Originators, OriginatorsInvalid, read_originators, split_sent_header
+from sora.store.accounts import AccountStore
+from sora.store.carrier import OutgoingLetter
+from sora.store.outbox import TRAINING_REASONS, DeliveryWishes, OutgoingMessage, OutgoingReason
+from sora.store.submissions import SenderInactive, SubmissionStore
+
+SIGNING_FIELD: Final = "X-Sora-Sign-For"
+TICKET_LIFETIME: Final = 3_600
+"""Seconds within which a message must reach the milter. This includes differences between the clocks of hosts."""
+_TICKET: Final = re.compile(rb"\s*([0-9]{1,12})\.([0-9a-f]{32})\s*")
+
+
+async def check_own_addresses(accounts: AccountStore, account: AccountId, addresses: Collection[str]) -> None:
+    """Raise `NotPermitted` unless an account may send from all addresses. Raises the store's errors."""
+    foreign = set(addresses) - await find_own_addresses(accounts, account, addresses)
+    if foreign:
+        raise NotPermitted(f"{min(foreign)[:300]} is not an address of this account")
+
+
+class OutgoingGate:
+    """Decides whether mail may leave.
+
+    Its methods raise `NotPermitted` and `OriginatorsInvalid` for mail that must never leave, `SenderInactive`,
+    `LimitReached` while an account is at its sending limit, and the store's temporary errors.
+    """
+
+    def __init__(
+        self,
+        accounts: AccountStore,
+        submissions: SubmissionStore,
+        *,
+        hostname: str,
+        rate_limit: int,
+        issues_tickets: bool = False,
+        now: Callable[[], float] = time.time,
+    ) -> None:
+        """`rate_limit`: recipients of an account within an hour. `issues_tickets`: whether a milter reads them."""
+        self._accounts = accounts
+        self._submissions = submissions
+        self._hostname = hostname
+        self._rate_limit = rate_limit
+        self._issues_tickets = issues_tickets
+        self._now = now
+        self._ticket_key: bytes | None = None
+
+    async def admit_queued(self, mail: OutgoingMessage, content: bytes, wishes: DeliveryWishes) -> OutgoingLetter:
+        """Return a queued message with its whole `content` as it is to be handed over."""
+        if mail.reason in TRAINING_REASONS:
+            # These messages go to the spam filter, never to the relay.
+            return OutgoingLetter(mail.sender, mail.recipient, content, wishes)
+        if mail.reason is not OutgoingReason.REPORT:
+            await self._admit_account(mail.account, [mail.id] if mail.tried_at is None else [])
+        if mail.reason is OutgoingReason.REDIRECT:
+            # Somebody else wrote the message, so it gets no ticket.
+            return OutgoingLetter(mail.sender, mail.recipient, content, wishes)
+        header, size = split_sent_header(content)
+        originators = read_originators(header)
+        if mail.reason is OutgoingReason.REPORT:
+            if mail.sender or originators.addresses != {f"postmaster@{self._hostname}"}:
+                raise NotPermitted("a report is from the postmaster of this host")
+        elif mail.account is not None:
+            await self._check_originators(mail.account, originators, mail.sender)
+        if self._issues_tickets:
+            ticket = await self._write_ticket(int(self._now()) + TICKET_LIFETIME, originators, mail.recipient)
+            header = b"%b: %b\r\n%b" % (SIGNING_FIELD.encode(), ticket, header)
+        return OutgoingLetter(mail.sender, mail.recipient, header + memoryview(content)[size:], wishes)
+
+    async def admit_submitted(self, login: str, sender: str, originators: Originators, recipients: int) -> str:
+        """Check and count a message that a user has handed to the mail server; return the domain to sign it for."""
+        name = _normalize_address(login)
+        user = (await self._accounts.find_recipients([name])).get(name)
+        if user is None:
+            raise SenderInactive
+        await self._check_originators(user.account, originators, sender)
+        await self._admit_account(user.account, [None] * recipients)
+        return parse_recipient(originators.authors[0]).domain
+
+    async def redeem_ticket(self, ticket: bytes, originators: Originators, recipient: str) -> str | None:
+        """Return the domain to sign a message for; None unless the gate has issued the ticket for this message."""
+        found = _TICKET.fullmatch(ticket)
+        if found is None or int(found[1]) < self._now():
+            return None
+        if not hmac.compare_digest(ticket.strip(), await self._write_ticket(int(found[1]), originators, recipient)):
+            return None
+        return _normalize_address(originators.authors[0]).rpartition("@")[2]
+
+    async def _admit_account(self, account: AccountId | None, messages: Sequence[int | None]) -> None:
+        if account is None:
+            raise SenderInactive
+        await self._submissions.count_recipients(account, messages, hourly_max=self._rate_limit)
+
+    async def _check_originators(self, account: AccountId, originators: Originators, sender: str) -> None:
+        """Check the addresses of the header, and the envelope sender unless it is empty."""
+        await check_own_addresses(self._accounts, account, (originators.addresses | {sender}) - {""})
+
+    async def _write_ticket(self, expiry: int, originators: Originators, recipient: str) -> bytes:
+        if self._ticket_key is None:
+            self._ticket_key = hmac.digest(await self._accounts.read_salt_key(), b"tickets for signatures", "sha256")
+        words = [str(expiry), *map(_normalize_address, (recipient, *originators.authors))]
+        digest = hmac.digest(self._ticket_key, "\0".join(words).encode("utf-8", "replace"), "sha256")
+        return b"%d.%b" % (expiry, digest[:16].hex().encode())
+
+
+async def is_from_account(accounts: AccountStore, account: AccountId, header: bytes) -> bool:
+    """Tell whether the gate would accept the originators of a header. Raises the store's errors."""
+    try:
+        await check_own_addresses(accounts, account, read_originators(header).addresses)
+    except (OriginatorsInvalid, NotPermitted):
+        return False
+    return True
+
+
+def _normalize_address(address: str) -> str:
+    """Return an address in a form that does not depend on its quotes or the spelling of its domain."""
+    try:
+        return str(parse_recipient(address))
+    except AddressInvalid:
+        return address

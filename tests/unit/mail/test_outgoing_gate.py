@@ -1,0 +1,108 @@
+"""Whatever is queued passes the outgoing gate before a carrier gets it."""
+
+import ast
+from pathlib import Path
+from typing import Any
+
+from twisted.internet.defer import fail, succeed
+from twisted.trial.unittest import SynchronousTestCase
+
+import sora
+from sora.core.errors import DatabaseUnavailable
+from sora.store.accounts import AccountStatus
+from sora.store.carrier import CarrierAccepted, CarrierPostponed
+from sora.store.outbox import TRAINING_REASONS, OutboxState, OutgoingReason
+from tests.unit.jobs.test_outgoing_mail import RelayTestCase
+
+OWN = b"From: a@example.org\r\n\r\nText\r\n"
+OF_ACCOUNTS = [reason for reason in OutgoingReason if reason not in (*TRAINING_REASONS, OutgoingReason.REPORT)]
+WRITTEN_BY_ACCOUNTS = [reason for reason in OF_ACCOUNTS if reason is not OutgoingReason.REDIRECT]
+
+
+class QueuedMailTests(RelayTestCase):
+    def send(self, reason: OutgoingReason, head: bytes = OWN, **given: Any) -> list[bytes]:
+        """Queue a message, and return what the relay gets for its recipient."""
+        self.carrier.letters.clear()
+        self.add(reason=reason, head=head, **given)
+        return [letter.content for letter in self.carrier.letters if letter.recipient == "b@example.net"]
+
+    def restart(self, **options: Any) -> None:
+        self.successResultOf(self.relay.stopService())
+        self.make(**options)
+
+    def test_own_mail_leaves_with_crlf_in_its_header(self) -> None:
+        for reason in WRITTEN_BY_ACCOUNTS:
+            self.assertEqual(self.send(reason, OWN.replace(b"\r\n", b"\n", 2)), [OWN], reason)
+
+    def test_mail_from_somebody_else_is_given_up(self) -> None:
+        for reason in (*WRITTEN_BY_ACCOUNTS, OutgoingReason.REPORT):
+            for head in (b"From: boss@example.org\r\n\r\n", b"X: y\rFrom: boss@example.org\r\r\n" + OWN):
+                self.assertEqual(self.send(reason, head), [], reason)
+            self.assertEqual(self.send(reason, sender="boss@example.org"), [], reason)
+        self.assertEqual({mail.state for mail in self.queue()}, {OutboxState.FAILED})
+
+    def test_mail_of_an_account_that_is_not_active_does_not_leave(self) -> None:
+        for reason in OF_ACCOUNTS:
+            self.assertEqual(self.send(reason, account=None), [], reason)
+        for status in (AccountStatus.SUSPENDED, AccountStatus.DELETED):
+            self.successResultOf(self.store.accounts.set_status(self.account, status))
+            for reason in OF_ACCOUNTS:
+                self.assertEqual(self.send(reason), [], reason)
+        self.assertEqual({mail.error for mail in self.queue()}, {"the account is not active"})
+
+    def test_suspension_ends_retries_and_only_a_redirect_is_returned_in_the_end(self) -> None:
+        self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
+        self.send(OutgoingReason.SUBMISSION)
+        self.send(OutgoingReason.REDIRECT, sender="stranger@example.net")
+        self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
+        self.carrier.letters.clear()
+        self.carrier.answer = lambda _: succeed(CarrierAccepted("relay"))
+        self.clock.pump([60.0] * 15)
+        self.assertEqual(self.carrier.letters, [])
+        self.clock.pump([60.0] * 10)
+        [report] = self.carrier.letters
+        self.assertEqual(report.recipient, "stranger@example.net")
+        self.assertIn(b"Status: 5.7.1", report.content)
+
+    def test_all_kinds_share_the_limit_and_only_automatic_messages_are_given_up(self) -> None:
+        self.restart(rate_limit=len(OF_ACCOUNTS), max_age=86_400.0)
+        self.assertEqual([len(self.send(reason)) for reason in OF_ACCOUNTS * 2], [1] * 5 + [0] * 5)
+        waiting = {mail.reason for mail in self.queue() if mail.state is OutboxState.PENDING}
+        self.assertEqual(waiting, {OutgoingReason.REDIRECT, OutgoingReason.SUBMISSION})
+        self.clock.pump([60.0] * 66)
+        self.assertEqual(len(self.carrier.letters), 2)
+
+    def test_only_own_mail_gets_a_ticket(self) -> None:
+        self.restart(issues_tickets=True)
+        self.assertEqual(self.send(OutgoingReason.REDIRECT), [OWN])
+        for reason in WRITTEN_BY_ACCOUNTS:
+            self.assertRegex(self.send(reason)[0], rb"\AX-Sora-Sign-For: \d+\.\w{32}\r\nFrom: ")
+
+    def test_mail_waits_while_the_gate_cannot_check_it(self) -> None:
+        patch = self.patch(self.store.submissions, "count_recipients", lambda *_, **__: fail(DatabaseUnavailable("x")))
+        self.assertEqual(self.send(OutgoingReason.SUBMISSION), [])
+        patch.restore()
+        self.clock.pump([5.0, 0.0])
+        self.assertEqual((self.sent_to(), self.queue()), (["b@example.net"], []))
+
+
+class NoOtherWayTests(SynchronousTestCase):
+    def test_only_the_gate_makes_letters_and_only_the_queue_has_carriers(self) -> None:
+        allowed = {
+            "OutgoingLetter": {"mail/outgoing_gate.py"},
+            "SmtpCarrier": {"service/relaying.py"},
+            "HttpCarrier": {"service/relaying.py"},
+            "make_carrier": {"service/relaying.py"},
+            "SmtpConnection": {"relay/smtp.py"},
+            "SMTP": {"admin/quickstart/trial.py", "admin/doctor/host_probe.py"},
+            "SMTP_SSL": {"admin/quickstart/trial.py"},
+        }
+        source = Path(sora.__file__).parent
+        for file in source.rglob("*.py"):
+            text = file.read_text()
+            if not any(f"{name}(" in text for name in allowed):
+                continue
+            for call in (node.func for node in ast.walk(ast.parse(text)) if isinstance(node, ast.Call)):
+                name = ast.unparse(call).rpartition(".")[2]
+                if name in allowed:
+                    self.assertIn(str(file.relative_to(source)), allowed[name], name)

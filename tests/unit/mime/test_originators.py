@@ -1,0 +1,79 @@
+"""The strict reading of From, Sender and Resent-From."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from sora.core import limits
+from sora.mime.originators import OriginatorsInvalid, read_originators, split_sent_header
+from tests.cost.growth import measure_growth
+from tests.cost.hostile_text import HostileText
+
+ANN = "ann@example.org"
+
+
+class OriginatorTests(SynchronousTestCase):
+    def test_forms_that_mail_programs_write_are_read(self) -> None:
+        for value in (
+            ANN,
+            f"<{ANN}>",
+            f"Ann Q. Public <{ANN}>",
+            f'"Public, Ann \\"Q\\" boss@example.org" <{ANN}>',
+            f"=?utf-8?Q?Zo=C3=AB?=\r\n\t<{ANN}> ",
+            f"Zoë 山田<{ANN}>",
+            f"{ANN} (Cron Daemon)",
+        ):
+            found = read_originators(f"Subject: x\r\nFROM : {value}\r\n\r\nFrom: boss@example.org\r\n".encode())
+            self.assertEqual(found.addresses, {ANN}, value)
+
+    def test_text_that_is_no_mailbox_is_refused(self) -> None:
+        for value in (
+            "",
+            "Ann",
+            f"<{ANN}> boss@example.org",
+            f"boss@example.org <{ANN}>",
+            f"<boss@example.org> <{ANN}>",
+            f"boss@example.org:;, {ANN}",
+            f"Team: {ANN};",
+            f"{ANN},",
+            f"<@example.net:{ANN}>",
+            f'"open <{ANN}>',
+            f"((a) boss@example.org) {ANN}",
+            '"ann+boss@example.net"@example.org',
+            "ann+=?utf-8?q?=00boss=40example.net?=@example.org",
+            f"A\x0bB <{ANN}>",
+        ):
+            with self.subTest(value), self.assertRaises(OriginatorsInvalid):
+                read_originators(f"From: {value}\r\n\r\n".encode())
+
+    def test_header_that_programs_could_read_differently_is_refused(self) -> None:
+        own = f"From: {ANN}\r\n"
+        for header in (
+            f"Subject: x\rFrom: boss@example.org\r\r\n{own}",
+            f"Subject: x\nFrom: boss@example.org\r\n{own}",
+            f"Subject: x\n\n{own}",
+            f"Subject: x\0\r\n{own}",
+            f"no field\r\n{own}",
+            f" From: boss@example.org\r\n{own}",
+            f"\r\n{own}",
+            f"\ufeffFrom: boss@example.org\r\n{own}",
+            f"{own}From\t: boss@example.org\r\n",
+            f"{own}Sender: {ANN}\r\nSender: {ANN}\r\n",
+            f"From: {ANN}, a@example.org\r\n",
+            own + f"Resent-From: {ANN}\r\n" * limits.ORIGINATOR_FIELDS_MAX,
+            own + "X: y\r\n" * (limits.SENT_HEADER_MAX // 6),
+        ):
+            with self.subTest(header[:60]), self.assertRaises(OriginatorsInvalid):
+                read_originators(f"{header}\r\nText".encode())
+
+    def test_sender_and_resenders_are_originators(self) -> None:
+        found = read_originators(b"Resent-From: a@x\r\nResent-Sender: b@x\r\nFrom: c@x, D <d@x>\r\nSender: e@x")
+        self.assertEqual((found.authors, found.sender, found.resenders), (("c@x", "d@x"), "e@x", ("a@x", "b@x")))
+
+    def test_bare_line_feeds_of_the_header_become_line_ends(self) -> None:
+        self.assertEqual(split_sent_header(b"A: b\n c\r\n\nText\n"), (b"A: b\r\n c\r\n\r\n", 10))
+
+    def test_cost_is_in_proportion_to_the_header(self) -> None:
+        def read(text: str) -> None:
+            self.assertRaises(OriginatorsInvalid, read_originators, text.encode())
+
+        for piece in ("a.", "(a) ", '"', "a@b,", "\r\n ", "\r\nX: y"):
+            self.assertIsNone(measure_growth(read, HostileText("From: ", (piece,), "")), piece)
