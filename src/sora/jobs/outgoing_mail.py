@@ -436,7 +436,9 @@ class OutgoingMailSender(BackgroundWorker):
             mail, "mark_failure", lambda: self._outbox.postpone(mail.id, why, pause, pauses=pauses)
         )
 
-    async def _give_up(self, mail: OutgoingMessage, content: bytes, trouble: DeliveryFailure, *, is_silent: bool = False) -> None:
+    async def _give_up(
+        self, mail: OutgoingMessage, content: bytes, trouble: DeliveryFailure, *, is_silent: bool = False
+    ) -> None:
         report = (
             write_report(mail, content, trouble, host=self._hostname, now=self._now())
             if is_failure_report_wanted(mail) and not is_silent

@@ -256,6 +256,12 @@ def _is_serving_postfix(planned: QuickstartPlan) -> bool:
     return _find_problem(planned.site.state) is None and all(socket.exists() for socket in sockets)
 
 
+def _hand_over_backups(backups: Path | None) -> None:
+    # The parent of another directory may be a disk that is not mounted.
+    if backups is not None and (backups == unit.BACKUPS or backups.exists()):
+        host.give_backups_to_server(backups)
+
+
 def _set_up(planned: QuickstartPlan, programs: Path) -> None:
     """Apply the plan, and start or restart both servers. Raises `HostCommandFailed`."""
     state, changes, begun = planned.site.state, bool(planned.files), time.time()
@@ -263,9 +269,7 @@ def _set_up(planned: QuickstartPlan, programs: Path) -> None:
     is_first = backups is not None and not backups.exists()
     for line in planned.apply_changes():
         print_text(line)
-    # The parent of another directory may be a disk that is not mounted.
-    if backups is not None and (backups == unit.BACKUPS or backups.exists()):
-        host.give_backups_to_server(backups)
+    _hand_over_backups(backups)
     if planned.has_spam_filter and not (was_complete and spam_filter.is_running()):
         spam_filter.start(planned.packages)
     if host.has_systemd():
