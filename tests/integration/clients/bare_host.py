@@ -6,6 +6,7 @@ It has its own network, with nothing but a loopback, and its own processes; what
 
 import fcntl
 import os
+import signal
 import socket
 import struct
 import subprocess
@@ -53,5 +54,8 @@ def furnish(folder: Path) -> None:
 
 if __name__ == "__main__":
     furnish(Path(sys.argv[1]))
-    # The first process of the host reaps nobody: a child does the work.
-    sys.exit(subprocess.run(sys.argv[2:], check=False, env=dict(os.environ)).returncode)
+    # The first process of the host must reap orphans, or `service` waits for them to end. A child does the work.
+    child = os.posix_spawnp(sys.argv[2], sys.argv[2:], os.environ, setsigdef=(signal.SIGPIPE, signal.SIGXFSZ))
+    while (ended := os.wait())[0] != child:
+        pass
+    sys.exit(os.waitstatus_to_exitcode(ended[1]))

@@ -7,7 +7,6 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.faults.environment import SKIP_LONG
 from tests.integration.clients.bare_host import apart
 from tests.integration.clients.lab import need
 from tests.integration.clients.programs import BIN, environment, run
@@ -38,54 +37,11 @@ kill $server
 wait $server
 trap - EXIT
 """
-# The operator has changed the configuration. Rspamd asks no other host, and compiles no patterns.
-SIGNING = r"""
-set -eu
-postconf -e 'maillog_file = /var/log/mail.log' 'smtpd_authorized_xclient_hosts = 127.0.0.1'
-mkdir -p /etc/rspamd/override.d /run/rspamd
-echo 'disable_hyperscan = true; dns { nameserver = ["127.0.0.1"]; timeout = 0.05s; retransmits = 1; }' \
-    > /etc/rspamd/override.d/options.inc
-for name in fuzzy_check rbl surbl asn greylist; do echo 'enabled = false;' > /etc/rspamd/override.d/$name.conf; done
-echo 'reject = 100;' > /etc/rspamd/override.d/actions.conf
-admin() { "$BIN/sora-admin" "$@"; }
-quickstart() { admin quickstart "$@" --hostname mail.example.org --yes; }
-quickstart example.org --email ann > /dev/null 2>&1 && exit 9 || [ $? = 75 ]
-printf '[submission]\nrate_limit = 7\n' >> /etc/sora.toml
-"$BIN/twistd" -n --pidfile= sora --config /etc/sora.toml > /var/log/sora.log 2>&1 &
-trap 'tail -n 30 /var/log/sora.log /var/log/mail.log >&2' EXIT
-for _ in $(seq 240); do admin health 2> /dev/null && break; sleep 0.5; done
-echo secret | admin accounts create --email boss@example.org --password-stdin
-echo secret | admin accounts create --email ann@example.org --password-stdin
-admin accounts update --email ann@example.org --add-alias info@example.net
-quickstart example.net --email you
-admin sieve put --email ann@example.org --activate - <<'END'
-require "vacation";
-if header :is "subject" "redirect" { redirect "boss@example.org"; }
-if header :is "subject" "vacation" { vacation "Away"; }
-END
-echo --- checks
-"$BIN/python" -m tests.integration.clients.sending_checks
-trap - EXIT
-"""
-OUTCOMES = """\
-name: signed by example.org
-alias: signed by example.net
-detail: signed by example.org
-receipt: signed by example.org
-forged 465: 550
-forged 587: 550
-local program: signed by nobody
-redirect: signed by nobody ARC-Seal
-vacation: signed by example.org
-cron: signed by nobody X-Sora-Sign-For
-system account: 550 postmaster: 250
-smuggled: absent
-within the limit: signed by example.org
-beyond the limit: 451
-"""
 
 
-class QuickstartTests(unittest.SynchronousTestCase):
+class BareHostTestCase(unittest.SynchronousTestCase):
+    """A test with a host of its own."""
+
     def setUp(self) -> None:
         need(PROGRAMS)
         if os.getuid() != 0:
@@ -100,6 +56,8 @@ class QuickstartTests(unittest.SynchronousTestCase):
         if tried.returncode != 0:
             raise unittest.SkipTest(f"this system lets nobody make a host of his own: {tried.stderr[-200:]}")
 
+
+class QuickstartTests(BareHostTestCase):
     def test_mail_comes_and_goes(self) -> None:
         done = run("env", f"BIN={BIN}", *apart(self.folder, "sh", "-c", HOUR), timeout=LIMIT)
         first, _, second = done.stdout.partition("--- again\n")
@@ -122,10 +80,3 @@ class QuickstartTests(unittest.SynchronousTestCase):
             self.assertIn(f"ok       {name}\n", second)
         # Without a filter, nothing signs the mail that came back.
         self.assertIn("warning  mail: mail from example.org has no DKIM signature", second)
-
-    def test_only_mail_that_passes_the_gate_is_signed(self) -> None:
-        if SKIP_LONG:
-            raise unittest.SkipTest(SKIP_LONG)
-        need(("rspamd", "redis-server"))
-        done = run("env", f"BIN={BIN}", *apart(self.folder, "sh", "-c", SIGNING), timeout=LIMIT)
-        self.assertEqual(done.stdout.partition("--- checks\n")[2], OUTCOMES)
