@@ -93,7 +93,9 @@ def main() -> None:
     report("cron", ANN)
     with connect_stranger() as client:
         client.mail("shop@example.com")
-        print("system account:", client.rcpt("www-data@mail.example.org")[0], "postmaster:", client.rcpt("postmaster")[0])
+        print(
+            "system account:", client.rcpt("www-data@mail.example.org")[0], "postmaster:", client.rcpt("postmaster")[0]
+        )
         client.rset()
         for number, end in enumerate((b"\n.\n", b"\r\n.\n", b"\n.\r\n")):
             client.mail("shop@example.com")
