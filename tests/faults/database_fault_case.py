@@ -17,7 +17,7 @@ from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH, Answers, Se
 
 RECOVERY_TIMEOUT = 5.0
 """Seconds until the server must accept mail again, once the database works."""
-_TIMEOUTS = 'pool_wait_max = "1s"\nconnect_timeout = "1s"\n'
+_TIMEOUTS = 'pool_wait_max = "1s"\nconnect_timeout = "1s"\nstandby_removal_pause = "0.1s"\n'
 
 
 class DatabaseFaultCase(ServiceTests):

@@ -11,15 +11,16 @@ from unittest import mock
 import psycopg2
 from twisted.internet import reactor
 from twisted.internet.defer import CancelledError, Deferred, gatherResults
+from twisted.internet.testing import MemoryReactorClock
 from twisted.trial import unittest
 
 from sora.aio import returns_deferred, sleep, start
 from sora.core.errors import Busy, CommitUnknown, DatabaseUnavailable
-from sora.postgres import pool
+from sora.postgres import connecting, pool
 from sora.postgres.adapter import DatabaseConnection, Rows
 from sora.postgres.binary import BinaryStatement
 from sora.postgres.database_client import DatabaseClient, DatabaseTransaction
-from sora.postgres.hosts import resolve_host
+from sora.postgres.hosts import DatabaseAddress, resolve_host
 from sora.postgres.opening import ConnectionOpener
 from sora.postgres.pool import ConnectionPool
 from sora.postgres.settings import DatabaseSettings
@@ -336,21 +337,23 @@ class OpeningTests(DatabaseTests):
         self.assertFalse(opened.is_writable)
         self.assertEqual(await self.rows(), [(1,)])
 
-    async def test_a_server_that_takes_none_is_used_only_where_no_other_does(self) -> None:
-        opener = ConnectionOpener(
-            server().settings(self.settings.name, socket_dir=None, hosts=("a", "b", "c")), reactor
-        )
-        for writable, chosen in ((("a", "c"), "a"), (("c",), "c"), ((), "a")):
-            opened: list[mock.Mock] = []
+    def test_descriptor_is_not_watched_while_libpq_may_close_it(self) -> None:
+        memory = MemoryReactorClock()
+        connection, watched = DatabaseConnection(memory), []
 
-            async def open_place(place: str, opened: Any = opened, writable: Any = writable) -> mock.Mock:
-                opened.append(mock.Mock(endpoint=place, is_writable=place in writable))
-                return opened[-1]
+        def refuse() -> None:
+            watched.extend([*memory.getReaders(), *memory.getWriters()])
+            raise psycopg2.OperationalError("Connection refused")
 
-            self.patch(opener, "_open_endpoint", open_place)
-            self.patch(opener, "_last_good", 0)
-            self.assertEqual((await opener.open()).endpoint, chosen)
-            self.assertEqual([one.endpoint for one in opened if not one.close.called], [chosen])
+        connection._connection, connection._pollingD = mock.Mock(poll=refuse, closed=0), Deferred()
+        memory.addWriter(connection)
+        # A refused connection is reported as readable and writable at once.
+        connection.doRead()
+        self.assertEqual((watched, connection._pollingD), ([], None))
+
+    async def test_a_server_that_hides_its_timeline_is_used(self) -> None:
+        self.patch(connecting, "_ROLE_AND_TIMELINE", "SELECT pg_missing_function()")
+        self.assertEqual(await self.rows(connect_timeout=11.0), [(1,)])
 
     async def test_a_host_that_accepts_and_says_nothing_is_given_up(self) -> None:
         with socket.socket() as silent:
@@ -398,23 +401,18 @@ class PlaceTests(unittest.SynchronousTestCase):
     """Names are resolved by Twisted, never by libpq."""
 
     @returns_deferred
-    async def resolved(self, host: str) -> list[dict[str, str]]:
+    async def resolved(self, host: str) -> list[DatabaseAddress]:
         return await resolve_host(host, _Resolver({"db.example.org": ["192.0.2.1", "2001:db8::1"]}))
 
     def test_a_name_becomes_its_addresses_and_stays_for_the_certificate(self) -> None:
         self.assertEqual(
             self.successResultOf(self.resolved("db.example.org")),
-            [
-                {"host": "db.example.org", "hostaddr": "192.0.2.1"},
-                {"host": "db.example.org", "hostaddr": "2001:db8::1"},
-            ],
+            [("db.example.org", "192.0.2.1"), ("db.example.org", "2001:db8::1")],
         )
 
     def test_sockets_and_addresses_are_left_alone(self) -> None:
-        self.assertEqual(self.successResultOf(self.resolved("/run/postgresql")), [{"host": "/run/postgresql"}])
-        self.assertEqual(
-            self.successResultOf(self.resolved("192.0.2.7")), [{"host": "192.0.2.7", "hostaddr": "192.0.2.7"}]
-        )
+        self.assertEqual(self.successResultOf(self.resolved("/run/postgresql")), [("/run/postgresql", None)])
+        self.assertEqual(self.successResultOf(self.resolved("192.0.2.7")), [("192.0.2.7", "192.0.2.7")])
 
     def test_a_name_without_address_is_unavailable(self) -> None:
         self.failureResultOf(self.resolved("unknown.example.org"), DatabaseUnavailable)

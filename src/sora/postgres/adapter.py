@@ -27,6 +27,7 @@ from sora.observe.meters import HistogramValue, MeterValue
 from sora.observe.server_metrics import FAILURE, SUCCESS
 from sora.observe.storage_metrics import MAILBOX_BUSY, QUERIES, QUERY_SECONDS
 from sora.postgres.failures import LOCKED, NotReplicated, StatementFailure, classify_failure
+from sora.postgres.hosts import DatabaseAddress
 from sora.postgres.statement import Parameters, SqlStatement
 
 Rows = list[tuple[Any, ...]]
@@ -58,7 +59,7 @@ class DatabaseConnection(txpostgres.Connection):  # type: ignore[misc]
         super().__init__(reactor)
         self.backend = 0
         """The process id of the server process, for `pg_cancel_backend`. `opening` sets it."""
-        self.endpoint = ""
+        self.address = DatabaseAddress("")
         self.role = "write"
         """The role of the server in metrics: `write` or `read`."""
         self.statement_count = 0
@@ -100,6 +101,13 @@ class DatabaseConnection(txpostgres.Connection):  # type: ignore[misc]
         """Connect with txpostgres, then watch the duplicated descriptor."""
         connecting: Deferred[Any] = super().connect(*args, **kwargs)
         return connecting.addCallback(self._prepare_connection).addErrback(_translate_hang_up)
+
+    def continuePolling(self, swallowErrors: bool = False) -> None:  # noqa: N802, N803  txpostgres' names
+        """Take the next step of connecting, in which libpq may close or replace its descriptor."""
+        if self._watched_descriptor < 0:
+            self.reactor.removeReader(self)
+            self.reactor.removeWriter(self)
+        super().continuePolling(swallowErrors)
 
     def _prepare_connection(self, _: object) -> "DatabaseConnection":
         self.reactor.removeReader(self)
@@ -225,6 +233,12 @@ class DatabaseConnection(txpostgres.Connection):  # type: ignore[misc]
         if on_free is not None:
             on_free(self)
 
+    def disconnect(self) -> None:
+        """Close the socket without telling anybody yet; `give_up` must follow."""
+        self._stop_watching()
+        if not self._connection.closed:
+            self._connection.close()
+
     def give_up(self) -> None:
         """Treat the server as dead although the connection is open. The running statement fails as lost."""
         self._handle_loss(Failure(psycopg2.OperationalError("the server does not answer")))  # type: ignore[no-untyped-call]
@@ -314,9 +328,7 @@ class DatabaseConnection(txpostgres.Connection):  # type: ignore[misc]
 
     def _handle_loss(self, failure: Failure) -> None:
         busy = self.is_busy
-        self._stop_watching()
-        if not self._connection.closed:
-            self._connection.close()
+        self.disconnect()
         self._finish_statement(failure)
         if not busy and self.on_lost is not None:
             on_lost, self.on_lost = self.on_lost, None

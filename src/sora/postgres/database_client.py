@@ -10,17 +10,21 @@ from typing import Final, TypeVar
 from twisted.internet.defer import Deferred
 
 from sora.aio import returns_deferred, start
-from sora.core.errors import SoraError, Temporary
+from sora.core.errors import CommitUnknown, SoraError, Temporary
 from sora.observe.storage_metrics import TRANSACTION_SECONDS, TRANSACTIONS
 from sora.postgres.adapter import DatabaseConnection, Rows
 from sora.postgres.change_page import ChangeMark, ChangePage
 from sora.postgres.failures import NotReplicated, StatementFailure, classify_failure, translate_error
 from sora.postgres.pool import ConnectionPool
+from sora.postgres.standby_requirement import REQUIRES_STANDBY, StandbyRequirement
 from sora.postgres.statement import Parameters, SqlStatement, join_statements, make_call_statement
 
 T = TypeVar("T")
 _TRIES: Final = 4
 """Attempts for a statement or transaction that PostgreSQL rolls back because of conflicts."""
+_ASK_FOR_STANDBY: Final = SqlStatement(f"SELECT {REQUIRES_STANDBY}")
+_PROBE: Final = "SELECT FROM schema_version LIMIT 1 FOR KEY SHARE"
+"""A row lock is written to the WAL like a change. This one does not wait for other nodes' probes."""
 
 
 class DatabaseTransaction:
@@ -56,6 +60,11 @@ class DatabaseClient:
         self._is_feed_current = is_feed_current
         self._notify_listeners = notify_listeners
         self._functions: dict[str, SqlStatement] = {}
+
+    @property
+    def needs_standby(self) -> bool:
+        """Whether commits need a synchronous standby."""
+        return self.pool.primary_watch.standby_requirement.needs_checks
 
     def find_change_mark(self, about: Sequence[int]) -> ChangeMark | None:
         """Return a mark for `is_still_valid`; None if changes of other processes would be missed."""
@@ -102,10 +111,7 @@ class DatabaseClient:
         """
         done = False
         try:
-            try:
-                rows = await self.pool.query(statement, params)
-            except Exception as error:  # noqa: BLE001  as in `fetch`
-                rows = await self._retry_statement(error, statement, params, changes=True)
+            rows = await self._commit_statement(statement, params)
             done = mailboxes is not None
         except SoraError as error:
             if not isinstance(error, Temporary):
@@ -119,6 +125,40 @@ class DatabaseClient:
                 elif mailboxes:
                     self._change_page.write_change(mailboxes)
         return rows
+
+    async def commit_probe(self) -> None:
+        """Commit a transaction that changes nothing but waits for disk and standby. Raises as `change`."""
+        await self._commit_statement(_PROBE, None)
+
+    async def _commit_statement(self, statement: SqlStatement | str, params: Parameters | None) -> Rows:
+        requirement, began_at = self.pool.primary_watch.standby_requirement, self.pool.reactor.seconds()
+        if requirement.needs_checks:
+            await requirement.check_before_commit(self._ask_for_standby)
+        try:
+            rows = await self.pool.query(statement, params)
+        except Exception as error:  # noqa: BLE001  as in `fetch`
+            rows = await self._retry_statement(error, statement, params, changes=True)
+        if requirement.needs_checks:
+            await self._confirm_commit(requirement, began_at)
+        return rows
+
+    async def _ask_for_standby(self) -> bool:
+        ((is_required,),) = await self.fetch(_ASK_FOR_STANDBY)
+        return bool(is_required)
+
+    async def _confirm_commit(self, requirement: StandbyRequirement, began_at: float) -> None:
+        """Raise `CommitUnknown` unless the commit survives the fail-over that its primary promised to survive."""
+
+        async def ask_same_primary() -> bool:
+            try:
+                is_required = await self._ask_for_standby()
+            except Temporary:
+                raise CommitUnknown("the database did not confirm that a standby has the change") from None
+            if self.pool.primary_watch.standby_requirement is not requirement:
+                raise CommitUnknown("the database's primary changed during the commit")
+            return is_required
+
+        await requirement.confirm_commit(began_at, ask_same_primary)
 
     async def change_together(self, statements: Sequence[tuple[str, Parameters]]) -> Rows:
         """Run statements in one transaction and one round trip, and return the rows of the last one.
@@ -179,8 +219,12 @@ class DatabaseClient:
         The body must change nothing except the database, because it may run several times. Raises `CommitUnknown` if
         the answer to COMMIT was lost.
         """
+        requirement, began_at = self.pool.primary_watch.standby_requirement, self.pool.reactor.seconds()
         try:
-            return await self._retry_transaction(body)
+            await requirement.check_before_commit(self._ask_for_standby)
+            result = await self._retry_transaction(body)
+            await self._confirm_commit(requirement, began_at)
+            return result
         finally:
             if self._change_page is not None:
                 self._change_page.write_all_changed()

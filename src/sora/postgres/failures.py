@@ -130,3 +130,11 @@ def translate_error(error: BaseException, *, changes: bool) -> BaseException:
     if code[:2] in _AWAY_CLASSES or code in ("26000", "42P05"):
         return errors.DatabaseUnavailable("the database cannot do its work")
     return error
+
+
+def describe_error(error: psycopg2.Error | UnicodeDecodeError) -> str:
+    """Return the first line of an error's text."""
+    # Before the connection is established, the server's messages have an unknown encoding.
+    text = error.object.decode("utf-8", "replace") if isinstance(error, UnicodeDecodeError) else str(error)
+    lines = text.strip().splitlines()
+    return lines[0] if lines else type(error).__name__

@@ -1,9 +1,7 @@
-"""Addresses and parameters for database connections. The reactor resolves names, since libpq would block.
+"""Addresses and parameters for database connections. The reactor resolves names, since libpq would block."""
 
-Several hosts, or several addresses of one host, are tried in order. The caller keeps the first that is writable.
-"""
-
-from typing import Any, Final
+from collections.abc import Mapping
+from typing import Any, Final, NamedTuple
 
 from twisted.internet.abstract import isIPAddress, isIPv6Address
 
@@ -15,16 +13,37 @@ from sora.postgres.settings import DatabaseSettings
 APPLICATION: Final = "sora"
 
 
-async def resolve_host(host: str, reactor: Any) -> list[dict[str, str]]:
-    """Return libpq's parameters for each address of a host. Raises `DatabaseUnavailable` if there is none."""
+class DatabaseAddress(NamedTuple):
+    """A host of the configuration with one of its IP addresses, or the directory of a unix socket."""
+
+    host: str
+    ip: str | None = None
+
+
+async def resolve_host(host: str, reactor: Any) -> list[DatabaseAddress]:
+    """Return the addresses of a host. Raises `DatabaseUnavailable` if there is none."""
     if host.startswith(("/", "@")):
-        return [{"host": host}]
+        return [DatabaseAddress(host)]
     if isIPAddress(host) or isIPv6Address(host):
-        return [{"host": host, "hostaddr": host}]
+        return [DatabaseAddress(host, host)]
     found = await aio.resolve_host(host, reactor)
     if not found:
         raise DatabaseUnavailable("the database's host name has no address")
-    return [{"host": host, "hostaddr": address} for address in found]
+    return [DatabaseAddress(host, address) for address in found]
+
+
+def describe_refusals(settings: DatabaseSettings, refusals: Mapping[DatabaseAddress, str]) -> str:
+    """Return the message that names each host with the reasons why it cannot be used."""
+    ordered = sorted(refusals.items(), key=lambda refusal: settings.endpoints.index(refusal[0].host))
+    reasons = dict.fromkeys(f"{_format_endpoint(address.host, settings.port)}: {text}" for address, text in ordered)
+    return f"cannot connect to PostgreSQL at {'; '.join(reasons)}"
+
+
+def _format_endpoint(host: str, port: int) -> str:
+    """Return an endpoint for messages: a host with its port, or the path of a unix socket."""
+    if host.startswith(("/", "@")):
+        return f"{host}/.s.PGSQL.{port}"
+    return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
 def make_connection_parameters(settings: DatabaseSettings) -> dict[str, Any]:

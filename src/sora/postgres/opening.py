@@ -1,4 +1,4 @@
-"""Opening connections to a server that accepts changes, and cancelling statements in it."""
+"""Opening connections to a database's primary or read endpoint, and cancelling statements in it."""
 
 import contextlib
 from typing import Any, Final
@@ -6,17 +6,15 @@ from typing import Any, Final
 import psycopg2
 from twisted.internet.defer import CancelledError, Deferred
 
-from sora.aio import timeout
 from sora.core.errors import DatabaseUnavailable
 from sora.postgres.adapter import DatabaseConnection
-from sora.postgres.binary import BinaryConnection
-from sora.postgres.hosts import make_connection_parameters, make_session_sql, resolve_host
+from sora.postgres.connecting import connect_to_server, finish_or_close, limit_time, list_addresses
+from sora.postgres.hosts import DatabaseAddress, describe_refusals, make_session_sql
+from sora.postgres.primary_watch import find_primary_watch
 from sora.postgres.settings import DatabaseSettings
 
-_EXAMINE_SESSION: Final = (
-    "SELECT NOT pg_is_in_recovery(), current_setting('transaction_read_only') = 'off', pg_backend_pid()"
-)
-"""The query for a new connection: whether its server is a primary and accepts changes, and its process id.
+_EXAMINE_SESSION: Final = "SELECT current_setting('transaction_read_only') = 'off', pg_backend_pid()"
+"""The query for a new session: whether it can change something, and its process id.
 
 With a connection pooler, libpq knows only an invented process id.
 """
@@ -30,16 +28,16 @@ _CANCEL: Final = "SELECT pg_cancel_backend(%(backend)s)"
 
 
 class ConnectionOpener:
-    """Opens connections to one database, starting with the endpoint that worked last."""
+    """Opens connections to one database and sets up their sessions."""
 
     def __init__(self, settings: DatabaseSettings, reactor: Any, *, first: str = "") -> None:
         """`first` is a statement that runs at the start of each connection."""
         self.settings = settings
         self.reactor = reactor
+        self.primary_watch = find_primary_watch(settings, reactor)
         # All initial statements share one round trip.
         self._first_statement = f"{first} {make_session_sql(settings)} {_EXAMINE_SESSION}"
-        self._parameters = make_connection_parameters(settings)
-        self._last_good = 0
+        self._last_read_address: DatabaseAddress | None = None
         self._opening: set[Deferred[DatabaseConnection]] = set()
 
     def start(self) -> "Deferred[DatabaseConnection]":
@@ -59,97 +57,36 @@ class ConnectionOpener:
             opening.cancel()
 
     async def open(self) -> DatabaseConnection:
-        """Return a connection to a server that accepts changes, or else to a primary that is read-only now.
+        """Return a connection to the primary, which may be read-only now, or to the read endpoint.
 
         Raises `DatabaseUnavailable` with the reasons.
         """
-        places = self.settings.endpoints
-        reasons = []
-        second: DatabaseConnection | None = None
+        connection = await (self.primary_watch.connect() if self.settings.writable else self._connect_to_any())
         try:
-            for offset in range(len(places)):
-                index = (self._last_good + offset) % len(places)
-                try:
-                    connection = await self._open_endpoint(places[index])
-                except DatabaseUnavailable as error:
-                    reasons.append(f"{self._format_endpoint(places[index])}: {error}")
-                    continue
-                if connection.is_writable or not self.settings.writable:
-                    self._last_good = index
-                    return connection
-                if second is None:
-                    second = connection
-                else:
-                    connection.close()
-            if second is None:
-                raise DatabaseUnavailable(f"cannot connect to PostgreSQL at {'; '.join(reasons)}")
-            found, second = second, None
-            return found
-        finally:
-            if second is not None:
-                second.close()
-
-    def _format_endpoint(self, host: str) -> str:
-        """Return an endpoint for messages: a host with its port, or the path of a unix socket."""
-        port = self.settings.port
-        if host.startswith(("/", "@")):
-            return f"{host}/.s.PGSQL.{port}"
-        return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
-
-    async def _open_endpoint(self, host: str) -> DatabaseConnection:
-        reason = DatabaseUnavailable("no address")
-        for where in await resolve_host(host, self.reactor):
-            try:
-                return await self._open_address(host, where)
-            except DatabaseUnavailable as error:
-                reason = error
-        raise reason
-
-    async def _open_address(self, host: str, where: dict[str, str]) -> DatabaseConnection:
-        connection = BinaryConnection(self.reactor)
-        connection.endpoint = host
-        connection.role = "write" if self.settings.writable else "read"
-        try:
-            await self._limit_time(connection.connect(**self._parameters, **where))
-            ((primary, connection.is_writable, connection.backend),) = await self._limit_time(
-                connection.query(self._first_statement)
+            ((connection.is_writable, connection.backend),) = await finish_or_close(
+                self.settings, connection, connection.query(self._first_statement)
             )
-        except (psycopg2.Error, UnicodeDecodeError) as error:
-            connection.close()
-            raise DatabaseUnavailable(describe_error(error)) from None
-        except BaseException:
-            connection.close()
-            raise
-        if self.settings.writable and not primary:
-            connection.close()
-            raise DatabaseUnavailable("the server is a standby")
+        except DatabaseUnavailable as error:
+            raise DatabaseUnavailable(describe_refusals(self.settings, {connection.address: str(error)})) from None
         return connection
 
-    def _limit_time(self, wait: "Deferred[Any]") -> "Deferred[Any]":
-        # libpq ignores connect_timeout in non-blocking mode, and cancelling through txpostgres would block.
-        limited: Deferred[Any] = Deferred(lambda _: None)
-
-        def pass_on(result: Any) -> None:
-            if not limited.called:
-                limited.callback(result)
-
-        wait.addBoth(pass_on)
-        return timeout(
-            limited, self.settings.connect_timeout, self.reactor, lambda: DatabaseUnavailable("no answer in time")
-        )
+    async def _connect_to_any(self) -> DatabaseConnection:
+        """Connect to the first address that answers, starting with the one that answered last."""
+        refusals: dict[DatabaseAddress, str] = {}
+        addresses = await list_addresses(self.settings, self.reactor, refusals)
+        for address in sorted(addresses, key=lambda address: address != self._last_read_address):
+            try:
+                connection, _ = await connect_to_server(self.settings, self.reactor, address)
+            except DatabaseUnavailable as error:
+                refusals[address] = str(error)
+            else:
+                self._last_read_address = address
+                return connection
+        raise DatabaseUnavailable(describe_refusals(self.settings, refusals))
 
     async def cancel_statement(self, busy: DatabaseConnection) -> None:
         """Cancel the statement that `busy` runs, over another connection. psycopg2's own cancellation blocks."""
-        connection = await self._open_endpoint(busy.endpoint)
-        with contextlib.suppress(psycopg2.Error, CancelledError):
+        connection, _ = await connect_to_server(self.settings, self.reactor, busy.address)
+        with contextlib.closing(connection), contextlib.suppress(psycopg2.Error, CancelledError):
             if busy.is_busy:
-                await self._limit_time(connection.query(_CANCEL, {"backend": busy.backend}))
-        connection.close()
-
-
-def describe_error(error: psycopg2.Error | UnicodeDecodeError) -> str:
-    """Return the first line of an error's text."""
-    # Before the connection is established, the server's messages have an unknown encoding.
-    text = error.object.decode("utf-8", "replace") if isinstance(error, UnicodeDecodeError) else str(error)
-    lines = text.strip().splitlines()
-    return lines[0] if lines else type(error).__name__
+                await limit_time(self.settings, self.reactor, connection.query(_CANCEL, {"backend": busy.backend}))

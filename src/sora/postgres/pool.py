@@ -73,6 +73,7 @@ class ConnectionPool:
         self.counters = PoolCounters()
         self.connections: set[DatabaseConnection] = set()
         self._opener = ConnectionOpener(settings, reactor, first=first)
+        self.primary_watch = self._opener.primary_watch
         self._idle: deque[DatabaseConnection] = deque()
         self._requests: deque[_PoolRequest] = deque()
         self._opening_count = 0
@@ -107,7 +108,7 @@ class ConnectionPool:
         for _ in range(self.settings.min_connections - len(self.connections)):
             self._open_if_needed()
         self._cleanup_call = self.reactor.callLater(self.settings.max_conn_idle_time, self._close_unused)
-        self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._give_up_silent)
+        self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._check_servers)
 
     async def stop(self) -> None:
         """Refuse new requests, wait up to 5 s for running statements, and close all connections."""
@@ -117,6 +118,7 @@ class ConnectionPool:
                 call.cancel()
         self._refuse_requests(lambda: DatabaseUnavailable("the database connections are closing"))
         self._opener.stop()
+        self.primary_watch.stop_probes()
         if self.in_use_count:
             self._idle_deferred = Deferred()
             self._idle_deferred.addTimeout(_STOP_MAX, self.reactor, onTimeoutCancel=lambda _, __: None)
@@ -386,13 +388,14 @@ class ConnectionPool:
             self._remove_connection(self._idle.popleft())
         self._cleanup_call = self.reactor.callLater(self.settings.max_conn_idle_time / 4, self._close_unused)
 
-    def _give_up_silent(self) -> None:
-        """Close connections whose statement has had no answer for longer than the limit."""
+    def _check_servers(self) -> None:
+        """Close connections whose statement has had no answer for longer than the limit, and look for a new primary."""
         limit = self.reactor.seconds() - self.settings.effective_silence_max
         for connection in [
             candidate for candidate in self.connections if candidate.is_busy and candidate.asked_at < limit
         ]:
-            self.log.warn("{place} does not answer; a connection is given up", place=connection.endpoint)
+            self.log.warn("{place} does not answer; a connection is given up", place=connection.address.host)
             connection.give_up()
         if self._running:
-            self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._give_up_silent)
+            self.primary_watch.probe_hosts()
+            self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._check_servers)

@@ -16,8 +16,8 @@ from sora.core.errors import SoraError
 from sora.core.ids import MailboxId
 from sora.postgres.audit_trail import PostgresAuditTrail
 from sora.postgres.database_client import DatabaseClient
+from sora.postgres.failures import describe_error
 from sora.postgres.messages import PostgresMessages
-from sora.postgres.opening import describe_error
 from sora.postgres.sql_store import StoragePolicy
 from sora.store.model import FetchRow, FetchWant, ListedMessages
 

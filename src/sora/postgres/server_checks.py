@@ -10,8 +10,8 @@ from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
 from sora.core.value import value
 from sora.postgres import trust
 from sora.postgres.adapter import DatabaseConnection
-from sora.postgres.failures import translate_error
-from sora.postgres.opening import ConnectionOpener, describe_error
+from sora.postgres.failures import describe_error, translate_error
+from sora.postgres.opening import ConnectionOpener
 from sora.postgres.pooling import has_own_session
 from sora.postgres.settings import DatabaseSettings
 
@@ -100,7 +100,7 @@ async def examine_server(
             second = await _open_second_connection(opener)
             opened.append(second)
             if not await has_own_session(first, second, reactor):
-                raise ConfigurationInvalid([f"database: {_describe_pooler(first.endpoint, settings.port)}"])
+                raise ConfigurationInvalid([f"database: {_describe_pooler(first.address.host, settings.port)}"])
         return await _examine_connection(opened, unsafe=unsafe, may_be_off=may_be_off)
     except psycopg2.Error as error:
         raise translate_error(error, changes=False) from error
@@ -148,7 +148,7 @@ async def examine_read_endpoint(settings: DatabaseSettings, reactor: Any, tables
             if not may:
                 return f"{settings.user} may not read the table {table}: run what `sora-admin config grants` prints"
         if not await has_own_session(first_connection, other, reactor, standby=True):
-            return _describe_pooler(first_connection.endpoint, settings.port)
+            return _describe_pooler(first_connection.address.host, settings.port)
     except DatabaseUnavailable as error:
         return str(error)
     except psycopg2.Error as error:

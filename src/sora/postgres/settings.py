@@ -28,6 +28,10 @@ class DatabaseSettings:
     connect_timeout: float = 5.0
     query_timeout: float = 60.0
     lock_timeout: float = 10.0
+    require_standby: bool = False
+    standby_removal_pause: float = 5.0
+    timeline_file: str | None = None
+    """The file with the latest timeline that this node has used."""
     silence_max: float | None = None
     """Seconds without an answer after which a connection is closed. None: `query_timeout` plus ten.
 

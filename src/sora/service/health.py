@@ -9,10 +9,10 @@ from typing import TYPE_CHECKING, Any, Final
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.core.errors import Busy, SoraError
+from sora.core.errors import Busy, SoraError, StorageFull
 
 if TYPE_CHECKING:
-    from sora.postgres.pool import ConnectionPool
+    from sora.postgres.database_client import DatabaseClient
     from sora.service.proxy_listeners import ProxyListeners
     from sora.service.storage import OpenStorage
 
@@ -29,23 +29,26 @@ METRICS_TIMEOUT: Final = 1.0
 NO_WORKER_ANSWERS: Final = "no worker answers"
 NO_WORKER_SERVES: Final = "no worker serves"
 DATABASE_SILENT: Final = "the database does not answer"
+NO_STANDBY_CONFIRMS: Final = "the database or its synchronous standby does not answer"
 
 
-async def check_database(pool: "ConnectionPool", clock: Any) -> str:
-    """Return why this process cannot serve; asks the database over a connection of the pool that sessions use."""
+async def check_database(database: "DatabaseClient", clock: Any) -> str:
+    """Return why this process cannot serve; commits over a connection of the pool that sessions use."""
     try:
-        await aio.timeout(pool.query("SELECT 1"), DATABASE_TIMEOUT, clock, TimeoutError)
+        await aio.timeout(aio.start(database.commit_probe()), DATABASE_TIMEOUT, clock, TimeoutError)
     except Busy:
         return "no database connection is free"
+    except StorageFull:
+        return "the database takes no changes"
     except (TimeoutError, SoraError):
-        return DATABASE_SILENT
+        return NO_STANDBY_CONFIRMS if database.needs_standby else DATABASE_SILENT
     return ""
 
 
 async def check_process(storage: "OpenStorage | None", servers: "ProxyListeners | None", clock: Any) -> str:
     """Return why a process cannot serve; a process without storage has only proxies."""
     if storage is not None:
-        return await check_database(storage.store.pool, clock)
+        return await check_database(storage.store.database, clock)
     return NO_WORKER_SERVES if servers is None else servers.check_backends()
 
 

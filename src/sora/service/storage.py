@@ -44,6 +44,8 @@ T = TypeVar("T")
 
 OBJECTS_DIRECTORY: Final = "objects"
 """The directory of message bodies in the state directory."""
+TIMELINE_FILE: Final = "database-timeline"
+"""The file in the state directory that names the latest timeline of an external database."""
 OnEmbedded = Callable[[EmbeddedPostgres], None]
 Closers = list[Callable[[], Awaitable[Any]]]
 """Functions that close what was opened, in the order of opening."""
@@ -212,7 +214,8 @@ async def find_or_start_database(
     `on_embedded` gets the embedded PostgreSQL before it starts.
     """
     if configuration.database is not None:
-        return make_database_settings(configuration.database)
+        timeline_file = configuration.embedded.state.absolute() / TIMELINE_FILE
+        return attrs.evolve(make_database_settings(configuration.database), timeline_file=str(timeline_file))
     embedded = EmbeddedPostgres(
         configuration.embedded.state,
         reactor=reactor,

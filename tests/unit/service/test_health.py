@@ -9,7 +9,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.aio import start
-from sora.core.errors import Busy, DatabaseUnavailable
+from sora.core.errors import Busy, DatabaseUnavailable, StorageFull
 from sora.service import health, process_channel
 from sora.service.child import ChildServer
 
@@ -18,9 +18,18 @@ class TroubleTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock = Clock()
 
-    def trouble(self, answer: "Deferred[Any]") -> "Deferred[str]":
-        pool: Any = SimpleNamespace(query=lambda _: answer)
-        return start(health.check_database(pool, self.clock))
+    def trouble(self, answer: "Deferred[Any]", *, needs_standby: bool = False) -> "Deferred[str]":
+        database: Any = SimpleNamespace(commit_probe=lambda: answer, needs_standby=needs_standby)
+        return start(health.check_database(database, self.clock))
+
+    def test_a_read_only_database_is_not_ready(self) -> None:
+        reason = self.trouble(fail(StorageFull("the database takes no changes now")))
+        self.assertEqual(self.successResultOf(reason), "the database takes no changes")
+
+    def test_a_commit_that_waits_for_the_standby_is_not_ready(self) -> None:
+        reason = self.trouble(Deferred(), needs_standby=True)
+        self.clock.advance(health.DATABASE_TIMEOUT)
+        self.assertEqual(self.successResultOf(reason), "the database or its synchronous standby does not answer")
 
     def test_a_database_that_answers_is_none(self) -> None:
         self.assertEqual(self.successResultOf(self.trouble(succeed([(1,)]))), "")
@@ -83,7 +92,9 @@ class WorkerTests(unittest.SynchronousTestCase):
         child.handle_message(process_channel.REQUEST, asked)
         answer: Deferred[Any] = Deferred()
         self.patch(
-            child, "_storage", SimpleNamespace(store=SimpleNamespace(pool=SimpleNamespace(query=lambda _: answer)))
+            child,
+            "_storage",
+            SimpleNamespace(store=SimpleNamespace(database=SimpleNamespace(commit_probe=lambda: answer))),
         )
         child.handle_message(process_channel.REQUEST, asked)
         answer.callback([(1,)])

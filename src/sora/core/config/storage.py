@@ -71,8 +71,8 @@ class DatabaseSection:
     hosts: tuple[str, ...] = setting(
         list_of(HOST),
         (),
-        "Hosts, IP addresses or socket directories of a database and its standbys. The server uses the first one "
-        "that accepts writes.",
+        "Hosts, IP addresses or socket directories of a database and its standbys. The server uses the primary "
+        "with the latest timeline.",
         example=["127.0.0.1"],
     )
     port: int = setting(integer(1, 65_535), 5432)
@@ -106,6 +106,12 @@ class DatabaseSection:
     lock_timeout: float = setting(in_range(DURATION, 0.1), 10.0)
     migration_timeout: float = setting(
         in_range(DURATION, 1.0), 120.0, "How long to wait while another process migrates the schema."
+    )
+    require_standby: bool = setting(
+        BOOLEAN, False, "Refuse all changes while PostgreSQL lets commits wait for no standby."
+    )
+    standby_removal_pause: float = setting(
+        DURATION, 5.0, "When commits stop waiting for a standby, acknowledge none for this long: a demotion may follow."
     )
     allow_unsafe: bool = setting(
         BOOLEAN, False, "Start even if PostgreSQL's settings allow it to lose committed data (fsync=off and others)."

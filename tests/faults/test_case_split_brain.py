@@ -1,0 +1,112 @@
+"""P1, P8: a standby is promoted while the former primary still runs, is frozen, or comes back."""
+
+import os
+import signal
+from pathlib import Path
+from typing import Any
+
+import attrs
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred
+
+from sora import aio
+from sora.core.errors import CommitUnknown, DatabaseUnavailable
+from sora.postgres import primary_watch
+from sora.postgres.database_client import DatabaseClient
+from sora.postgres.opening import ConnectionOpener
+from sora.postgres.pool import ConnectionPool
+from sora.postgres.settings import DatabaseSettings
+from sora.service import health
+from tests.faults.database_fault_case import DatabaseFaultCase
+from tests.faults.standby import start_pair
+from tests.integration.database import Server
+from tests.integration.serving import in_thread, message
+
+WAITING = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'SyncRep'"
+CHANGE = "UPDATE accounts SET created_at = now()"
+
+
+class SplitBrainTests(DatabaseFaultCase):
+    """A primary with a synchronous standby; `[database].hosts` names both."""
+
+    timeout = 120
+
+    async def _set_up(self) -> None:
+        self.primary, self.standby = await in_thread(start_pair)
+        self.addCleanup(self.primary.stop)
+        self.addCleanup(self.standby.stop)
+        await self.set_up_on(self.primary)
+
+    def text(self, *tables: str, state: Any = None) -> str:
+        hosts = f'hosts = ["{self.primary.directory}", "{self.standby.directory}"]'
+        return super().text(*tables, state=state).replace(f'hosts = ["127.0.0.1"]\nport = {self.proxy.port}', hosts)
+
+    def make_settings(self, *servers: Server, **changed: Any) -> DatabaseSettings:
+        hosts = tuple(str(server.directory) for server in servers)
+        return attrs.evolve(self.settings, socket_dir=None, hosts=hosts, **changed)
+
+    async def open_client(self, *servers: Server, **changed: Any) -> DatabaseClient:
+        pool = ConnectionPool(self.make_settings(*servers, **changed), reactor)
+        await pool.start()
+        self.addCleanup(lambda: Deferred.fromCoroutine(pool.stop()))
+        return DatabaseClient(pool)
+
+    def name_standby(self, name: str) -> None:
+        self.primary.execute("postgres", f"ALTER SYSTEM SET synchronous_standby_names = '{name}'")
+        self.primary.execute("postgres", "SELECT pg_reload_conf()")
+
+    async def wait_for_waiting_commit(self) -> None:
+        while not self.primary.execute("postgres", WAITING)[0][0]:
+            await self.pause(0.02)
+
+    async def test_p1_delivery_that_waits_on_a_replaced_primary_gets_451_and_its_retry_is_stored(self) -> None:
+        await self.start_server()
+        self.assertEqual(await self.deliver(message("before")), 250)
+        await in_thread(self.standby.halt)
+        delivery = aio.start(self.deliver(message("during")))
+        await self.wait_for_waiting_commit()
+        (self.standby.directory / "data/postgresql.auto.conf").write_text("")
+        await in_thread(self.standby.start)
+        await in_thread(self.standby.promote)
+        self.assertEqual(await delivery, 451)
+        await self.wait_for_delivery(message("during"))
+        self.assertEqual(await self.read_uids(), [1, 100_002])
+        self.assertEqual(self.standby.execute(self.settings.name, "SELECT count(*) FROM messages"), [(2,)])
+        self.assertIn(": 2}", (self.state / "database-timeline").read_text())
+
+    async def test_p8_statement_on_a_frozen_primary_ends_when_the_standby_is_promoted(self) -> None:
+        database = await self.open_client(self.primary, self.standby)
+        postmaster = int((self.primary.directory / "data/postmaster.pid").read_text().split()[0])
+        for process in (postmaster, *(connection.backend for connection in database.pool.connections)):
+            os.kill(process, signal.SIGSTOP)
+            self.addCleanup(os.kill, process, signal.SIGCONT)
+        change = aio.start(database.change(CHANGE))
+        await in_thread(self.standby.promote)
+        await self.assertFailure(change, CommitUnknown)
+        self.assertEqual(await database.change(f"{CHANGE} RETURNING 1"), [(1,)])
+
+    async def test_p1_restarted_node_refuses_the_former_primary_until_its_record_is_deleted(self) -> None:
+        record = self.state / "database-timeline"
+        settings = self.make_settings(self.primary, self.standby, timeline_file=str(record))
+        await in_thread(self.standby.promote)
+        connection = await ConnectionOpener(settings, reactor).open()
+        connection.close()
+        self.assertEqual(Path(connection.address.host), self.standby.directory)
+        await in_thread(self.standby.halt)
+        self.patch(primary_watch, "_watches", {})
+        with self.assertRaisesRegex(DatabaseUnavailable, "it is on timeline 1, but timeline 2 was in use"):
+            await ConnectionOpener(settings, reactor).open()
+        record.unlink()
+        (await ConnectionOpener(settings, reactor).open()).close()
+
+    async def test_p1_commits_that_the_removal_of_the_standby_releases_are_unknown(self) -> None:
+        """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
+        database = await self.open_client(self.primary)
+        await in_thread(self.standby.promote)
+        statement = aio.start(database.change(CHANGE))
+        await self.wait_for_waiting_commit()
+        transaction = database.transact(lambda transaction: transaction.fetch("UPDATE mailboxes SET name = name"))
+        self.assertEqual(await health.check_database(database, reactor), health.NO_STANDBY_CONFIRMS)
+        self.name_standby("")
+        await self.assertFailure(statement, CommitUnknown)
+        await self.assertFailure(transaction, CommitUnknown)
