@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from sora.observe.log_event import warn
+from sora.observe.log_event import bug, warn
 
 FAIL_OVER_EVENTS: Final = {
     "Fail-over": (
@@ -21,5 +21,6 @@ FAIL_OVER_EVENTS: Final = {
             "the timeline cannot be saved in {path}: {reason}",
             "After a restart, this node may not recognise a former primary.",
         ),
+        bug("probe-broke", "a database host could not be probed"),
     ),
 }
