@@ -30,7 +30,10 @@ class JmapSendingTests(ServiceTests):
         tables = TABLES.format(port=sink.server_address[1])
         sora, answers = await self.serve(tables)
         port = answers.ports["http_user_api"]
-        headers = {"Authorization": "Basic " + b64encode(f"{ANNA}:{PASSWORD}".encode()).decode()}
+        headers = {
+            "Authorization": "Basic " + b64encode(f"{ANNA}:{PASSWORD}".encode()).decode(),
+            "Content-Type": "application/json",
+        }
 
         def ask(path: str, body: bytes | None = None) -> Any:
             request = urllib.request.Request(f"http://{HOST}:{port}{path}", body, headers)

@@ -151,7 +151,7 @@ class UserApiTests(ServiceTests):
         password = b64encode(f"{ANNA}:{PASSWORD}".encode()).decode()
 
         def ask(path: str, body: bytes | None = None) -> Any:
-            headers = {"Authorization": f"Basic {password}"}
+            headers = {"Authorization": f"Basic {password}", "Content-Type": "application/json"}
             request = urllib.request.Request(f"http://{HOST}:{port}{path}", body, headers)
             with urllib.request.urlopen(request, timeout=TIMEOUT) as answer:  # noqa: S310
                 return json.loads(answer.read())
