@@ -157,6 +157,7 @@ soak: venv  ## run the server at half load for MINUTES=30 and report what grows,
 .PHONY: faults
 faults: venv  ## run the long tests: costly inputs, kills in both layouts, and what is too slow for `make test` (SEED=N, KILLS=N)
 	$(BIN)/python -m tests.cost --seed $(or $(SEED),1) --minutes $(or $(COST_MINUTES),60)
+	$(BIN)/python -m tests.cost.jmap_requests --seed $(or $(SEED),1)
 	$(BIN)/python -m tests.faults.octets --seed $(or $(SEED),1) --minutes $(or $(OCTETS_MINUTES),60)
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),1000) --minutes 60
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),200) --minutes 15 --layout embedded

@@ -1,15 +1,19 @@
 """A short search for inputs that cost more than their size allows."""
 
+import random
 import subprocess
 import sys
 
 from twisted.trial import unittest
 
+from sora.front.http.jmap import budget
+from sora.front.http.jmap.table import METHODS
 from tests.cost.entry_points import find_entry_points
 from tests.cost.expressions import find_expressions
 from tests.cost.grammar import ROOT
 from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
+from tests.cost.jmap_requests import CostlyAccount
 from tests.cost.purity import find_outside_access
 
 SEED = 1
@@ -23,6 +27,30 @@ class SearchTests(unittest.SynchronousTestCase):
         command = [sys.executable, "-m", "tests.cost", "--seed", str(SEED), "--rounds", str(ROUNDS), "--minutes", "5"]
         result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=False)
         self.assertEqual(result.returncode, 0, result.stdout + result.stderr)
+
+
+class JmapRequestTests(CostlyAccount):
+    """The search for costly JMAP requests, with a small account."""
+
+    mailbox_count = 20
+    doublings = 8
+
+    def test_each_argument_of_each_method_has_costly_values(self) -> None:
+        chance = random.Random(SEED)
+        self.assertEqual({name for name, _ in self.list_calls(chance)}, set(METHODS))
+
+    def test_repeated_conditions_blobs_and_properties_do_not_block_the_worker(self) -> None:
+        for name, arguments in (
+            ("Email/query", {"filter": self.values["filter"][1]}),
+            ("Blob/lookup", {"ids": self.values["ids"][3], "typeNames": ["Email"]}),
+            ("Email/parse", {"blobIds": [self.blob], "properties": self.values["properties"][0]}),
+        ):
+            self.assertIsNone(self.find_long_turn((name, {"accountId": self.account_id, **arguments})), name)
+
+    def test_a_method_without_pauses_is_a_finding(self) -> None:
+        self.patch(budget, "TURN_TIME_MAX", 100.0)
+        call = ("Email/query", {"accountId": self.account_id, "filter": self.values["filter"][1]})
+        self.assertIsNotNone(self.find_long_turn(call, 0.02))
 
 
 class SubjectTests(unittest.SynchronousTestCase):

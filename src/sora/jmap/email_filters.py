@@ -6,7 +6,15 @@ from typing import Any, Final
 
 import attrs
 
-from sora.core.criteria import AndOperator, HeaderCriterion, SearchCriteria, SearchField, Step, TextCriterion
+from sora.core.criteria import (
+    AndOperator,
+    HeaderCriterion,
+    OrOperator,
+    SearchCriteria,
+    SearchField,
+    Step,
+    TextCriterion,
+)
 from sora.core.limits import IMAP_SEARCH_TEXT_MAX, JMAP_OBJECTS_MAX
 from sora.core.text import fold_text, squeeze_spaces
 from sora.jmap.arguments import read_boolean, read_id, read_moment, read_string, read_strings, read_unsigned
@@ -20,6 +28,7 @@ _WORD: Final = re.compile(r""""((?:[^"\\]++|\\.)*+)"|'((?:[^'\\]++|\\.)*+)'|(\S+
 _ESCAPED: Final = re.compile(r"\\(.)", re.S)
 _HEADER_NAME: Final = re.compile(r"[!-9;-~]{1,200}\Z", re.ASCII)
 _WORDS_MAX: Final = 50
+_SHOWN_FIELDS: Final = (SearchField.SUBJECT, SearchField.FROM, SearchField.TO, SearchField.CC, SearchField.BCC)
 
 
 @attrs.frozen
@@ -98,6 +107,18 @@ def _read_text(field: SearchField) -> Callable[[Any], ContainsText]:
 
 def _compare(word: str, field: SearchField) -> str:
     return fold_text(word) if field in (SearchField.TEXT, SearchField.BODY) else squeeze_spaces(fold_text(word))
+
+
+def limit_to_shown_fields(criteria: SearchCriteria) -> SearchCriteria:
+    """Let the words of `text` match only what a reader sees. IMAP's TEXT also finds field names and trace fields."""
+    steps: list[Step] = []
+    for step in criteria.steps:
+        if isinstance(step, TextCriterion) and step.field is SearchField.TEXT:
+            steps += [TextCriterion(field, squeeze_spaces(step.needle)) for field in _SHOWN_FIELDS]
+            steps += (TextCriterion(SearchField.BODY, step.needle), OrOperator(len(_SHOWN_FIELDS) + 1))
+        else:
+            steps.append(step)
+    return SearchCriteria(tuple(steps))
 
 
 def _read_header(value: Any) -> ContainsText:

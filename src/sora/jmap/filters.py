@@ -1,5 +1,6 @@
 """Reads filters and sorts (RFC 8620 5.5): a filter becomes a flat program in postfix order, without recursion."""
 
+import re
 from collections.abc import Callable, Sequence
 from enum import Enum
 from typing import Any, Final
@@ -7,9 +8,26 @@ from typing import Any, Final
 import attrs
 
 from sora.core.limits import JMAP_FILTER_CONDITIONS_MAX, JMAP_FILTER_DEPTH_MAX, JMAP_FILTER_SIZE_MAX, JMAP_SORT_KEYS_MAX
+from sora.core.text import fold_text
 from sora.jmap.errors import MethodError, invalid_arguments
 
-COLLATIONS: Final = frozenset(("i;ascii-numeric", "i;ascii-casemap", "i;unicode-casemap"))
+_DIGITS: Final = re.compile(r"[0-9]*+")
+
+
+def _collate_number(text: str) -> tuple[bool, int, str]:
+    """Return the key of the number that a text begins with; other texts are last (RFC 4790 9.1)."""
+    match = _DIGITS.match(text)
+    digits = match[0] if match else ""
+    return not digits, len(digits.lstrip("0")), digits.lstrip("0")
+
+
+_DEFAULT_COLLATION: Final = "i;unicode-casemap"
+COLLATIONS: Final[dict[str, Callable[[str], Any]]] = {
+    "i;ascii-numeric": _collate_number,
+    "i;ascii-casemap": lambda text: text.encode("utf-8", "replace").upper(),
+    _DEFAULT_COLLATION: fold_text,
+}
+"""Functions that return the sort key of a text, by the names of their collations."""
 
 
 class FilterOperator(Enum):
@@ -112,6 +130,11 @@ class SortComparator:
     is_ascending: bool = True
     keyword: str | None = None
     """In small letters, for the properties that ask for one."""
+    collation: str = _DEFAULT_COLLATION
+
+    def collate(self, text: str) -> Any:
+        """Return the sort key of a text."""
+        return COLLATIONS[self.collation](text)
 
 
 def parse_sort(
@@ -141,6 +164,11 @@ def parse_sort(
         if name in keyword_properties and not isinstance(keyword, str):
             raise invalid_arguments(f"{name} needs a keyword", ["sort"])
         found.append(
-            SortComparator(name, is_ascending is not False, keyword.lower() if isinstance(keyword, str) else None)
+            SortComparator(
+                name,
+                is_ascending is not False,
+                keyword.lower() if isinstance(keyword, str) else None,
+                collation or _DEFAULT_COLLATION,
+            )
         )
     return tuple(found)

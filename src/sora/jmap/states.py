@@ -9,13 +9,14 @@ list the messages that have left it since.
 
 import hmac
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from itertools import chain, islice
 from typing import Final
 
 import attrs
 
 from sora.core.compact_numbers import decode_numbers, encode_numbers
 from sora.core.limits import JMAP_STATE_MAX, JMAP_STATE_RANGES_MAX
-from sora.mailbox.version import ID_MAX, KnownRange, MailboxPosition, Positions
+from sora.mailbox.version import HIDDEN_UIDS_MAX, ID_MAX, KnownRange, MailboxPosition, Positions
 
 _SIGNATURE_LENGTH: Final = 24
 
@@ -37,8 +38,31 @@ def write_email_state(ranges: Sequence[KnownRange], key: bytes = b"") -> str:
         numbers += (part.last_id - before, len(part.positions))
         numbers += _write_positions(part.positions)
         before = part.last_id
-    text = _encode(numbers)
+    hidden = _write_hidden(ranges)
+    text = _encode(numbers) + (f".{encode_numbers(hidden)}" if hidden else "")
     return text + _sign(text, key) if key else text
+
+
+def _write_hidden(ranges: Sequence[KnownRange]) -> list[int]:
+    """Return the number of the range, the mailbox and the UID of each message that the client was not shown."""
+    hidden = (
+        (index, id, uid)
+        for index, part in enumerate(ranges)
+        for id in sorted(part.positions)
+        for uid in sorted(part.positions[id].hidden)
+    )
+    return list(chain.from_iterable(islice(hidden, HIDDEN_UIDS_MAX)))
+
+
+def _read_hidden(text: str) -> dict[tuple[int, int], set[int]] | None:
+    """Return the UIDs of hidden messages by range and mailbox; None for a text that sora did not write."""
+    numbers = decode_numbers(text) if len(text) <= JMAP_STATE_MAX else None
+    if numbers is None or len(numbers) % 3 or len(numbers) > 3 * HIDDEN_UIDS_MAX:
+        return None
+    hidden: dict[tuple[int, int], set[int]] = {}
+    for at in range(0, len(numbers), 3):
+        hidden.setdefault((numbers[at], numbers[at + 1]), set()).add(numbers[at + 2])
+    return hidden
 
 
 def _sign(text: str, key: bytes) -> str:
@@ -51,8 +75,9 @@ def read_email_state(text: str, key: bytes = b"") -> list[KnownRange] | None:
         text, signature = text[:-_SIGNATURE_LENGTH], text[-_SIGNATURE_LENGTH:]
         if not (text.isascii() and signature.isascii() and hmac.compare_digest(signature, _sign(text, key))):
             return None
-    numbers = _decode(text)
-    if numbers is None:
+    text, _, rest = text.partition(".")
+    numbers, hidden = _decode(text), _read_hidden(rest) if rest else {}
+    if numbers is None or hidden is None:
         return None
     ranges: list[KnownRange] = []
     last_id = at = 0
@@ -61,7 +86,11 @@ def read_email_state(text: str, key: bytes = b"") -> list[KnownRange] | None:
         end = at + 2 + 3 * count
         if end > len(numbers) or len(ranges) == JMAP_STATE_RANGES_MAX:
             return None
-        ranges.append(KnownRange(last_id, dict(_read_positions(numbers[at + 2 : end]))))
+        positions = dict(_read_positions(numbers[at + 2 : end]))
+        for (index, id), uids in hidden.items():
+            if index == len(ranges) and id in positions:
+                positions[id] = attrs.evolve(positions[id], hidden=frozenset(uids))
+        ranges.append(KnownRange(last_id, positions))
         at = end
     return ranges if at == len(numbers) and last_id == ID_MAX else None
 

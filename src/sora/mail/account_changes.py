@@ -148,10 +148,11 @@ def _list_changed(box: MailboxView, since: int, kind: ChangedKind) -> set[int]:
 def _was_known(copy: EmailCopy, known: Positions) -> bool:
     """Return whether a message was visible to a client that knows these positions.
 
-    A hidden message that has not changed since was hidden then. If it has changed, it is taken as visible before.
+    A hidden message that has not changed since was hidden then. If it has changed, it is taken as visible
+    before, unless the position names it.
     """
     position = known.get(copy.mailbox.row.id)
-    if position is None or copy.uid > position.last_uid:
+    if position is None or copy.uid > position.last_uid or copy.uid in position.hidden:
         return False
     return not copy.flags & DELETED or copy.mailbox.version.modseqs[copy.place] > position.modseq
 

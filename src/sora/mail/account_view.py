@@ -23,7 +23,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.mail.email_columns import EmailColumns, make_no_columns
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.message_reader import MessageReader
-from sora.mailbox.version import MailboxPosition, MailboxVersion
+from sora.mailbox.version import HIDDEN_UIDS_MAX, MailboxPosition, MailboxVersion
 from sora.store.grants import MailboxShare
 from sora.store.interfaces import MailboxStore
 from sora.store.model import FetchWant, MailboxByName, MailboxRow
@@ -93,7 +93,7 @@ class MailboxCounts:
 class MailboxView:
     """A mailbox at one moment (immutable). Its columns have the order of its version."""
 
-    __slots__ = ("_counts", "columns", "is_settled", "row", "version")
+    __slots__ = ("_counts", "_position", "columns", "is_settled", "row", "version")
 
     def __init__(
         self,
@@ -114,12 +114,17 @@ class MailboxView:
         self.columns = columns
         is_same = before is not None and before.version is version and before.columns is columns
         self._counts: MailboxCounts | None = before._counts if before is not None and is_same else None
+        self._position: MailboxPosition | None = None
 
     @property
     def position(self) -> MailboxPosition:
         """The position of a client that was told all of this view."""
-        uids = self.version.uids
-        return MailboxPosition(self.version.modseq, uids[-1] if uids else 0)
+        if self._position is None:
+            uids, is_hidden = self.version.uids, self.version.flags.tobytes().translate(make_flag_table(DELETED))
+            hidden_count = len(is_hidden) - is_hidden.count(0)
+            hidden = frozenset(compress(uids, is_hidden) if 0 < hidden_count <= HIDDEN_UIDS_MAX else ())
+            self._position = MailboxPosition(self.version.modseq, uids[-1] if uids else 0, hidden)
+        return self._position
 
     @property
     def is_readable(self) -> bool:
@@ -244,11 +249,6 @@ class AccountView:
     def by_name(self) -> Mapping[str, MailboxView]:
         """The mailboxes by their full names."""
         return {box.row.name: box for box in self.mailboxes.values()}
-
-    @cached_property
-    def message_count(self) -> int:
-        """The number of messages in all mailboxes."""
-        return sum(len(box.version.uids) for box in self.mailboxes.values())
 
     @cached_property
     def _emails(self) -> _CopyFinder:

@@ -371,6 +371,10 @@ def _compare_versions(old: MailboxVersion, new: MailboxVersion) -> VersionStep:
 ID_MAX: Final = 2**63 - 1
 
 
+HIDDEN_UIDS_MAX: Final = 500
+"""Messages with the flag \\Deleted that a JMAP state names, so that they are new to a client if the flag is removed."""
+
+
 @attrs.frozen
 class MailboxPosition:
     """The state at which a client knows a mailbox."""
@@ -378,6 +382,8 @@ class MailboxPosition:
     modseq: int
     last_uid: int
     """The greatest UID at that moment; 0 for an empty mailbox."""
+    hidden: frozenset[int] = attrs.field(default=frozenset(), eq=False)
+    """UIDs that had the flag \\Deleted at that moment; empty if they were very many."""
 
 
 Positions = Mapping[int, MailboxPosition]

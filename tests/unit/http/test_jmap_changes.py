@@ -219,6 +219,6 @@ class FollowingTests(JmapTestCase):
 
 
 class HidingTests(FollowingTests):
-    """The same with messages that are marked as deleted and may come back: nobody remembers that they were hidden."""
+    """The same with messages that are marked as deleted and may come back."""
 
     actions = [*FollowingTests.actions, "hide", "hide", "show", "expunge"]

@@ -7,7 +7,7 @@ from sora.core.ids import MailboxId
 from sora.front.http.jmap.table import METHODS
 from sora.jmap.states import KnownMailbox, write_email_state, write_mailbox_state
 from sora.mailbox.version import ID_MAX, KnownRange, MailboxPosition
-from sora.store.model import FetchRow, FetchWant
+from sora.store.model import Actor, FetchRow, FetchWant
 from tests.unit.http.jmap_calling import JmapTestCase
 from tests.unit.http.mail_calling import BOB
 from tests.unit.http.test_jmap_reading import RAW
@@ -176,3 +176,49 @@ class SharedPrivacyTests(SharedAccountTestCase):
         for name in ("Email/set", "Email/import", "Email/copy"):
             self.assertEqual(answers[name][1]["type"], "accountReadOnly", name)
         self.assertEqual({answers["Mailbox/set"][1][name] for name in ("created", "updated", "destroyed")}, {None})
+
+
+class EarlierMailTests(SharedAccountTestCase):
+    """A message has left Bob's mailbox before he shares it with Ann."""
+
+    rights = ""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.plans = self.successResultOf(self.store.mailboxes.find(self.ids[BOB], "Plans")).id
+        [message] = self.successResultOf(
+            self.store.messages.fetch(self.plans, [1], FetchWant.BODY_REF | FetchWant.EMAIL)
+        )
+        assert message.ref is not None
+        self.blob = f"G{message.ref.id}-{message.email}"
+        self.remove(1)
+        self.share("lr")
+
+    def remove(self, uid: int) -> None:
+        self.successResultOf(self.store.messages.remove(self.plans, [uid], Actor(self.ids[BOB], BOB, "imap", "")))
+
+    def test_its_blobs_cannot_be_read_in_any_way(self) -> None:
+        for blob in (self.blob, f"{self.blob}-1"):
+            self.assertEqual(self.http("GET", f"/jmap/download/{self.bob}/{blob}/x").status, 404)
+            self.assertEqual(self.there("Email/parse", blobIds=[blob])["notFound"], [blob])
+            self.assertEqual(self.there("Blob/get", ids=[blob])["notFound"], [blob])
+            self.assertIsNone(self.method("Blob/copy", fromAccountId=self.bob, blobIds=[blob])["copied"])
+        self.assertEqual(
+            self.call("GET", f"/jmap/download/{self.bob}/{self.blob}/x", base="", token=self.bobs_token).status, 200
+        )
+
+    def test_a_made_up_state_does_not_list_it(self) -> None:
+        real = self.there("Email/get", ids=[])["state"]
+        early = write_email_state([KnownRange(ID_MAX, {self.plans: MailboxPosition(0, 2)})])
+        for state in (early, early + real[-24:], "ü" * 30):
+            for name in ("Email/changes", "Thread/changes"):
+                self.assertEqual(
+                    self.error(name, accountId=self.bob, sinceState=state)["type"], "cannotCalculateChanges"
+                )
+            refused = self.error("Email/queryChanges", accountId=self.bob, sinceQueryState=state)
+            self.assertEqual(refused["type"], "cannotCalculateChanges")
+
+    def test_a_message_that_leaves_later_is_reported(self) -> None:
+        found = self.there("Email/query")
+        self.remove(2)
+        self.assertEqual(self.there("Email/changes", sinceState=found["queryState"])["destroyed"], found["ids"])

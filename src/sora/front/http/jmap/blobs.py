@@ -24,7 +24,7 @@ def choose_media_type(text: str) -> str:
 
 
 async def read_blob(context: JmapContext, blob_id: str) -> bytes | None:
-    """Return the octets of a blob; None if the account has no such blob. Raises `BudgetExceeded`.
+    """Return the octets of a blob; None if the account has no such blob. Raises `BudgetUsedUp`.
 
     The owner can read blobs of a removed message while it can be restored, because clients destroy a draft and then
     name its attachments in the next one.

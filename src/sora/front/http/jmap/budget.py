@@ -19,7 +19,7 @@ SMALL_ANSWER_MAX: Final = 1_000_000
 """Octets of an answer that always has room in memory."""
 
 
-class BudgetExceeded(LimitReached):
+class BudgetUsedUp(LimitReached):
     """A request has used up one of its limits. The same call or object may work in a request of its own."""
 
 
@@ -33,10 +33,10 @@ class Allowance:
         self._setting = setting
 
     def spend(self, amount: int) -> None:
-        """Count a cost. Raises `BudgetExceeded`, and counts nothing then."""
+        """Count a cost. Raises `BudgetUsedUp`, and counts nothing then."""
         if amount > max(0, self.left):
             what = self._what.format(self._limit)
-            raise BudgetExceeded(f"one request may {what} ({self._setting}); ask for less at a time")
+            raise BudgetUsedUp(f"one request may {what} ({self._setting}); ask for less at a time")
         self.left -= amount
 
 
@@ -50,7 +50,7 @@ class AnswerAllowance(Allowance):
         self._held = 0
 
     def spend(self, amount: int) -> None:
-        """Count octets. Raises `BudgetExceeded` and `Busy`."""
+        """Count octets. Raises `BudgetUsedUp` and `Busy`."""
         super().spend(amount)
         used = self._limit - self.left
         if used > max(self._held, SMALL_ANSWER_MAX):
@@ -88,12 +88,12 @@ class RequestBudget:
             self._resumed_at = self._clock.seconds()
 
     async def spend_work(self, steps: int) -> None:
-        """Count work that follows, and pause. A step is about one look at one message. Raises `BudgetExceeded`."""
+        """Count work that follows, and pause. A step is about one look at one message. Raises `BudgetUsedUp`."""
         self._work.spend(steps)
         await self.pause()
 
     async def iterate(self, items: Iterable[T], steps: int = 0) -> AsyncIterator[T]:
-        """Yield items with pauses, and count `steps` for each. Without steps it never raises `BudgetExceeded`."""
+        """Yield items with pauses, and count `steps` for each. Without steps it never raises `BudgetUsedUp`."""
         for item in items:
             await self.spend_work(steps)
             yield item

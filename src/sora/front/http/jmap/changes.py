@@ -2,7 +2,7 @@
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 import attrs
@@ -119,7 +119,9 @@ async def get_mailbox_changes(context: JmapContext, command: GetChanges) -> dict
     }
 
 
-def _have_same_properties(known: dict[int, KnownMailbox], present: dict[int, KnownMailbox], ids: Sequence[int]) -> bool:
+def _have_same_properties(
+    known: Mapping[int, KnownMailbox], present: Mapping[int, KnownMailbox], ids: Sequence[int]
+) -> bool:
     """Tell whether only counts of these mailboxes changed."""
     return all(known[id].properties == present[id].properties for id in ids)
 
@@ -199,7 +201,7 @@ async def get_mailbox_query_changes(context: JmapContext, command: GetMailboxQue
     if known is None:
         raise cannot_calculate()
     view = await context.get_view()
-    ids, present = find_mailboxes(view, command), know_mailboxes(view)
+    ids, present = await find_mailboxes(context, view, command), know_mailboxes(view)
     removed: list[str] = []
     added: list[tuple[int, str]] = []
     if known.keys() != present.keys() or not _have_same_properties(known, present, list(known)):

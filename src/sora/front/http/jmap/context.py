@@ -212,7 +212,7 @@ class JmapContext:
         return view
 
     async def find_copies(self, view: AccountView, kind: ObjectKind, number: int | None) -> list[EmailCopy]:
-        """Return the visible messages of an Email or a thread, and count the work. Raises `BudgetExceeded`."""
+        """Return the visible messages of an Email or a thread, and count the work. Raises `BudgetUsedUp`."""
         if number is None:
             return []
         by_thread = kind is ObjectKind.THREAD
@@ -240,7 +240,7 @@ class JmapContext:
         self._view = None
 
     async def show_content(self, show: Callable[..., Any], data: bytes, *arguments: Any, passes: int = 1) -> Any:
-        """Return `show(data, *arguments)` for a response, if the answer has room for it. Raises `BudgetExceeded`.
+        """Return `show(data, *arguments)` for a response, if the answer has room for it. Raises `BudgetUsedUp`.
 
         `passes` says how often `show` parses the same octets at most.
         """

@@ -16,7 +16,6 @@ from sora.core.criteria import SearchCriteria
 from sora.core.errors import NoSuchMailbox
 from sora.core.flags import DELETED, make_flag_table
 from sora.core.ids import MailboxId
-from sora.core.text import fold_text
 from sora.front.http.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.front.http.jmap.objects import QueryObjects, answer_query, write_state
 from sora.jmap.arguments import argument, read_boolean
@@ -31,6 +30,7 @@ from sora.jmap.email_filters import (
     InMailboxes,
     ReceivedSince,
     ThreadHasKeyword,
+    limit_to_shown_fields,
     read_email_condition,
 )
 from sora.jmap.errors import MethodError
@@ -165,7 +165,7 @@ class _Evaluation:
             case HasAttachment(is_wanted):
                 return await self._find_attachments(is_wanted)
             case ContainsText(criteria):
-                return await self._find_text(criteria)
+                return await self._find_text(limit_to_shown_fields(criteria))
         raise MethodError("unsupportedFilter")
 
     async def _compare(self, column: str, bound: float, *, is_least: bool) -> set[int]:
@@ -308,7 +308,8 @@ class _Sorter:
                 keys = await self._read_keyword(comparator.property, comparator.keyword, emails)
             else:
                 texts = texts or await self._read_envelopes(emails)
-                keys = {email: texts[email][comparator.property] for email in emails}
+                convert = float if comparator.property == "sentAt" else comparator.collate
+                keys = {email: convert(texts[email][comparator.property]) async for email in budget.iterate(emails, 3)}
             await budget.spend_work(3 * len(emails))
             ordered.sort(key=keys.__getitem__, reverse=not comparator.is_ascending)
         return ordered
@@ -350,12 +351,12 @@ class _Sorter:
 
 def _make_sort_keys(shown: envelope.MessageEnvelope, arrived: int) -> dict[str, Any]:
     def name(people: Sequence[envelope.EnvelopeAddress]) -> str:
-        return fold_text(people[0].name or people[0].email) if people else ""
+        return (people[0].name or people[0].email) if people else ""
 
     return {
         "from": name(shown.from_),
         "to": name(shown.to),
-        "subject": fold_text(extract_base_subject(shown.subject)),
+        "subject": extract_base_subject(shown.subject),
         "sentAt": arrived if shown.date is None else shown.date.timestamp(),
     }
 

@@ -85,7 +85,7 @@ async def get_emails(context: JmapContext, command: GetEmails) -> dict[str, Any]
 
 
 async def find_emails_by_ids(context: JmapContext, view: AccountView, ids: Iterable[str]) -> dict[str, list[EmailCopy]]:
-    """Return the messages of those Emails that exist. Raises `BudgetExceeded`."""
+    """Return the messages of those Emails that exist. Raises `BudgetUsedUp`."""
     found = {id: await context.find_copies(view, ObjectKind.EMAIL, read_number(ObjectKind.EMAIL, id)) for id in ids}
     return {id: copies for id, copies in found.items() if copies}
 

@@ -5,7 +5,7 @@ from collections.abc import Mapping
 from typing import Final
 
 from sora.core import errors
-from sora.front.http.jmap.budget import BudgetExceeded
+from sora.front.http.jmap.budget import BudgetUsedUp
 from sora.front.http.problem import RequestProblem
 from sora.jmap.errors import MethodError, SetError, invalid_properties
 from sora.mail.programs import ScriptNameInvalid
@@ -36,7 +36,7 @@ _SET_ERRORS: Final[tuple[tuple[type[errors.SoraError], str, tuple[str, ...]], ..
     (errors.NoSuchCredential, "notFound", ()),
     (ScriptInvalid, "invalidSieve", ()),
     (ScriptNameInvalid, "invalidProperties", ("name",)),
-    (BudgetExceeded, "rateLimit", ()),
+    (BudgetUsedUp, "rateLimit", ()),
     (errors.LimitReached, "overQuota", ()),
     (errors.UidsExhausted, "overQuota", ()),
 )

@@ -2,8 +2,10 @@
 
 import hashlib
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from itertools import accumulate
 from typing import Any, Final
+from weakref import WeakKeyDictionary
 
 import attrs
 
@@ -11,7 +13,14 @@ from sora.core.rights import format_rights
 from sora.core.text import fold_text
 from sora.front.http.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.front.http.jmap.mailbox_sharing import SHARE_WITH, find_shared_rights
-from sora.front.http.jmap.objects import GetObjects, QueryObjects, answer_get, answer_query, choose_properties
+from sora.front.http.jmap.objects import (
+    CONDITION_STEPS,
+    GetObjects,
+    QueryObjects,
+    answer_get,
+    answer_query,
+    choose_properties,
+)
 from sora.jmap.arguments import argument, read_boolean, read_string
 from sora.jmap.filters import FilterProgram, SortComparator, evaluate_filter, parse_filter, parse_sort
 from sora.jmap.mailbox_rights import MAY_SHARE, show_rights
@@ -29,6 +38,9 @@ PROPERTIES: Final = (
 COUNTS: Final = ("totalEmails", "unreadEmails", "totalThreads", "unreadThreads")
 _SORT_ORDERS: Final = {"inbox": 1, "drafts": 2, "sent": 3, "archive": 4, "junk": 5, "trash": 6}
 _SORT_ORDER: Final = 10
+_MAILBOX_STEPS: Final = 100
+"""Steps of work for showing one mailbox."""
+_known_mailboxes: Final[WeakKeyDictionary[AccountView, Mapping[int, KnownMailbox]]] = WeakKeyDictionary()
 _FILTERED: Final = frozenset(("name", "parentId", "role", "isSubscribed"))
 
 
@@ -46,7 +58,7 @@ def find_sort_order(row: MailboxRow) -> int:
 
 def find_mailbox(view: AccountView, name: str) -> MailboxView | None:
     """Return the mailbox with a full name."""
-    return next((box for box in view.mailboxes.values() if box.row.name == name), None)
+    return view.by_name.get(name)
 
 
 def split_name(view: AccountView, row: MailboxRow) -> tuple[MailboxView | None, str]:
@@ -100,28 +112,37 @@ def _hash_properties(row: MailboxRow, shares: Sequence[MailboxShare]) -> int:
     return int.from_bytes(hashlib.blake2s(text.encode(), digest_size=5).digest())
 
 
-def order_mailboxes(view: AccountView, sort: Sequence[SortComparator], *, as_tree: bool) -> list[MailboxView]:
+async def order_mailboxes(
+    context: JmapContext, view: AccountView, sort: Sequence[SortComparator], *, as_tree: bool
+) -> list[MailboxView]:
     """Return all mailboxes in order; as a tree each one comes before those below it, and siblings are compared."""
     boxes = sorted(view.mailboxes.values(), key=lambda box: box.row.name)
     for comparator in reversed(sort):
-        boxes.sort(key=lambda box: _find_sort_key(view, box, comparator.property), reverse=not comparator.is_ascending)
+        keys = {
+            box: _find_sort_key(view, box, comparator) async for box in context.budget.iterate(boxes, CONDITION_STEPS)
+        }
+        boxes.sort(key=keys.__getitem__, reverse=not comparator.is_ascending)
     if as_tree:
-        position = {box.row.name: number for number, box in enumerate(boxes)}
-
-        def find_path(box: MailboxView) -> list[int]:
-            levels = box.row.name.split(SEPARATOR)
-            names = (SEPARATOR.join(levels[:count]) for count in range(1, len(levels) + 1))
-            return [position[name] for name in names if name in position]
-
-        boxes.sort(key=find_path)
+        position = {box: number for number, box in enumerate(boxes)}
+        paths = {
+            box: [position[level] for level in _list_levels(view, box)]
+            async for box in context.budget.iterate(boxes, _MAILBOX_STEPS)
+        }
+        boxes.sort(key=paths.__getitem__)
     return boxes
 
 
-def _find_sort_key(view: AccountView, box: MailboxView, property: str) -> Any:
-    if property == "sortOrder":
+def _list_levels(view: AccountView, box: MailboxView) -> list[MailboxView]:
+    """Return the mailboxes above a mailbox, from the top, and then the mailbox itself."""
+    names = accumulate(box.row.name.split(SEPARATOR), lambda above, level: above + SEPARATOR + level)
+    return [view.by_name[name] for name in names if name in view.by_name]
+
+
+def _find_sort_key(view: AccountView, box: MailboxView, comparator: SortComparator) -> Any:
+    if comparator.property == "sortOrder":
         return find_sort_order(box.row)
     parent, name = split_name(view, box.row)
-    return fold_text(name if property == "name" else "" if parent is None else parent.row.name)
+    return comparator.collate(name if comparator.property == "name" else "" if parent is None else parent.row.name)
 
 
 def read_mailbox_condition(name: str, value: Any) -> Callable[[dict[str, Any]], bool]:
@@ -139,26 +160,31 @@ def read_mailbox_condition(name: str, value: Any) -> Callable[[dict[str, Any]], 
     raise KeyError(name)
 
 
-def filter_mailboxes(
-    view: AccountView, boxes: Sequence[MailboxView], program: FilterProgram, *, as_tree: bool
+async def filter_mailboxes(
+    context: JmapContext, view: AccountView, boxes: Sequence[MailboxView], program: FilterProgram, *, as_tree: bool
 ) -> list[str]:
     """Return the ids of the mailboxes that match a filter; as a tree only if all above them match as well."""
-    found: dict[str | None, None] = {}
-    matching = {box.row.id: evaluate_filter(program, show_mailbox(view, box, _FILTERED)) for box in boxes}
-    for box in boxes:
-        levels = box.row.name.split(SEPARATOR)
-        above = [find_mailbox(view, SEPARATOR.join(levels[:count])) for count in range(1, len(levels))]
-        if matching[box.row.id] and not (as_tree and any(parent and not matching[parent.row.id] for parent in above)):
-            found[write_id(ObjectKind.MAILBOX, box.row.id)] = None
-    return [id for id in found if id is not None]
-
-
-def know_mailboxes(view: AccountView) -> dict[int, KnownMailbox]:
-    """Return what a client that has read all mailboxes knows of them."""
-    return {
-        id: KnownMailbox(box.position, _hash_properties(box.row, view.shares.get(id, ())))
-        for id, box in view.mailboxes.items()
+    matching = {
+        box
+        async for box in context.budget.iterate(boxes, _MAILBOX_STEPS + CONDITION_STEPS * len(program))
+        if evaluate_filter(program, show_mailbox(view, box, _FILTERED))
     }
+    return [
+        write_id(ObjectKind.MAILBOX, box.row.id)
+        async for box in context.budget.iterate(boxes)
+        if matching.issuperset(_list_levels(view, box) if as_tree else [box])
+    ]
+
+
+def know_mailboxes(view: AccountView) -> Mapping[int, KnownMailbox]:
+    """Return what a client that has read all mailboxes knows of them."""
+    known = _known_mailboxes.get(view)
+    if known is None:
+        known = _known_mailboxes[view] = {
+            id: KnownMailbox(box.position, _hash_properties(box.row, view.shares.get(id, ())))
+            for id, box in view.mailboxes.items()
+        }
+    return known
 
 
 @attrs.frozen
@@ -169,18 +195,18 @@ class QueryMailboxes(QueryObjects):
     filter_as_tree: bool = argument(read_boolean, False)
 
 
-def find_mailboxes(view: AccountView, command: Any) -> list[str]:
+async def find_mailboxes(context: JmapContext, view: AccountView, command: Any) -> list[str]:
     """Return the ids of the mailboxes that a query finds, in order. Raises `MethodError`."""
     program = parse_filter(command.filter, read_mailbox_condition)
     sort = parse_sort(command.sort, ("sortOrder", "name", "parentId"))
-    boxes = order_mailboxes(view, sort, as_tree=command.sort_as_tree)
-    return filter_mailboxes(view, boxes, program, as_tree=command.filter_as_tree)
+    boxes = await order_mailboxes(context, view, sort, as_tree=command.sort_as_tree)
+    return await filter_mailboxes(context, view, boxes, program, as_tree=command.filter_as_tree)
 
 
 async def query_mailboxes(context: JmapContext, command: QueryMailboxes) -> dict[str, Any]:
     """Answer Mailbox/query."""
     view = await context.get_view()
-    ids = find_mailboxes(view, command)
+    ids = await find_mailboxes(context, view, command)
     return answer_query(context, command, ids, write_mailbox_state(know_mailboxes(view)))
 
 
@@ -192,7 +218,9 @@ async def get_mailboxes(context: JmapContext, command: GetObjects) -> dict[str, 
     view = await context.get_view()
     by_id = {write_id(ObjectKind.MAILBOX, id): box for id, box in view.mailboxes.items()}
     ids = list(by_id) if command.ids is None else context.resolve_ids(command.ids)
-    found = {id: show_mailbox(view, by_id[id], property_names) for id in ids if id in by_id}
+    await context.budget.spend_work(len(ids))
+    chosen = context.budget.iterate([id for id in ids if id in by_id], _MAILBOX_STEPS)
+    found = {id: show_mailbox(view, by_id[id], property_names) async for id in chosen}
     return answer_get(context, write_mailbox_state(know_mailboxes(view)), ids, found)
 
 

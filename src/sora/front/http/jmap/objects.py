@@ -81,7 +81,7 @@ def answer_query(context: JmapContext, command: QueryObjects, ids: Sequence[str]
 
 
 SortKey = Callable[[Mapping[str, Any]], Any]
-"""Returns the sort key of an object."""
+"""Returns the sort key of an object; that of `name` is then compared by the collation."""
 
 
 async def find_objects(
@@ -105,7 +105,10 @@ async def find_objects(
     found.sort(key=lambda object: str(object["id"]))
     for comparator in reversed(parse_sort(sort, tuple(sort_keys))):
         await context.budget.spend_work(CONDITION_STEPS * len(found))
-        found.sort(key=sort_keys[comparator.property], reverse=not comparator.is_ascending)
+        keys = {object["id"]: sort_keys[comparator.property](object) for object in found}
+        if comparator.property == "name":
+            keys = {id: comparator.collate(name) for id, name in keys.items()}
+        found.sort(key=lambda object: keys[object["id"]], reverse=not comparator.is_ascending)
     return [object["id"] for object in found]
 
 

@@ -25,7 +25,7 @@ class Principals(QueriedObjectType):
     name = "Principal"
     capability = PRINCIPALS
     properties = ("id", "type", "name", "description", "email", "timeZone", "capabilities", "accounts")
-    sort_keys = {"name": lambda shown: fold_text(shown["name"]), "type": lambda shown: shown["type"]}
+    sort_keys = {"name": lambda shown: shown["name"], "type": lambda shown: shown["type"]}
 
     async def find_log_account(self, context: JmapContext) -> AccountId:
         """Return the account that owns the domain's mailboxes."""

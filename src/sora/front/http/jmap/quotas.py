@@ -30,7 +30,7 @@ PROPERTIES: Final = (
     *("id", "resourceType", "used", "hardLimit", "warnLimit", "softLimit", "scope", "name", "types", "description"),
 )
 _IDS: Final = ("octets", "count", "domain-octets", "domain-count")
-_SORT_KEYS: Final = {"name": lambda quota: fold_text(quota["name"]), "used": lambda quota: quota["used"]}
+_SORT_KEYS: Final = {"name": lambda quota: quota["name"], "used": lambda quota: quota["used"]}
 _TYPES: Final = ["Mail", "Email"]
 """RFC 9425 calls the type `Mail` in its example, and `Email` where it names the registry."""
 

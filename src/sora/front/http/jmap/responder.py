@@ -2,6 +2,7 @@
 
 import base64
 import binascii
+import re
 from collections import deque
 from collections.abc import Coroutine, Iterator, Mapping, Sequence
 from datetime import UTC, datetime, timedelta
@@ -58,6 +59,7 @@ from sora.jmap.requests import JmapRequest, make_size_error, parse_request
 
 T = TypeVar("T")
 PREFIXES: Final = ("/.well-known/jmap", "/jmap/")
+_RANGE: Final = re.compile(r"bytes=([0-9]{0,18})-([0-9]{0,18})", re.IGNORECASE)
 _NOT_SNIFFED: Final = (b"x-content-type-options", b"nosniff")
 
 
@@ -188,7 +190,7 @@ class JmapResponder:
         if path.startswith(UPLOAD_PATH) and request.method == "POST":
             return await self._answer_upload(request, context, path)
         if path.startswith(DOWNLOAD_PATH) and request.method in ("GET", "HEAD"):
-            return await self._answer_download(context, path, query)
+            return await self._answer_download(request, context, path, query)
         raise RequestProblem(HTTPStatus.NOT_FOUND, f"there is nothing here; see {SESSION_PATH}")
 
     async def _show_session(self, request: HttpRequestData, context: JmapContext) -> dict[str, Any]:
@@ -254,14 +256,32 @@ class JmapResponder:
         shown = {"accountId": context.account_id, "blobId": blob.id, "type": media_type, "size": blob.size}
         return HttpAnswer(HTTPStatus.CREATED, encode_json(shown))
 
-    async def _answer_download(self, context: JmapContext, path: str, query: str) -> HttpAnswer:
+    async def _answer_download(
+        self, request: HttpRequestData, context: JmapContext, path: str, query: str
+    ) -> HttpAnswer:
         account_id, _, rest = path.removeprefix(DOWNLOAD_PATH).partition("/")
         blob_id, _, name = rest.partition("/")
         data = await read_blob(await _enter_account(context, account_id), blob_id)
         if data is None:
             raise RequestProblem(HTTPStatus.NOT_FOUND, "the account has no such blob")
-        media_type = choose_media_type((parse_qs(query).get("type") or [""])[0])
-        return make_content_answer(context.user, data, media_type, name=decode_uri_part(name) or "", saved=True)
+        # A plus sign in a subtype is no space, as it is in the parameters that a form has encoded.
+        given = (parse_qs(re.sub(r"(?<=\w)\+(?=\w)", "%2B", query)).get("type") or [""])[0]
+        part = _read_range(request, len(data))
+        answer = make_content_answer(
+            context.user,
+            data if part is None else data[part.start : part.stop],
+            choose_media_type(given),
+            name=decode_uri_part(name) or "",
+            saved=True,
+        )
+        headers = [*answer.headers, (b"accept-ranges", b"bytes")]
+        if "cookie" not in request.headers:
+            # A browser that uses the webmail must keep no mail after its user has signed out.
+            headers.append((b"cache-control", b"private, immutable, max-age=31536000"))
+        if part is None:
+            return attrs.evolve(answer, headers=headers)
+        headers.append((b"content-range", b"bytes %d-%d/%d" % (part.start, part.stop - 1, len(data))))
+        return attrs.evolve(answer, status=HTTPStatus.PARTIAL_CONTENT, headers=headers)
 
     # ------------------------------------------------------------ authentication
 
@@ -309,6 +329,19 @@ async def _enter_account(context: JmapContext, account_id: str) -> JmapContext:
         return await context.enter_account(account_id)
     except MethodError:
         raise RequestProblem(HTTPStatus.NOT_FOUND, "there is no such account") from None
+
+
+def _read_range(request: HttpRequestData, size: int) -> range | None:
+    """Return the one range of octets that a request asks for; None: all (RFC 9110 14.2). Raises `RequestProblem`."""
+    match = _RANGE.fullmatch(request.headers.get("range", ""))
+    if match is None or not any(match.groups()) or request.method != "GET" or "if-range" in request.headers:
+        return None
+    first, last = match.groups()
+    part = range(size)[int(first) : int(last) + 1 if last else None] if first else range(max(0, size - int(last)), size)
+    if not part:
+        field = (b"content-range", b"bytes */%d" % size)
+        raise RequestProblem(HTTPStatus.REQUESTED_RANGE_NOT_SATISFIABLE, f"the blob has {size} octets", headers=[field])
+    return part
 
 
 def _take_each(*lists: list[bytes]) -> Iterator[bytes]:

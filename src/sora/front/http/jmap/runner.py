@@ -100,7 +100,7 @@ class MethodRunner:
 
 
 async def _write_responses(responses: list[MethodCall], context: JmapContext, *, is_refusable: bool) -> list[bytes]:
-    """Return the text of responses, each after a comma. If `is_refusable`, raises `BudgetExceeded` and `Busy`."""
+    """Return the text of responses, each after a comma. If `is_refusable`, raises `BudgetUsedUp` and `Busy`."""
     pieces = []
     for response in responses:
         pieces.append(b",")

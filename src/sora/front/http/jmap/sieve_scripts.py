@@ -55,7 +55,7 @@ class SieveScripts(QueriedObjectType):
     settable = changeable = frozenset(("name", "blobId"))
     set_arguments = SetScripts
     has_changes = False
-    sort_keys = {"name": lambda shown: fold_text(shown["name"]), "isActive": lambda shown: shown["isActive"]}
+    sort_keys = {"name": lambda shown: shown["name"], "isActive": lambda shown: shown["isActive"]}
 
     def make_methods(self) -> tuple[JmapMethod, ...]:
         """Return the type's methods."""
