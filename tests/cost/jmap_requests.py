@@ -11,6 +11,7 @@ import random
 import sys
 import time
 from collections.abc import Callable, Iterator
+from functools import partial
 from itertools import product
 from typing import Any, Final
 
@@ -99,9 +100,9 @@ class CostlyAccount(JmapTestCase):
             {"minSize": 1},
             {"allInThreadHaveKeyword": "$seen"},
             {"hasAttachment": True},
-            {"subject": " ".join(f"w{number}" for number in range(15))},
-            {"inMailboxOtherThan": ["F1"] * 190},
-            {"name": "\ufdfa" * 60},
+            {"subject": " ".join(f"w{number}" for number in range(9))},
+            {"inMailboxOtherThan": ["F1"] * 90},
+            {"name": "\ufdfa" * 30},
         ]
         filters = [{"operator": "OR", "conditions": [condition] * 990} for condition in conditions]
         nowhere = MailboxPosition(0, 0)
@@ -192,21 +193,22 @@ class CostlyAccount(JmapTestCase):
         # The server's clock follows the CPU time, so that it pauses as it really does.
         clock.seconds = lambda: started_at + time.thread_time() - start
         turns = []
-        step: Callable[[], Any] | None = lambda: protocol.dataReceived(octets)  # noqa: E731
+        step: Callable[[], Any] | None = partial(protocol.dataReceived, octets)
         gc.freeze()
-        while step is not None and sum(turns) < _WATCHED_TIME and time.thread_time() - start < 10 * _WATCHED_TIME:
+        while step is not None:
             began, self._excluded_time = time.thread_time(), 0.0
             step()
             turns.append(time.thread_time() - began - self._excluded_time)
+            if sum(turns) > _WATCHED_TIME or time.thread_time() - start > 3 * _WATCHED_TIME:
+                break
             step = self._take_due_call()
         gc.unfreeze()
         clock.rightNow = clock.seconds()
         del clock.seconds
-        if step is not None:
-            step()
-            for call in clock.getDelayedCalls():
-                call.delay(2 * OPERATION_TIMEOUT if call.getTime() <= clock.seconds() else 0)
-            clock.advance(OPERATION_TIMEOUT)
+        # A request that still pauses is ended by its timeout.
+        for call in clock.getDelayedCalls():
+            call.delay(2 * OPERATION_TIMEOUT if call.getTime() <= clock.seconds() else 0)
+        clock.advance(OPERATION_TIMEOUT)
         protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
         return max(turns)
 

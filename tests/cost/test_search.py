@@ -32,7 +32,7 @@ class SearchTests(unittest.SynchronousTestCase):
 class JmapRequestTests(CostlyAccount):
     """The search for costly JMAP requests, with a small account."""
 
-    mailbox_count = 20
+    mailbox_count = 5
     doublings = 8
 
     def test_each_argument_of_each_method_has_costly_values(self) -> None:

@@ -218,7 +218,7 @@ JMAP_SHOWN_VALUES_MAX: Final = 500_000
 """Values in the properties of one message: a thousand parts with all their properties have 100,000."""
 JMAP_HEADER_PROPERTIES_MAX: Final = 200
 """Header fields that one call names as properties: clients name up to 20."""
-JMAP_FILTER_SIZE_MAX: Final = 65_536
+JMAP_FILTER_SIZE_MAX: Final = 32_768
 """Characters of the texts and ids in one filter."""
 JMAP_PATCH_SIZE_MAX: Final = 100_000
 """Paths of the patches of one call, each counted with the square of its depth: 25,000 keywords or mailboxes."""

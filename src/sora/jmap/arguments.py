@@ -6,6 +6,7 @@ class EmailGet:
     ids: tuple[str, ...] | None = argument(optional(read_ids), None)
 """
 
+import re
 from collections.abc import Callable, Mapping
 from datetime import UTC, datetime
 from functools import cache
@@ -20,6 +21,7 @@ from sora.jmap.object_ids import is_id
 T = TypeVar("T")
 ValueReader = Callable[[Any], T]
 """Returns what a JSON value means; raises `ValueError` with the reason if it cannot be used."""
+_REFERENCE: Final = re.compile(r"#?[A-Za-z0-9_-]{1,255}\Z")
 _KEY: Final = "jmap"
 _NULL: Final = "null"
 INTEGER_MAX: Final = 2**53 - 1
@@ -74,7 +76,7 @@ def read_id(value: Any) -> str:
 def read_ids(value: Any) -> tuple[str, ...]:
     """Read a list of ids, or of creation ids with a number sign; each one counts once."""
     names = read_names(value)
-    if not all(is_id(name.removeprefix("#")) for name in names):
+    if not all(map(_REFERENCE.match, names)):
         raise ValueError("is not a list of ids")
     return names
 
@@ -93,7 +95,7 @@ def read_string(value: Any) -> str:
 
 def read_strings(value: Any) -> tuple[str, ...]:
     """Read a list of strings."""
-    if not isinstance(value, list) or not all(isinstance(member, str) for member in value):
+    if not isinstance(value, list) or not set(map(type, value)) <= {str}:
         raise ValueError("is not a list of strings")
     return tuple(value)
 
