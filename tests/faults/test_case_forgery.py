@@ -55,6 +55,7 @@ beyond the limit: 451
 
 class ForgeryTests(BareHostTestCase):
     skip = SKIP_LONG or None
+    maxDiff = None
 
     def test_only_mail_that_passes_the_gate_is_signed(self) -> None:
         need(("rspamd", "redis-server"))

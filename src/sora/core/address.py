@@ -51,9 +51,7 @@ class MailAddress:
     def full_address(self) -> str:
         """The canonical text with its detail, quoted where RFC 5321 asks for it."""
         local = self.local if self.detail is None else f"{self.local}{DETAIL_SEPARATOR}{self.detail}"
-        if not _LOCAL.match(local):
-            local = '"' + local.replace("\\", "\\\\").replace('"', '\\"') + '"'
-        return f"{local}@{self.domain}"
+        return f"{quote_local_part(local)}@{self.domain}"
 
     @cached_property
     def account_candidates(self) -> tuple[str, ...]:
@@ -116,6 +114,11 @@ def _unquote_local_part(local: str) -> str:
     return _QUOTING.sub(lambda match: match[1] or "", local)
 
 
+def quote_local_part(local: str) -> str:
+    """Return a local part with quotes, unless it is a dot-string (RFC 5321 4.1.2)."""
+    return local if _LOCAL.match(local) else '"' + local.replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
 def unquote_address(text: str) -> str:
     """Return an address without the quotes that protocols require."""
     local, at, domain = text.rpartition("@")
@@ -132,9 +135,7 @@ def write_envelope_address(text: str) -> str:
     if not at or not local or not text.isprintable() or len(text) > ADDRESS_MAX:
         raise AddressInvalid("an address is written local@domain")
     normalize_domain_name(domain)
-    if not _LOCAL.match(local):
-        local = '"' + local.replace("\\", "\\\\").replace('"', '\\"') + '"'
-    return f"{local}@{domain}"
+    return f"{quote_local_part(local)}@{domain}"
 
 
 def _parse_recipient(text: str) -> MailAddress:

@@ -5,7 +5,7 @@ from collections.abc import Callable, Sequence
 from functools import cached_property
 from typing import Any, Final
 
-from sora.core.address import ADDRESS_MAX, DETAIL_SEPARATOR
+from sora.core.address import ADDRESS_MAX, DETAIL_SEPARATOR, quote_local_part
 from sora.core.limits import ADDRESS_LIST_MAX
 from sora.mime import compose, decode, headers
 from sora.mime.addresses import Address, parse_addresses
@@ -22,7 +22,7 @@ def parse_mail_address(text: str) -> str | None:
 
 
 def parse_mail_addresses(text: str) -> tuple[str, ...]:
-    """Return the addresses of a text; none if it has anything else."""
+    """Return the addresses of a text, with the quotes that they need; none if it has anything else."""
     text = text.strip()
     if not text.isprintable() or len(text) > ADDRESS_LIST_MAX:
         return ()
@@ -34,7 +34,8 @@ def parse_mail_addresses(text: str) -> tuple[str, ...]:
             return ()
         if name is not None and len(name) > ADDRESS_MAX:
             return ()
-        found.append(whole)
+        local, _, domain = whole.rpartition("@")
+        found.append(f"{quote_local_part(local)}@{domain}")
     return tuple(found)
 
 

@@ -1,5 +1,6 @@
 """The commands `vacation` (RFC 5230, 6131) and `notify` (RFC 5435, 5436), with copies of their messages (RFC 8580)."""
 
+import re
 from collections.abc import Callable, Iterable
 from typing import Final
 from urllib.parse import parse_qsl, unquote, urlsplit
@@ -28,6 +29,9 @@ DAY_SECONDS: Final = 86_400
 VACATION_DAYS: Final = 7
 """Days in which a sender gets no second answer, by default."""
 VACATION_DAYS_MAX: Final = 365
+_FIELD_NAME: Final = re.compile(r"[!-9;-~]+")
+_NOTIFY_OPTION: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9._-]*=[^\r\n]*")
+"""An item of :options (RFC 5435 3.5)."""
 
 
 def make_option_reader(builder: ProgramBuilder, call: CommandCall, key: str) -> Callable[[ScriptRun], str | None]:
@@ -154,6 +158,11 @@ class Mailto:
         """All recipients of the notification, each once (RFC 5436 2.7)."""
         return tuple(dict.fromkeys((*self.to, *self.cc)))
 
+    @property
+    def has_valid_fields(self) -> bool:
+        """Whether each parameter can be the name of a header field (RFC 5322 3.6.8). Others are left out."""
+        return all(_FIELD_NAME.fullmatch(name) for name, _ in self.headers)
+
 
 def parse_mailto(uri: str) -> Mailto | None:
     """Parse a URI; None if it is not a `mailto` with valid addresses."""
@@ -195,12 +204,17 @@ def _notify(builder: ProgramBuilder, call: CommandCall) -> Step:
         builder.fail(
             strings.at, f'notifications are sent by mail, but {method[:100]!r} is not a "mailto:" with an address'
         )
+    if isinstance(method, str) and not _is_valid_method(method):
+        builder.warn(strings.at, f"a parameter of {method[:100]!r} is not the name of a header field")
     importance = call.get_option_strings("importance")
     level = builder.read_constants(importance, ":importance")[0] if importance else "2"
     if level not in ("1", "2", "3"):
         builder.fail(call.node.at, ':importance is "1", "2" or "3"')
     given = call.get_option_strings("options")
     options = builder.build_texts(given)
+    for option in options:
+        if isinstance(option, str) and not _NOTIFY_OPTION.fullmatch(option):
+            builder.warn(call.node.at, f"the option {option[:100]!r} is not written as name=value")
     sender, message, copy = (
         make_sender_reader(builder, call),
         make_option_reader(builder, call, "message"),
@@ -229,9 +243,14 @@ def _notify(builder: ProgramBuilder, call: CommandCall) -> Step:
     return step
 
 
+def _is_valid_method(uri: str) -> bool:
+    target = parse_mailto(uri)
+    return target is not None and target.has_valid_fields
+
+
 def _valid_notify_method(builder: ProgramBuilder, call: CommandCall) -> Test:
     texts = builder.build_texts(call.get_strings(0))
-    return lambda run: all(parse_mailto(run.expand_text(text)) is not None for text in texts)
+    return lambda run: all(_is_valid_method(run.expand_text(text)) for text in texts)
 
 
 def _notify_method_capability(builder: ProgramBuilder, call: CommandCall) -> Test:

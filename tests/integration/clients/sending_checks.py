@@ -1,8 +1,10 @@
 """Sends honest and forged mail on a host that quickstart has set up, and prints what became of each message.
 
-`tests/faults/test_case_forgery.py` runs it there. Ann and Boss of example.org have the password "secret"; Ann has the alias
-info@example.net, and a script that answers and redirects messages with certain subjects.
+`tests/faults/test_case_forgery.py` runs it there. Ann and Boss of example.org have the password "secret"; Ann has
+the alias info@example.net, and a script that answers and redirects messages with certain subjects.
 """
+
+# ruff: noqa: T201  the test reads what this program prints
 
 import email
 import imaplib
@@ -20,8 +22,8 @@ CONTEXT = ssl._create_unverified_context()  # noqa: S323  the certificate was ma
 
 
 def write_message(subject: str, author: str, more: str = "", to: str = BOSS) -> bytes:
-    fields = f"From: {author}\r\nTo: {to}\r\nSubject: {subject}\r\nDate: {formatdate()}\r\nMessage-ID: {make_msgid(domain='x.example')}"
-    return f"{fields}\r\n{more}\r\nSome text.\r\n".encode()
+    fields = f"From: {author}\r\nTo: {to}\r\nSubject: {subject}\r\nDate: {formatdate()}\r\n"
+    return f"{fields}Message-ID: {make_msgid(domain='x.example')}\r\n{more}\r\nSome text.\r\n".encode()
 
 
 def connect_user(port: int) -> smtplib.SMTP:

@@ -10,6 +10,7 @@ from typing import Any
 from sora.mail import filing, script_outcome
 from sora.mail.part_reader import run_at_once
 from sora.mime.originators import read_originators
+from sora.sieve.compile import compile_script
 from sora.store.accounts import AccountStatus
 from sora.store.outbox import OutgoingMessage, OutgoingReason
 from tests.memory.store import UncachedBodyReader
@@ -356,3 +357,36 @@ class GateTests(ScriptMailCase):
             ]
             assert isinstance(sent, bytes)
             self.assertEqual(read_originators(sent), read_originators(MAIL), edit)
+
+
+class OddAddressTests(ScriptMailCase):
+    """Addresses and parameters that scripts seldom have."""
+
+    def test_local_parts_keep_the_quotes_that_they_need(self) -> None:
+        for written, sent in (
+            (r"\"front desk\"", '"front desk"'),
+            (r"\"a\\\"b\\\"@c\"", r'"a\"b\"@c"'),
+            (r"\"plain\"", "plain"),
+        ):
+            self.script(f'redirect "{written}@example.net";')
+            self.assertEqual([mail.recipient for mail in self.deliver()], [f"{sent}@example.net"])
+
+    def test_notification_keeps_the_quotes_in_envelope_and_header(self) -> None:
+        self.script('require "enotify"; notify "mailto:%22a,%20b%22@example.net";')
+        [mail] = self.deliver()
+        self.assertEqual(mail.recipient, '"a, b"@example.net')
+        self.assertEqual([address.username for address in letter(mail)["to"].addresses], ["a, b"])
+
+    def test_method_with_a_parameter_that_is_no_field_name_is_not_valid(self) -> None:
+        for query, is_valid in (("reply%20to=a", False), ("a%3Ab=c", False), ("%C3%A9=c", False), ("x_y=a%20b", True)):
+            test = f'valid_notify_method "mailto:z@example.net?{query}"'
+            self.script(f'require "enotify"; if {test} {{ redirect "z@example.net"; }}')
+            self.assertEqual(bool(self.deliver()), is_valid, query)
+
+    def test_mistyped_options_and_parameters_get_a_warning(self) -> None:
+        for arguments, count in (
+            (':options ["sound loud", "=1", "-a=1", "a.b=c d"] "mailto:z@example.net"', 3),
+            ('"mailto:z@example.net?reply%20to=a"', 1),
+        ):
+            program = compile_script(f'require "enotify"; notify {arguments};'.encode())
+            self.assertEqual(len(program.warnings), count, program.warnings)

@@ -19,7 +19,7 @@ class MailtoTests(unittest.TestCase):
             "mailto:a@x.org,%20b@x.org": ("a@x.org", "b@x.org"),
             "mailto:a@x.org?cc=b@x.org&subject=Hi&CC=c@x.org%2C%20a@x.org": ("a@x.org", "b@x.org", "c@x.org"),
             "MAILTO:?to=a@x.org": ("a@x.org",),
-            "mailto:%22a%2Cb%22@x.org": ("a,b@x.org",),
+            "mailto:%22a%2Cb%22@x.org": ('"a,b"@x.org',),
             "mailto:a+b@x.org": ("a+b@x.org",),
         }.items():
             self.assertEqual(self.recipients(uri), found, uri)
