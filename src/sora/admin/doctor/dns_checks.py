@@ -1,30 +1,64 @@
 """Checks the DNS records of the host and of its mail domains."""
 
+import re
+from collections.abc import Awaitable
 from ipaddress import IPv4Address, IPv6Address, ip_address
 from typing import Final
 
+from sora.admin.doctor.dkim_signature import parse_tags
 from sora.admin.doctor.examined_service import ExaminedService, Finding, make_error, make_warning
-from sora.admin.doctor.sender_policy import SenderPolicyResult, evaluate_sender_policy, list_sender_policies
+from sora.admin.doctor.sender_policy import (
+    SenderPolicyResult,
+    evaluate_sender_policy,
+    find_invalid_term,
+    list_sender_policies,
+)
 from sora.autoconfig.records import make_records
 from sora.net.dns_client import DnsUnavailable
 
 ADDRESS_TYPES: Final = ("A", "AAAA")
+_DMARC: Final = re.compile(r"[vV]\s*=\s*DMARC1\s*(?:;|\Z)")
 
 
 async def check_dns(service: ExaminedService) -> list[Finding]:
     """Check addresses, reverse names, MX, SPF, DMARC, MTA-STS and the records for mail programs."""
     try:
         addresses = await _find_addresses(service, service.hostname)
-        found = await _check_host(service, addresses)
-        for domain in service.domains:
-            found += await _check_incoming(service, domain)
-            found += await _check_sender_policy(service, domain, addresses)
-            found += await _check_dmarc(service, domain)
-            found += await _check_transport_policy(service, domain)
-            found += await _check_client_records(service, domain)
     except DnsUnavailable as error:
-        return [make_error(f"DNS: {error}", "correct /etc/resolv.conf, or name another server with --dns-server")]
-    return found
+        if not await _answers_at_all(service):
+            return [make_error(f"DNS: {error}", "correct /etc/resolv.conf, or name another server with --dns-server")]
+        addresses, found = [], [_make_failure(error)]
+    else:
+        found = await _check_host(service, addresses)
+    for domain in service.domains:
+        found += await _catch_failure(_check_incoming(service, domain))
+        found += await _catch_failure(_check_sender_policy(service, domain, addresses))
+        found += await _catch_failure(_check_dmarc(service, domain))
+        found += await _catch_failure(_check_transport_policy(service, domain))
+        found += await _catch_failure(_check_client_records(service, domain))
+    return list(dict.fromkeys(found))
+
+
+async def _answers_at_all(service: ExaminedService) -> bool:
+    """Tell whether the DNS server answers about the first domain."""
+    try:
+        for domain in service.domains[:1]:
+            await service.query_dns(domain, "MX")
+    except DnsUnavailable:
+        return False
+    return bool(service.domains)
+
+
+async def _catch_failure(check: Awaitable[list[Finding]]) -> list[Finding]:
+    """Return the findings of a check. A name whose servers fail is a finding, and does not end the other checks."""
+    try:
+        return await check
+    except DnsUnavailable as error:
+        return [_make_failure(error)]
+
+
+def _make_failure(error: DnsUnavailable) -> Finding:
+    return make_error(f"DNS: {error}", "ask the operator of that name's DNS servers: other names are answered")
 
 
 async def _find_addresses(service: ExaminedService, hostname: str) -> list[IPv4Address | IPv6Address]:
@@ -44,13 +78,28 @@ async def _check_host(service: ExaminedService, addresses: list[IPv4Address | IP
             text = f"{name} leads to {address}, which is not this host: it has {', '.join(own_addresses)}"
             found.append(make_error(text, f"change the address of {name} in the DNS to {own_addresses[0]}"))
             continue
-        reverse = await service.query_dns(address.reverse_pointer, "PTR")
-        confirmed = [candidate for candidate in reverse if address in await _find_addresses(service, candidate)]
-        if not confirmed:
-            named = f"the name {reverse[0]}, which does not lead back" if reverse else "no name"
-            text = f"{address} has {named}: many servers refuse its mail"
-            found.append(make_error(text, f"let the provider of {address} set its reverse DNS name to {name}"))
+        found += await _catch_failure(_check_reverse_name(service, address))
+    for version, type in zip((4, 6), ADDRESS_TYPES, strict=True):
+        unlisted = next((address for address in own if address.version == version), None)
+        if unlisted is None or any(address.version == version for address in addresses):
+            continue
+        if await service.run_in_thread(service.host.sends_by_ip_version, version):
+            text = f"mail also leaves from {unlisted}, which {name} does not lead to: many servers refuse it"
+            other = "ipv6" if version == 4 else "ipv4"
+            step = f"add the DNS record {name}. {type} {unlisted}, or set `inet_protocols = {other}` in Postfix"
+            found.append(make_warning(text, step))
     return found
+
+
+async def _check_reverse_name(service: ExaminedService, address: IPv4Address | IPv6Address) -> list[Finding]:
+    """Check whether an address has a name that leads back to it."""
+    reverse = await service.query_dns(address.reverse_pointer, "PTR")
+    for candidate in reverse:
+        if address in await _find_addresses(service, candidate):
+            return []
+    named = f"the name {reverse[0]}, which does not lead back" if reverse else "no name"
+    text = f"{address} has {named}: many servers refuse its mail"
+    return [make_error(text, f"let the provider of {address} set its reverse DNS name to {service.hostname}")]
 
 
 async def _check_incoming(service: ExaminedService, domain: str) -> list[Finding]:
@@ -78,10 +127,12 @@ async def _check_sender_policy(
     if len(policies) > 1:
         text = f"{domain} has {len(policies)} SPF records, so receivers ignore all of them"
         return [make_error(text, "put their terms into one record, and delete the others")]
+    if (term := find_invalid_term(policies[0])) is not None:
+        return [make_error(f"the SPF record of {domain} is invalid at {term!r}: {policies[0]}", "correct it")]
     for address in addresses:
         result = await evaluate_sender_policy(service.query_dns, domain, address)
         if result is SenderPolicyResult.PERMANENT_ERROR:
-            text = f"the SPF record of {domain} is invalid or needs more than 10 DNS queries: {policies[0]}"
+            text = f"the SPF record of {domain} names invalid or missing records, or over 10: {policies[0]}"
             return [make_error(text, "correct it, and remove terms that are not needed")]
         if result not in (SenderPolicyResult.PASS, SenderPolicyResult.UNKNOWN):
             text = f"the SPF record of {domain} does not permit {address}, from which this host sends: {policies[0]}"
@@ -93,9 +144,18 @@ async def _check_dmarc(service: ExaminedService, domain: str) -> list[Finding]:
     """Check whether a domain, or one above it, has a DMARC record (RFC 7489 6.6.3)."""
     labels = domain.split(".")
     for start in range(len(labels) - 1):
-        texts = await service.query_dns("_dmarc." + ".".join(labels[start:]), "TXT")
-        if any(text.startswith("v=DMARC1") for text in texts):
-            return []
+        name = "_dmarc." + ".".join(labels[start:])
+        texts = await service.query_dns(name, "TXT")
+        records = [text for text in texts if _DMARC.match(text)]
+        if len(records) > 1:
+            text = f"{name} has {len(records)} DMARC records, so receivers ignore all of them"
+            return [make_error(text, "delete all except one")]
+        if records:
+            tags = {tag.lower(): value.lower() for tag, value in parse_tags(records[0]).items()}
+            if {tags.get("p"), tags.get("sp", "none")} <= {"none", "quarantine", "reject"}:
+                return []
+            text = f"the DMARC record of {domain} has no valid policy: {records[0]}"
+            return [make_error(text, f"write `p=none;`, `p=quarantine;` or `p=reject;` after `v=DMARC1;` in {name}")]
     text = f"{domain} has no DMARC record, which large providers demand"
     record = f'_dmarc.{domain}. TXT "v=DMARC1; p=none; rua=mailto:postmaster@{domain}"'
     return [make_warning(text, f"add the DNS record {record}")]
@@ -113,14 +173,14 @@ async def _check_transport_policy(service: ExaminedService, domain: str) -> list
         return [make_error(text, f"serve it at {policy_url}, or delete the record _mta-sts.{domain}")]
     fields = [line.partition(":") for line in policy.splitlines()]
     hosts = [value.strip().lower() for name, _, value in fields if name.strip() == "mx"]
-    if {service.hostname, f"*.{service.hostname.partition('.')[2]}"} & set(hosts):
+    mode = next((value.strip() for name, _, value in fields if name.strip() == "mode"), "enforce")
+    if mode == "none" or {service.hostname, f"*.{service.hostname.partition('.')[2]}"} & set(hosts):
         return []
-    text = f"the MTA-STS policy of {domain} does not name {service.hostname}: some servers do not deliver to it"
-    return [
-        make_error(
-            text, f"add the line `mx: {service.hostname}` to {policy_url}, and change the id in _mta-sts.{domain}"
-        )
-    ]
+    text = f"the MTA-STS policy of {domain} does not name {service.hostname}"
+    step = f"add the line `mx: {service.hostname}` to {policy_url}, and change the id in _mta-sts.{domain}"
+    if mode == "testing":
+        return [make_warning(f"{text}: mail still arrives, because its mode is testing", step)]
+    return [make_error(f"{text}: some servers do not deliver to it", step)]
 
 
 async def _check_client_records(service: ExaminedService, domain: str) -> list[Finding]:

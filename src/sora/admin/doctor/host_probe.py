@@ -2,6 +2,7 @@
 
 import ctypes
 import json
+import re
 import shutil
 import socket
 import ssl
@@ -128,6 +129,23 @@ class HostProbe:
     def has_systemd(self) -> bool:
         """Tell whether systemd runs services on this host."""
         return host.has_systemd()
+
+    def read_postfix_list(self, name: str) -> list[str]:
+        """Return the items of a setting of Postfix. Raises `HostCommandFailed`."""
+        return re.findall(r"[^,\s]+", host.run_program("postconf", "-h", "-x", name))
+
+    def sends_by_ip_version(self, version: int) -> bool:
+        """Tell whether Postfix may send by IPv4 or IPv6; true without Postfix. Raises `HostCommandFailed`."""
+        return not self.has_postfix() or not {"all", f"ipv{version}"}.isdisjoint(
+            self.read_postfix_list("inet_protocols")
+        )
+
+    def has_unit_failed(self, unit: str) -> bool:
+        """Tell whether the last run of a systemd unit has failed."""
+        try:
+            return self.has_systemd() and host.run_program("systemctl", "is-failed", unit).strip() == "failed"
+        except host.HostCommandFailed:
+            return False
 
     def read_queue(self) -> list[WaitingMail]:
         """Return the messages in Postfix's queue. Raises `HostCommandFailed`."""

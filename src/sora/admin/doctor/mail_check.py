@@ -24,14 +24,34 @@ _FAILURE_STEPS: Final = (
 
 
 async def check_mail(service: ExaminedService) -> list[Finding]:
-    """Send two messages to the postmaster of the first domain, read and delete them, and check their signature."""
+    """Send two messages to the postmaster of each domain, read and delete them, and check their signature."""
     storage = service.storage
     if storage is None or service.server_problem is not None:
         return []
     if not service.domains:
         step = f"create one: {service.format_command('accounts create --email you@example.org')}"
         return [make_error("there is no account", step)]
-    domain = service.domains[0]
+    found: list[Finding] = []
+    known = await service.run_in_thread(_list_postfix_domains, service)
+    for domain in service.domains:
+        if known is None or domain in known:
+            found += await _check_domain(service, storage, domain)
+        else:
+            text = f"Postfix does not know {domain}, and refuses its mail"
+            found.append(make_error(text, f"run `sora-admin quickstart {domain}`"))
+    return found
+
+
+def _list_postfix_domains(service: ExaminedService) -> set[str] | None:
+    """Return the domains whose mail Postfix accepts; None if it looks them up, or is not installed."""
+    if not service.host.has_postfix():
+        return None
+    names = ("virtual_mailbox_domains", "mydestination", "relay_domains")
+    items = {item.lower() for name in names for item in service.host.read_postfix_list(name)}
+    return None if any(":" in item or "/" in item for item in items) else items
+
+
+async def _check_domain(service: ExaminedService, storage: CommandStorage, domain: str) -> list[Finding]:
     account = await _find_postmaster(storage, domain)
     if account is None:
         command = service.format_command(f"accounts update --email ACCOUNT --add-alias postmaster@{domain}")
@@ -86,7 +106,7 @@ async def _check_signature(service: ExaminedService, domain: str, message: Messa
     own = next((signature for signature in signatures if parse_tags(signature).get("d", "").lower() == domain), None)
     if own is None:
         text = f"mail from {domain} has no DKIM signature of that domain, which large providers demand"
-        return [make_warning(text, f"run `apt-get install rspamd`, then `sora-admin quickstart {domain}`")]
+        return [make_warning(text, f"`sora-admin quickstart {domain}` installs and starts Rspamd, and makes a key")]
     name = f"{parse_tags(own).get('s', '')}._domainkey.{domain}"
     step = f"`sora-admin quickstart {domain} --dry-run` prints the record for the key that it made"
     try:

@@ -13,6 +13,8 @@ from sora.admin.configuration_check import EXPIRY_WARNING, RemarkSeverity, check
 from sora.admin.doctor.examined_service import ExaminedService, Finding, make_error, make_warning
 from sora.admin.doctor.host_probe import ServedCertificate, find_local_address
 from sora.admin.quickstart.host import HostCommandFailed
+from sora.admin.quickstart.spam_filter import MILTER, MILTER_PORT
+from sora.admin.quickstart.unit import BACKUP_SERVICE
 from sora.core.config.servers import AUTOCONFIG
 from sora.core.listening import TcpAddress
 from sora.front.http.api.health import BACKUP_AGE_MAX, GIBIBYTE, SPACE_LOW
@@ -98,7 +100,19 @@ def check_ports(service: ExaminedService) -> list[Finding]:
         if problem is not None:
             found.append(make_error(f"Postfix does not answer on port {port}, so {text}: {problem}", step))
             break
-    return found
+    return [*found, *_check_milters(service)]
+
+
+def _check_milters(service: ExaminedService) -> Iterator[Finding]:
+    """Check whether Rspamd answers if Postfix uses it, and whether sora checks what users hand to Postfix."""
+    has_spam_filter = MILTER in service.host.read_postfix_list("smtpd_milters")
+    if has_spam_filter and (problem := service.host.find_connection_problem(find_local_address(""), MILTER_PORT)):
+        start = "systemctl restart rspamd" if service.host.has_systemd() else "service rspamd restart"
+        yield make_error(f"Rspamd does not answer, so mail is neither filtered nor signed: {problem}", f"run `{start}`")
+    list_servers = service.configuration.list_started_servers
+    if list_servers("dovecot_auth") and not list_servers("milter"):
+        text = "there is no [servers.milter], so users can send as anybody, and without a limit"
+        yield make_warning(text, "run `sora-admin quickstart DOMAIN` again, or add the milter to Postfix yourself")
 
 
 # ------------------------------------------------------------ certificates
@@ -205,7 +219,11 @@ def check_clock(service: ExaminedService) -> list[Finding]:
 
 
 async def check_backups(service: ExaminedService) -> list[Finding]:
-    """Check the age of the last complete backup."""
+    """Check the nightly run, and the age of the last complete backup."""
+    if await service.run_in_thread(service.host.has_unit_failed, BACKUP_SERVICE):
+        return [
+            make_error("the last nightly backup has failed", f"`journalctl --unit {BACKUP_SERVICE}` has the reason")
+        ]
     if service.storage is None:
         return []
     last = await service.storage.store.backups.last()

@@ -15,6 +15,7 @@ from sora.admin.doctor.examined_service import ExaminedService, Finding
 from sora.admin.doctor.host_probe import DiskSpace, ServedCertificate, WaitingMail
 from sora.admin.quickstart.trial import MailTrial
 from sora.core.config.load import parse_configuration
+from sora.net.dns_client import DnsUnavailable
 from sora.store.backups import BackupRecord
 from tests.unit.admin.test_cli import CliTestCase
 
@@ -67,6 +68,9 @@ class HealthyHost:
         self.policy: str | None = f"version: STSv1\nmode: enforce\nmx: {HOST}\nmax_age: 86400\n"
         self.message = message_from_string("DKIM-Signature: v=1; a=rsa-sha256; c=simple; d=example.org; s=one; b=\n\n")
         self.failure: Exception | None = None
+        self.postfix = {"virtual_mailbox_domains": ["example.org"], "smtpd_milters": ["inet:127.0.0.1:11332"]}
+        self.ip_versions = {4, 6}
+        self.failed_units: set[str] = set()
 
     def find_connection_problem(self, _: str, port: int) -> str | None:
         return "Connection refused" if port in self.closed_ports else None
@@ -90,6 +94,15 @@ class HealthyHost:
         return True
 
     has_systemd = has_postfix
+
+    def read_postfix_list(self, name: str) -> list[str]:
+        return self.postfix.get(name, [])
+
+    def sends_by_ip_version(self, version: int) -> bool:
+        return version in self.ip_versions
+
+    def has_unit_failed(self, unit: str) -> bool:
+        return unit in self.failed_units
 
     def read_queue(self) -> list[WaitingMail]:
         return self.queue
@@ -125,10 +138,13 @@ class DoctorTestCase(CliTestCase):
         self.successResultOf(self.storage.store.backups.record(BackupRecord(self.now, "/srv/backup", 1)))
         self.host = HealthyHost(self.now)
         self.records = {**RECORDS, ("one._domainkey.example.org", "TXT"): ["v=DKIM1; p=AA"]}
+        self.failing_names: set[str] = set()
         self.config_text = CONFIG
         self.service: dict[str, Any] = {"server_problem": None, "storage": self.storage, "domains": ("example.org",)}
 
     async def _query_dns(self, name: str, type: str) -> list[str]:
+        if name in self.failing_names:
+            raise DnsUnavailable(f"no answer about {name}")
         return self.records.get((name, type), [])
 
     def examine(self, *names: str) -> list[Finding]:

@@ -1,6 +1,7 @@
 """`sora-admin doctor` at services at which one thing is wrong: it finds just that, and names the next step."""
 
 from datetime import timedelta
+from ipaddress import ip_address
 
 from sora.admin.configuration_check import RemarkSeverity
 from sora.admin.doctor.host_probe import WaitingMail
@@ -36,6 +37,23 @@ class HostTests(DoctorTestCase):
     def test_a_postfix_without_a_port_for_users(self) -> None:
         self.host.closed_ports = {465}
         self.assert_next_step("sora-admin quickstart", about="users cannot send")
+
+    def test_rspamd_that_does_not_answer_is_an_error_if_postfix_uses_it(self) -> None:
+        self.host.closed_ports = {11332}
+        self.assert_next_step("systemctl restart rspamd", about="neither filtered nor signed")
+        del self.host.postfix["smtpd_milters"]
+        self.assertEqual(self.examine(), [])
+
+    def test_submission_without_the_milter_is_reported(self) -> None:
+        self.config_text += '[servers.dovecot_auth]\naddr = "unix:/run/auth"\n'
+        [finding] = self.examine("ports")
+        self.assertIn("send as anybody", finding.text)
+        self.config_text += '[servers.milter]\naddr = "unix:/run/milter"\n'
+        self.assertEqual(self.examine("ports"), [])
+
+    def test_failed_nightly_backup_is_an_error_although_the_last_one_is_recent(self) -> None:
+        self.host.failed_units = {"sora-backup.service"}
+        self.assert_next_step("journalctl --unit sora-backup.service", about="nightly backup has failed")
 
     def test_a_disk_that_is_nearly_full(self) -> None:
         self.host.free = 8 * GIB
@@ -151,9 +169,22 @@ class MailTests(DoctorTestCase):
         )
         self.assert_next_step("--add-alias postmaster@example.org", about="postmaster@example.org", severity=WARNING)
 
+    def test_every_domain_is_tested(self) -> None:
+        self.service["domains"] = ("a.example", "b.example", "example.org")
+        self.host.postfix["mydestination"] = ["A.example"]
+        del self.host.message["DKIM-Signature"]
+        first, second, third = (finding.text for finding in self.examine("mail"))
+        self.assertIn("postmaster@a.example receives no mail", first)
+        self.assertIn("Postfix does not know b.example", second)
+        self.assertIn("example.org has no DKIM signature", third)
+
+    def test_domains_that_postfix_looks_up_count_as_known(self) -> None:
+        self.host.postfix["virtual_mailbox_domains"] = ["socketmap:unix:sora/socketmap:domains"]
+        self.assertEqual(self.examine("mail"), [])
+
     def test_mail_without_a_signature(self) -> None:
         del self.host.message["DKIM-Signature"]
-        self.assert_next_step("apt-get install rspamd", about="no DKIM signature", severity=WARNING)
+        self.assert_next_step("installs and starts Rspamd", about="no DKIM signature", severity=WARNING)
 
     def test_a_signature_whose_key_is_not_in_the_dns(self) -> None:
         del self.records["one._domainkey.example.org", "TXT"]
@@ -221,3 +252,34 @@ class DnsTests(DoctorTestCase):
         del self.records["_imaps._tcp.example.org", "SRV"]
         step = "sora-admin dns example.org --config /etc/sora.toml"
         self.assert_next_step(step, about="_imaps._tcp.example.org", severity=WARNING)
+
+    def test_dmarc_records_that_receivers_ignore(self) -> None:
+        for texts, about, step in (
+            (["v=DMARC1; p=none", "v = DMARC1; p=reject"], "2 DMARC records", "delete all except one"),
+            (["v=DMARC1; p=rejct"], "no valid policy", "p=none"),
+            (["v=DMARC1; adkim=s"], "no valid policy", "p=none"),
+        ):
+            self.records["_dmarc.example.org", "TXT"] = texts
+            self.assert_next_step(step, about=about)
+
+    def test_transport_policy_that_is_not_enforced_stops_no_mail(self) -> None:
+        self.host.policy = "version: STSv1\nmode: testing\nmx: old.example.org\n"
+        self.assert_next_step(f"mx: {HOST}", about="still arrives", severity=WARNING)
+        self.host.policy = "version: STSv1\nmode: none\n"
+        self.assertEqual(self.examine(), [])
+
+    def test_ipv6_address_without_records_is_reported_if_postfix_sends_from_it(self) -> None:
+        self.service["public_addresses"] = (ip_address(ADDRESS), ip_address("2001:db8::25"))
+        self.assert_next_step("AAAA 2001:db8::25", about="also leaves from", severity=WARNING)
+        self.host.ip_versions = {4}
+        self.assertEqual(self.examine(), [])
+
+    def test_name_that_fails_does_not_end_the_other_checks(self) -> None:
+        del self.records["_imaps._tcp.example.org", "SRV"]
+        for name in ("1.2.0.192.in-addr.arpa", "_dmarc.example.org", HOST):
+            self.failing_names = {name}
+            failure, other = self.examine("dns")
+            self.assertEqual(failure.text, f"DNS: no answer about {name}")
+            self.assertIn("_imaps._tcp", other.text)
+        self.failing_names = {HOST, "example.org"}
+        self.assert_next_step("/etc/resolv.conf", about="no answer")

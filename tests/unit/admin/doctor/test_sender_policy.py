@@ -51,6 +51,15 @@ class SenderPolicyTests(unittest.SynchronousTestCase):
             ("v=spf1 mailserver -all", "permerror"),
             ("v=spf1 include:none.example -all", "permerror"),
             ("v=spf1 include:loop.example -all", "permerror"),
+            ("v=spf1 mx include _spf.example ~all", "permerror"),
+            ("v=spf1 mx ip4:2001:db8::1 ~all", "permerror"),
+            ("v=spf1 mx a/33 ~all", "permerror"),
+            ("v=spf1 mx a:192.0.2.1 ~all", "permerror"),
+            ("v=spf1 mx include:_spf.example, ~all", "permerror"),
+            ("v=spf1 mx redirect=_spf.example redirect=_spf.example", "permerror"),
+            ("v=spf1 redirect=none.example", "permerror"),
+            ("v=spf1 a:1.example mx:2.example a:3.example mx", "permerror"),
+            ("v=spf1 a:1.example mx:2.example mx other=%{d}  exists:%{i}.%{d}", "pass"),
             ("v=spf1 exists:%{i}.example -all", "unknown"),
         ):
             with self.subTest(record=record):
