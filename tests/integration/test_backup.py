@@ -4,29 +4,34 @@ import secrets
 import shutil
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Any
 
 import attrs
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, fail
 from twisted.trial import unittest
 
 from sora import aio
+from sora.admin.backup import create
+from sora.admin.backup import repository as repository_module
 from sora.admin.backup.create import BackupRun, BackupSource
+from sora.admin.backup.database_dump import DumpReader
+from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
-from sora.admin.backup.restore import RestoreRun
+from sora.admin.backup.restore import ChosenBackup, RestoreResult, RestoreRun, choose_backup
 from sora.core.config.load import parse_configuration
 from sora.core.config.model import Configuration
 from sora.core.config.storage import UploaderSection
+from sora.core.errors import ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.disk.object_store import DirectoryObjectStore
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
 from sora.postgres.store import PostgresStore
 from sora.s3.packing import PackingObjectStore
-from sora.service.embedded_binaries import find_client_programs
-from sora.service.storage import Closers, close_all, open_object_place
+from sora.service.storage import Closers, close_all
 from sora.store.model import FetchWant, FlagChange, NewMailbox
 from tests.contract.mail import message, new_message
 from tests.integration import s3_server, warm
@@ -43,6 +48,12 @@ name = "{name}"
 allow_unsafe = true
 [storage]
 objects = "{objects}"
+"""
+SCHEMA = """
+SELECT pg_get_indexdef(indexrelid) || indisvalid FROM pg_index JOIN pg_class AS c ON c.oid = indrelid
+ WHERE relnamespace = 'public'::regnamespace AND NOT relispartition
+UNION SELECT conname || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'f'
+UNION SELECT pg_get_triggerdef(oid) || tgenabled::text FROM pg_trigger WHERE NOT tgisinternal ORDER BY 1
 """
 BUCKET = """
 [backup.s3]
@@ -66,6 +77,7 @@ class BackupCase(DatabaseTests):
     """An external PostgreSQL, a directory of objects, and an encrypted directory of backups."""
 
     timeout = 300
+    sealing_keys: Sequence[bytes] = ()
 
     async def _set_up(self) -> None:
         await super()._set_up()
@@ -84,14 +96,23 @@ class BackupCase(DatabaseTests):
         await repository.open(create=True)
         return repository
 
+    def make_run(self, repository: BackupRepository, **options: Any) -> BackupRun:
+        source = BackupSource(database=self.settings, objects=self.objects, sealing_keys=self.sealing_keys)
+        return BackupRun(source, repository, reactor, lambda *_: None, **options)
+
     async def back_up(self, repository: BackupRepository) -> Backup:
-        source = BackupSource(
-            database=self.settings,
-            objects=self.objects,
-            find_tools=lambda major: find_client_programs(major, None, "pg_dump"),
-            generation=3600.0,
-        )
-        return await BackupRun(source, repository, reactor, lambda *_: None).run()
+        outcome = await self.make_run(repository).run()
+        self.assertEqual((outcome.lost, outcome.only_in_backup), ([], []))
+        return outcome.backup
+
+    async def add_messages(self, *mails: bytes) -> list[str]:
+        """Store messages whose bodies are objects at once; returns their keys."""
+        news = [new_message(self.inbox, raw) for raw in mails]
+        for new in news:
+            await self.objects.put(new.body.object_key, new.body.data or b"")
+            new.body = attrs.evolve(new.body, data=None)
+        await self.store.messages.insert(news)
+        return [new.body.object_key for new in news]
 
     def configure(self, name: str) -> Configuration:
         """Return the configuration of another server, with a database and a directory of its own."""
@@ -104,16 +125,25 @@ class BackupCase(DatabaseTests):
         self.addCleanup(server().drop, name)
         return name
 
+    async def run_restore(
+        self, chosen: ChosenBackup, name: str, *, replace: bool = False
+    ) -> tuple[RestoreResult, RestoreRun]:
+        """Restore a backup into a database."""
+        run = RestoreRun(self.configure(name), chosen, reactor, lambda *_: None)
+        closers: Closers = []
+        try:
+            return await run.restore_everything(closers, replace=replace), run
+        finally:
+            await close_all(closers)
+
     async def restore(
         self, repository: BackupRepository, backup: Backup, name: str, *, replace: bool = False
     ) -> tuple[PostgresStore, RestoreRun]:
         """Restore a backup into a database, and return a store on it."""
-        run = RestoreRun(self.configure(name), repository, backup, reactor, lambda *_: None)
-        closers: Closers = []
-        try:
-            await run.restore_everything(closers, replace=replace)
-        finally:
-            await close_all(closers)
+        chosen = await choose_backup(repository, None)
+        chosen = attrs.evolve(chosen, source=attrs.evolve(chosen.source, backup=backup))
+        result, run = await self.run_restore(chosen, name, replace=replace)
+        self.assertEqual(result.losses, [])
         store = PostgresStore(attrs.evolve(self.settings, name=name), reactor)
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         await store.start()
@@ -188,6 +218,48 @@ class BackupTests(BackupCase):
         self.assertEqual(await restored.checks.find_contradictions(), [])
 
 
+class HostileDumpTests(BackupCase):
+    """Dumps with more than rows."""
+
+    async def test_statements_in_a_dump_are_not_executed(self) -> None:
+        await self.add_messages(message("one"))
+        repository = await self.open_repository()
+        backup = await self.back_up(repository)
+        mark = self.directory / "mark"
+        self.directory.chmod(0o777)
+        statements = (
+            f"\\! touch {mark}\nCOPY accounts FROM PROGRAM 'touch {mark}';\nCREATE TABLE planted ();\n"  # noqa: S608
+            "SELECT pg_catalog.setval('bodies_id_seq', 1, true); DELETE FROM messages;\n"
+            'COPY "switches FROM stdin; DELETE FROM messages; --" (name) FROM stdin;\nx\n\\.\n'
+            "COPY pg_catalog.pg_class (relname) FROM stdin;\nx\n\\.\n"
+        )
+        hostile = attrs.evolve(backup, dump=(*backup.dump, await repository.write_chunk(statements.encode())))
+        name = self.create_database()
+        restored, _ = await self.restore(repository, hostile, name)
+        self.assertFalse(mark.exists())
+        self.assertEqual(server().execute(name, "SELECT to_regclass('planted')"), [(None,)])
+        self.assertEqual(await self.read(restored), await self.read(self.store))
+        self.assertEqual(server().execute(name, SCHEMA), server().execute(self.settings.name, SCHEMA))
+
+    async def test_dump_is_stopped_after_an_error_of_the_place(self) -> None:
+        await self.store.messages.insert([new_message(self.inbox, message("a", text="x" * 60_000)) for _ in range(3)])
+        readers: list[Any] = []
+        self.patch(create, "DumpReader", lambda settings: readers.append(DumpReader(settings)) or readers[-1])
+        self.patch(repository_module, "CHUNK_MAX", 1)
+        repository = await self.open_repository()
+        self.patch(repository, "write_chunk", lambda _: fail(ObjectStoreUnavailable("away")))
+        with self.assertRaises(ObjectStoreUnavailable):
+            await self.back_up(repository)
+        self.assertFalse(readers[0]._thread.is_alive())
+        self.assertTrue(readers[0]._connection.closed)
+
+    def test_dump_that_ends_early_is_an_error(self) -> None:
+        self.patch(DumpReader, "_write_dump", lambda _, file: (file.write(b"a\n"), 1 / 0))
+        reader = DumpReader(self.settings)
+        self.addCleanup(reader.stop)
+        self.assertRaises(BackupFailed, reader.read)
+
+
 class BucketTests(BackupCase):
     """Backups in a bucket."""
 
@@ -197,19 +269,14 @@ class BucketTests(BackupCase):
         configuration = parse_configuration(BUCKET.format(endpoint=settings.endpoint))
         closers: Closers = []
         self.addCleanup(close_all, closers)
-        place = open_object_place(configuration, f"s3://{settings.bucket}/mx", reactor, closers, create=True)
-        repository = BackupRepository(place, reactor, key=None)
+        repository = open_place(configuration, f"s3://{settings.bucket}/mx", reactor, closers)
         await repository.open(create=True)
         return repository
 
     async def test_a_second_backup_stores_little_and_is_complete(self) -> None:
         repository = await self.open_repository()
         mails = [message(f"number {number}", text="x" * 70_000) for number in range(10)]
-        bodies = [new_message(self.inbox, raw) for raw in mails]
-        for one in bodies:
-            await self.objects.put(one.body.object_key, one.body.data or b"")
-            one.body = attrs.evolve(one.body, data=None)
-        await self.store.messages.insert(bodies)
+        keys = await self.add_messages(*mails)
         await self.back_up(repository)
         first = repository.written
         backup = await self.back_up(repository)
@@ -217,7 +284,7 @@ class BucketTests(BackupCase):
         self.assertLess(repository.written - first, first / 4)
         restored, _ = await self.restore(repository, backup, self.create_database())
         self.assertEqual(await self.read(restored), await self.read(self.store))
-        found = [await self.open_directory("restored").get(one.body.object_key) for one in bodies]
+        found = [await self.open_directory("restored").get(key) for key in keys]
         self.assertEqual(found, mails)
 
 
@@ -235,6 +302,14 @@ class BackupCommandTests(unittest.TestCase):
 
         run("accounts", "create", "--email", ANN, "--no-password")
         self.assertIn("is complete", run("backup", "--to", str(directory / "backup")))
+        (directory / "backup").rename(directory / "moved")
+        refused = warm.run("sora-admin", "--config", str(config), "backup", "--to", f"{directory}/backup/", expect=1)
+        self.assertIn("had backups and is empty now", refused.stderr)
+        (directory / "moved").rename(directory / "backup")
         shutil.rmtree(state)
         self.assertIn("is restored", run("restore", "--from", str(directory / "backup")))
         self.assertIn(ANN, run("accounts", "list"))
+        (directory / "key").write_text(KEY)
+        words = ("--from", str(directory / "backup"), "--key-file", str(directory / "key"), "--state", str(state))
+        warm.run("sora-admin", "restore", *words, "--files", str(directory / "files"))
+        self.assertEqual((directory / "files" / config.relative_to("/")).read_text(), config.read_text())

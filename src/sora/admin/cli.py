@@ -48,7 +48,7 @@ _COMMAND_PLACES: Final = {
     "quickstart": "commands.quickstart:quickstart",
     "quota": "commands.quota:quota",
     "relay": "commands.relay:relay",
-    "restore": "backup.command:restore",
+    "restore": "backup.restore_command:restore",
     "shared": "commands.sharing:shared",
     "sieve": "commands.sieve:sieve",
     "stats": "commands.connections:stats",

@@ -19,6 +19,11 @@ VAULT_PREFIX: Final = "certificates/"
 """The prefix of the keys of these objects."""
 
 
+def make_vault_ring(salt_key: bytes) -> KeyRing:
+    """Return the key of these objects, derived from the secret of a database."""
+    return KeyRing([digest(salt_key, b"keys of certificates", "sha256")])
+
+
 class PrivateKeyVault:
     """Stores encrypted objects, each with a few texts by name."""
 
@@ -49,5 +54,5 @@ class PrivateKeyVault:
 
     async def _load_key_ring(self) -> KeyRing:
         if self._ring is None:
-            self._ring = KeyRing([digest(await self._accounts.read_salt_key(), b"keys of certificates", "sha256")])
+            self._ring = make_vault_ring(await self._accounts.read_salt_key())
         return self._ring

@@ -7,6 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.python.threadpool import ThreadPool
 
 from sora import aio
+from sora.disk.root_access import FileOwner, act_as
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -15,7 +16,9 @@ P = ParamSpec("P")
 class FileThreads:
     """At most `count` threads, which end with `stop` or with the reactor."""
 
-    def __init__(self, reactor: Any, count: int, name: str) -> None:
+    def __init__(self, reactor: Any, count: int, name: str, owner: FileOwner | None = None) -> None:
+        """With an `owner`, the threads of root have the file permissions of that account."""
+        self._owner = owner
         self._reactor = reactor
         self._count = count
         self._name = name
@@ -28,6 +31,8 @@ class FileThreads:
             self._pool = ThreadPool(0, self._count, self._name)
             self._pool.start()
             self._trigger = self._reactor.addSystemEventTrigger("during", "shutdown", self._stop_pool)
+        if self._owner is not None:
+            function = act_as(self._owner)(function)
         return aio.run_in_thread(self._reactor, self._pool, function, *args, **kwargs)
 
     def stop(self) -> None:

@@ -26,6 +26,7 @@ from sora.core.errors import ObjectStoreUnavailable, SoraError, StorageFull
 from sora.disk.file_threads import FileThreads
 from sora.disk.file_writing import inherit_owner, make_folders, sync_path
 from sora.disk.labels import DirectoryLabels
+from sora.disk.root_access import FileOwner
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -66,12 +67,13 @@ class DirectoryObjectStore:
     journal.
     """
 
-    def __init__(self, path: Path, *, reactor: Any, threads: int = 5) -> None:
+    def __init__(self, path: Path, *, reactor: Any, threads: int = 5, owner: FileOwner | None = None) -> None:
+        """With an `owner`, root reads and writes with the file permissions of that account."""
         self._objects = path / _OBJECTS
         self._temporary_folder = path / _TEMPORARY
         self._labels = DirectoryLabels(path / _LABELS)
         self._reactor = reactor
-        self._threads = FileThreads(reactor, threads, "objects")
+        self._threads = FileThreads(reactor, threads, "objects", owner)
         self._writers_max = max(threads - 1, 1)
         self._writers = 0
         self._known_folders: set[str] = set()

@@ -4,7 +4,6 @@ The owner of a directory can replace any entry in it by a link. So root follows 
 (`open_folder_safely`), or uses the rights of that owner instead of its own (`act_as`).
 """
 
-import ctypes
 import errno
 import os
 import secrets
@@ -156,6 +155,9 @@ def find_directory_owner(path: Path) -> FileOwner | None:
 @contextmanager
 def act_as(owner: FileOwner) -> Iterator[None]:
     """Give this thread of root the file permissions of another account while the context lasts (setfsuid(2))."""
+    # Only commands of root need this module.
+    import ctypes
+
     library = ctypes.CDLL(None)
     library.setfsgid(owner.gid)
     library.setfsuid(owner.uid)

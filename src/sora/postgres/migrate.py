@@ -30,7 +30,7 @@ _LOCK_WAIT: Final = "1s"
 """The time after which a delta stops waiting for its locks and is tried again, so that no other statement waits."""
 _LOCK_TRIES: Final = 30
 
-_CREATE: Final = """
+CREATE_VERSIONS: Final = """
 CREATE TABLE IF NOT EXISTS schema_version (
     version         integer PRIMARY KEY,
     compat_version  integer NOT NULL,
@@ -127,7 +127,7 @@ async def _migrate_connection(
     await connection.query("SET lock_timeout = 0")
     ((known,),) = await connection.query(_KNOWN)
     if not known:
-        await connection.query(_CREATE + definitions.CREATE)
+        await connection.query(CREATE_VERSIONS + definitions.CREATE)
     rows = await connection.query(_APPLIED)
     applied = {int(version) for version, _ in rows}
     needed = max((int(compat) for _, compat in rows), default=0)

@@ -147,6 +147,7 @@ class EmbeddedPostgres:
 
     async def _start_or_adopt(self) -> EmbeddedAddress:
         self._state.mkdir(mode=0o755, parents=True, exist_ok=True)
+        homes.refuse_foreign_entries(self._state)
         if self._is_serving:
             await self._lock.acquire(self._reactor)
         elif (

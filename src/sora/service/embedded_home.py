@@ -21,6 +21,7 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.errors import ConfigurationInvalid
+from sora.disk.root_access import refuse_foreign_links, write_file_safely
 from sora.service import embedded_cluster as cluster
 
 OUTSIDE_DIRECTORIES: Final = ("/var/lib", "/var/local", "/srv")
@@ -72,7 +73,7 @@ class SystemAccount:
     def take_ownership(self, path: Path) -> None:
         """Give a file that we have just made to the account."""
         if self.uid >= 0:
-            os.chown(path, self.uid, self.gid)
+            os.lchown(path, self.uid, self.gid)
 
     def can_reach(self, *paths: Path) -> bool:
         """Return whether the account can read and enter (or execute) all these paths."""
@@ -185,6 +186,22 @@ def find_home(state: Path) -> Path | None:
     return pointed if pointed.is_dir() else None
 
 
+def refuse_foreign_entries(state: Path) -> None:
+    """Raise an error if we are root, and the owner of a state directory could lead us out of it.
+
+    Raises `OSError` for a link of that account, and `ConfigurationInvalid` if it names a directory that is not its own.
+    """
+    if os.geteuid() != 0:
+        return
+    refuse_foreign_links(state)
+    home, pointer = find_home(state), state / _POINTER_FILE
+    if home is None:
+        return
+    if pointer.exists() and pointer.stat().st_uid not in (0, home.stat().st_uid):
+        raise ConfigurationInvalid([f"{pointer} and {home}, which it names, belong to different accounts"])
+    refuse_foreign_links(home, home / "data", home / "run")
+
+
 def make_home(state: Path, account: SystemAccount) -> Path:
     """Return the home directory, made if necessary. Raises `ConfigurationInvalid` with the remedy."""
     pointer = state / _POINTER_FILE
@@ -235,12 +252,7 @@ def _open_pointed_home(state: Path, pointer: Path, account: SystemAccount) -> Pa
 
 def _write_path(path: Path, named: Path) -> None:
     """Write a path into a file atomically."""
-    draft = path.with_name(f"{path.name}.new")
-    with draft.open("w", encoding="utf-8") as file:
-        file.write(f"{named}\n")
-        file.flush()
-        os.fsync(file.fileno())
-    draft.replace(path)
+    write_file_safely(path.parent.resolve() / path.name, f"{named}\n".encode(), 0o644)
 
 
 def _explain_unreachable(path: Path, account: SystemAccount) -> str:

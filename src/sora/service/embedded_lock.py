@@ -22,6 +22,10 @@ _POLL_INTERVAL: Final = 0.05
 T = TypeVar("T")
 
 
+class StateInUse(ConfigurationInvalid):
+    """Another process serves the state directory."""
+
+
 class StateLock:
     """The right to run the embedded PostgreSQL of a state directory."""
 
@@ -41,7 +45,7 @@ class StateLock:
         while not self.try_acquire():
             pid, _, doing = (self._state / LOCK_FILE).read_text("ascii", "replace").strip().partition(" ")
             if doing not in (ENDING, COMMAND) or reactor.seconds() >= deadline:
-                raise ConfigurationInvalid([f"process {pid} serves the state directory {self._state} already"])
+                raise StateInUse([f"process {pid} serves the state directory {self._state} already"])
             await sleep(reactor, _POLL_INTERVAL)
 
     async def acquire_or_find(self, reactor: Any, find_other: Callable[[], T | None]) -> T | None:
@@ -81,11 +85,15 @@ class StateLock:
             self._file = None
 
 
+def _open_without_link(path: str, flags: int) -> int:
+    return os.open(path, flags | os.O_NOFOLLOW, 0o666)
+
+
 def open_lock_file(path: Path) -> IO[str]:
     """Open a file to be locked. One that root creates gets the directory's owner, who can then lock it too."""
     new = not path.exists()
     try:
-        opened = open(path, "a+", encoding="ascii")  # noqa: SIM115  held while we run
+        opened = open(path, "a+", encoding="ascii", opener=_open_without_link)  # noqa: SIM115  held while we run
     except PermissionError:
         # The file belongs to root, but the directory is ours: replace the file if no process holds it.
         with open(path, encoding="ascii") as former:

@@ -4,7 +4,6 @@ The server uses it, and `sora-admin` through `administration`. Without `[databas
 directory is started or taken over. Without `[s3]`, bodies are stored in a directory there.
 """
 
-import os
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from pathlib import Path
@@ -282,38 +281,6 @@ def open_stored_objects(configuration: Configuration, reactor: Any, closers: Clo
 def open_objects(configuration: Configuration, reactor: Any, closers: Closers) -> PackStore:
     """Open the object store, with decryption if keys are configured."""
     return read_bodies_in(open_stored_objects(configuration, reactor, closers), configuration, reactor)
-
-
-def open_object_place(
-    configuration: Configuration, destination: str, reactor: Any, closers: Closers, *, create: bool
-) -> ObjectStore:
-    """Open a directory or `s3://BUCKET/PREFIX` for backups. Raises `ConfigurationInvalid`.
-
-    A bucket uses the access data of [backup.s3], or else of [s3]. `create`: create a missing directory.
-    """
-    if not destination.startswith("s3://"):
-        path = Path(destination).absolute()
-        try:
-            if create:
-                # Backups contain the mail and the password hashes of all accounts.
-                path.mkdir(mode=0o700, parents=True, exist_ok=True)
-            os.listdir(path)
-        except OSError as error:
-            raise ConfigurationInvalid([f"{path}: {error.strerror}"]) from None
-        directory = DirectoryObjectStore(path, reactor=reactor)
-        closers.append(directory.close)
-        return directory
-    section = configuration.backup.s3 or configuration.s3
-    if section is None:
-        raise ConfigurationInvalid([f"{destination}: set [backup.s3], which says how to reach the object store"])
-    bucket, _, prefix = destination.removeprefix("s3://").partition("/")
-    prefix = f"{prefix.rstrip('/')}/" if prefix else ""
-    settings = attrs.evolve(make_s3_settings(section), bucket=bucket, prefix=prefix)
-    if complaints := settings.find_complaints():
-        raise ConfigurationInvalid([f"{destination}: {complaint}" for complaint in complaints])
-    bucket_store = _open_s3(settings, reactor)
-    closers.append(bucket_store.close)
-    return bucket_store
 
 
 def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Any) -> PackStore:

@@ -40,6 +40,8 @@ class AccountRestoreResult:
     messages: int = 0
     present: int = 0
     """Messages that the account still has."""
+    suspended: bool = False
+    """Whether the account was created as suspended, because it was suspended or deleted in the backup."""
     problems: list[str] = attrs.Factory(list)
 
 
@@ -124,11 +126,17 @@ class AccountRestore:
             if account.status is AccountStatus.DELETED:
                 raise BackupFailed(
                     f"{former.address} is deleted, but still complete here: sora-admin accounts restore --email "
-                    f"{former.address} brings it back"
+                    f"{former.address} brings it back; after `accounts delete --purge`, wait for the next clean-up"
                 ) from None
             return account
         result.created = True
         account = await self._target.accounts.read_account(former.address)
+        if former.status is not AccountStatus.ACTIVE:
+            await self._target.accounts.set_status(account.id, AccountStatus.SUSPENDED)
+            result.suspended = True
+        if former.held_since is not None:
+            await self._target.recoveries.set_hold(account.id, former.held_for or "")
+        ends = {row.id: row.expires_at for row in await self._source.credentials.list_credentials(former.id)}
         for alias in former.aliases:
             try:
                 await self._target.accounts.add_alias(account.id, alias)
@@ -140,7 +148,8 @@ class AccountRestore:
                     name: getattr(credential, name)
                     for name in ("hash", "scram", "kind", "name", "protocols", "networks")
                 }
-                await self._target.credentials.add(account.id, NewCredential(**values), count_max=_MANY)
+                new = NewCredential(**values, expires_at=ends.get(credential.id))
+                await self._target.credentials.add(account.id, new, count_max=_MANY)
         return account
 
     async def _restore_scripts(self, former: AccountRow, account: AccountRow) -> None:

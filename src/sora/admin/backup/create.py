@@ -1,32 +1,39 @@
-"""Makes a backup: copies the objects, dumps the database, and copies the objects that were added meanwhile.
+"""Makes a backup: dumps the database, and then copies the objects to which the dump refers.
 
-This order makes the backup complete while mail arrives. Objects never change. An object that the dump refers to either
-existed during the first copying, or is copied after the dump. The server deletes an object at the earliest
-`cleanup.generation` after the last reference to it, so that the short second copying still finds all of them.
+The server deletes an object at the earliest `cleanup.generation` after the last reference to it. If the copying takes
+longer and objects are gone, the database is dumped again; only what the next dump still needs is really missing.
 """
 
 import io
-from collections.abc import AsyncIterator, Callable
+import zlib
+from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager
-from datetime import datetime
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
-from twisted.internet.defer import CancelledError
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
 from sora import aio
-from sora.admin.backup.database_dump import DumpReader, read_facts
-from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository, read_chunk
+from sora.admin.backup.database_dump import DumpReader, read_facts, read_history
+from sora.admin.backup.expiry import expire_backups
+from sora.admin.backup.inventory import (
+    COPIES_AT_ONCE,
+    MISSING,
+    ContentDamage,
+    DumpInventory,
+    ObjectCopier,
+    read_inventory,
+)
+from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository, list_all_objects, read_chunk
 from sora.admin.terminal import print_note
-from sora.mail import catalogue
+from sora.core.errors import StorageFull
 from sora.postgres.settings import DatabaseSettings
-from sora.service.embedded_binaries import PostgresBinaries
 from sora.store.leases import LeaseStore
 from sora.store.objects import ObjectStore
 
-_PAGE: Final = 1000
-_AT_ONCE: Final = 4
+T = TypeVar("T")
+
 _ATTEMPTS: Final = 3
 _LEASE: Final = "backup"
 _LEASE_SECONDS: Final = 60.0
@@ -34,104 +41,179 @@ _LEASE_SECONDS: Final = 60.0
 
 @attrs.frozen(kw_only=True)
 class BackupSource:
-    """The database and the objects to back up."""
+    """The database, the objects and the files to back up."""
 
     database: DatabaseSettings
     objects: ObjectStore
     """The object store without decryption: objects are copied as they are stored."""
-    find_tools: Callable[[int], PostgresBinaries]
-    """Finds pg_dump for a major version of PostgreSQL."""
-    generation: float
-    """Seconds for which the server keeps objects without references."""
+    sealing_keys: Sequence[bytes] = attrs.field(default=(), repr=False)
+    files: bytes | None = attrs.field(default=None, repr=False)
+    """The configuration and the keys of the host, encoded."""
+    lacks_files: bool = False
+    """Whether some of these could not be read."""
+
+
+@attrs.define
+class BackupOutcome:
+    """A backup that was stored, and what is wrong with it or with the server."""
+
+    backup: Backup
+    lost: list[ContentDamage]
+    """Bodies that the backup lacks."""
+    only_in_backup: list[ContentDamage]
+    """Bodies that are missing or damaged on the server, and that the backup has from an earlier run."""
+    deleted: int = 0
+    """The number of older backups that were deleted."""
+    warnings: list[str] = attrs.Factory(list)
 
 
 class BackupRun:
     """Makes one backup. `show` is called with the name of the step and the number of copied objects or octets."""
 
     def __init__(
-        self, source: BackupSource, repository: BackupRepository, reactor: Any, show: Callable[[str, int], None]
+        self,
+        source: BackupSource,
+        repository: BackupRepository,
+        reactor: Any,
+        show: Callable[[str, int], None],
+        *,
+        keep: float | None = None,
+        verify_days: int = 1,
     ) -> None:
+        """`keep` is in seconds; None keeps all backups. Each reused object is read on one of `verify_days` days."""
         self._source = source
         self._repository = repository
         self._reactor = reactor
         self._show = show
-        self._stored: dict[str, int] = {}
-        self._listed: dict[str, int] = {}
+        self._keep = keep
+        self._verify_days = verify_days
+        self._verified: dict[str, int] = {}
+        """The sizes of the objects that are right in the repository."""
 
-    async def run(self) -> Backup:
-        """Make the backup and return it. Raises `BackupFailed` and the errors of both object stores."""
-        self._stored = await self._repository.list_objects()
-        await self._copy_objects()
+    async def run(self) -> BackupOutcome:
+        """Make the backup, and delete old ones if nothing is wrong. Raises `BackupFailed` and the stores' errors."""
+        await self._check_database()
+        deleted = 0
+        try:
+            outcome = await self._make_backup()
+        except StorageFull:
+            if self._keep is None:
+                raise
+            now = (await self._run(read_facts, self._source.database)).now
+            deleted = (await expire_backups(self._repository, now, self._keep)).backups
+            self._verified.clear()
+            outcome = await self._make_backup()
+        outcome.deleted = deleted
+        if self._keep is not None and not (outcome.lost or outcome.only_in_backup or self._source.lacks_files):
+            expired = await expire_backups(self._repository, outcome.backup.moment, self._keep)
+            outcome.deleted += expired.backups
+            outcome.warnings += expired.warnings
+        return outcome
+
+    async def _check_database(self) -> None:
+        """Raise `BackupFailed` if the latest backup in the place is of another database."""
+        own = (await self._run(read_history, self._source.database)).database
+        for backup in reversed((await self._repository.list_backups()).backups):
+            try:
+                database = backup.database or (await read_inventory(self._repository, backup)).database
+            except BackupFailed:
+                continue
+            if database != own:
+                raise BackupFailed(
+                    f"this place has the backups of another database, the last one {backup.name}: if this server "
+                    "replaces that one, run `sora-admin restore` first; otherwise choose another place"
+                )
+            return
+
+    async def _make_backup(self) -> BackupOutcome:
+        listing = await self._repository.list_backups()
+        names = {backup.name for backup in listing.backups} | {backup.name for backup in listing.unreadable}
+        known: set[str] = set()
         for _ in range(_ATTEMPTS):
-            facts = await self._run(read_facts, self._source.database)
-            if not facts.is_sora:
-                raise BackupFailed("the database has no tables of sora")
-            dump, size = await self._dump_database(facts.major, facts.schema)
-            await self._copy_objects()
-            if await self._seconds_since(facts.now) < self._source.generation:
+            backup, inventory = await self._dump_database(names)
+            lost, only_in_backup = await self._copy_objects(inventory, backup.moment.toordinal())
+            gone = {damage.content.key for damage in (*lost, *only_in_backup) if damage.kind == MISSING}
+            if gone <= known:
                 break
-        else:
-            raise BackupFailed(
-                "the server may have deleted objects before they were copied: set cleanup.generation to a longer time"
-            )
-        backup = Backup(
-            moment=facts.now,
-            schema=facts.schema,
-            needs_version=facts.needs_version,
-            dump=dump,
-            object_list=await self._write_object_list(),
-            objects=len(self._listed),
-            size=size + sum(self._listed.values()),
+            known |= gone
+        files = self._source.files
+        backup = attrs.evolve(
+            backup,
+            object_list=await self._write_object_list(inventory),
+            objects=len(inventory.objects),
+            size=backup.size + sum(self._verified.get(key, 0) for key in inventory.objects),
+            files=None if files is None else await self._repository.write_chunk(files),
+            lost=len(lost),
         )
         await self._repository.add_backup(backup)
-        return backup
+        warnings = [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
+        return BackupOutcome(backup, lost, only_in_backup, warnings=warnings)
 
-    async def _seconds_since(self, moment: datetime) -> float:
-        """Return the seconds since a moment, according to the clock of the database."""
-        now = (await self._run(read_facts, self._source.database)).now
-        return float((now - moment).total_seconds())
-
-    def _run(self, function: Callable[..., Any], *arguments: Any) -> Any:
+    def _run(self, function: Callable[..., T], *arguments: Any) -> "Deferred[T]":
         return aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *arguments)
 
     # ------------------------------------------------------------ the database
 
-    async def _dump_database(self, major: int, schema: str) -> tuple[tuple[str, ...], int]:
-        """Store a dump of the database; returns the names of its chunks and its size in octets."""
-        tools = self._source.find_tools(major)
-        reader = DumpReader(tools, self._source.database, schema)
-        chunks, size = [], 0
+    async def _dump_database(self, used_names: set[str]) -> tuple[Backup, DumpInventory]:
+        """Store a dump of the database; returns a backup without objects, and what the dump refers to."""
+        while True:
+            facts = await self._run(read_facts, self._source.database)
+            backup = Backup(
+                moment=facts.now, schema=facts.schema, needs_version=0, dump=(), object_list=(), objects=0, size=0
+            )
+            # Backups are named by their second, and none may replace another.
+            if backup.name not in used_names:
+                break
+            await aio.sleep(self._reactor, 1 - facts.now.microsecond / 1e6)
+        reader = await self._run(DumpReader, self._source.database)
+        inventory, chunks, size = DumpInventory(), [], 0
         try:
             while chunk := await self._run(reader.read):
+                inventory.add_chunk(chunk)
                 chunks.append(await self._repository.write_chunk(chunk))
                 size += len(chunk)
                 self._show("octets of the database", size)
         finally:
             reader.stop()
-        return tuple(chunks), size
+        described = attrs.evolve(
+            backup, dump=tuple(chunks), size=size, needs_version=inventory.needs_version, database=inventory.database
+        )
+        return described, inventory
 
     # ------------------------------------------------------------ objects
 
-    async def _copy_objects(self) -> None:
-        """Copy all objects that the repository lacks, except the catalogue, which the server can write again."""
-        after = ""
-        while page := await self._source.objects.list_keys(after=after, limit=_PAGE):
-            after = page[-1][0]
-            objects = {key: size for key, size, _ in page if not key.startswith(catalogue.PREFIX)}
-            missing = [key for key, size in objects.items() if self._stored.get(key) != size]
-            await aio.run_for_each(missing, self._copy_object, concurrency=_AT_ONCE)
-            self._listed |= {key: size for key, size in objects.items() if key in self._stored}
-            self._show("objects", len(self._listed))
+    async def _copy_objects(
+        self, inventory: DumpInventory, day: int
+    ) -> tuple[list[ContentDamage], list[ContentDamage]]:
+        """Bring the objects of a dump into the repository; returns what it lacks, and what only the server lacks."""
+        copier = ObjectCopier(inventory, self._source.sealing_keys, self._reactor)
+        source, target = self._source.objects, self._repository.objects
+        listed = {key: size async for key, size in list_all_objects(source) if key in inventory.objects}
+        if self._verify_days > 1:
+            async for key, size in list_all_objects(target):
+                if listed.get(key) == size and (zlib.crc32(key.encode()) + day) % self._verify_days:
+                    self._verified[key] = size
+        lost: list[ContentDamage] = []
+        only_in_backup: list[ContentDamage] = []
 
-    async def _copy_object(self, key: str) -> None:
-        data = await self._source.objects.get(key)
-        # An object that was deleted after it was listed had no references any more.
-        if data is not None:
-            await self._repository.write_object(key, data)
-            self._stored[key] = len(data)
+        async def copy(key: str) -> None:
+            damages: list[ContentDamage] = []
+            if key not in self._verified:
+                copied = await copier.copy_object(key, source, target)
+                damages = [damage for damage in copied.damages if damage.content.is_required]
+                lost.extend(damages)
+                if not damages:
+                    self._verified[key] = len(copied.data or b"")
+                self._show("objects", len(self._verified))
+            if not damages and listed.get(key) != self._verified[key]:
+                on_server = await copier.read_object(source, key)
+                only_in_backup.extend(damage for damage in on_server.damages if damage.content.is_required)
 
-    async def _write_object_list(self) -> tuple[str, ...]:
-        lines = io.BytesIO("".join(f"{key}\n" for key in sorted(self._listed)).encode())
+        await aio.run_for_each(list(inventory.objects), copy, concurrency=COPIES_AT_ONCE)
+        return lost, only_in_backup
+
+    async def _write_object_list(self, inventory: DumpInventory) -> tuple[str, ...]:
+        lines = io.BytesIO("".join(f"{key}\n" for key in sorted(inventory.objects)).encode())
         return tuple(
             [await self._repository.write_chunk(chunk) for chunk in iter(lambda: read_chunk(lines.readline), b"")]
         )

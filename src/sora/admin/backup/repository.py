@@ -2,7 +2,8 @@
 
     format                 JSON: version of this layout, and which key encrypts the rest
     backups/MOMENT         JSON: one backup (`Backup`); written last, so that an interrupted backup does not exist
-    chunks/hh/HASH         a part of a database dump or of a list of objects, compressed, named by its content
+    chunks/hh/HASH         a part of a dump, a list of objects or the host's files; compressed, named by its content
+    spare-backups/…, spare-chunks/…    second copies, because one lost file of these would cost a whole backup
     objects/KEY            an object of the object store, as it is stored there
 
 The content of a dump determines where it is split (`read_chunk`). So after a small change of the database, nearly all
@@ -11,18 +12,22 @@ chunks are the same as before, and are not stored again.
 
 import hashlib
 import json
+import re
 import zlib
-from collections.abc import AsyncIterator, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
+from contextlib import suppress
 from datetime import UTC, datetime
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import attrs
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.core.errors import Corrupt, SoraError
-from sora.s3.seal import CHUNK, TAG, KeyRing, SealedObjectStore, compute_sealed_size
+from sora.core.errors import Corrupt, ObjectStoreUnavailable, SoraError
+from sora.s3.seal import CHUNK, TAG, KeyRing, SealedObjectStore, compute_sealed_size, open_sealed_object
 from sora.store.objects import ObjectStore
+
+T = TypeVar("T")
 
 LAYOUT: Final = 1
 CHUNK_MIN: Final = 262_144
@@ -33,6 +38,10 @@ _FORMAT: Final = "format"
 _BACKUPS: Final = "backups/"
 _CHUNKS: Final = "chunks/"
 _OBJECTS: Final = "objects/"
+_SPARE: Final = "spare-"
+_CHUNK_NAME: Final = re.compile(r"[0-9a-f]{64}")
+_INFLATED_MAX: Final = 1_073_741_824
+"""Octets of a chunk. PostgreSQL writes no longer line."""
 _NAME: Final = "%Y%m%dT%H%M%SZ"
 _PAGE: Final = 1000
 _COMPRESSION: Final = 3
@@ -60,11 +69,56 @@ class Backup:
     objects: int
     size: int
     """The uncompressed octets of the dump and of all objects."""
+    database: str = ""
+    """The random name of the database; empty in the first backups."""
+    files: str | None = None
+    """The chunk with the configuration and the keys of the host."""
+    lost: int = 0
+    """The number of bodies that neither the server nor an earlier backup had."""
+
+    @property
+    def chunks(self) -> tuple[str, ...]:
+        """All chunks of the backup."""
+        return (*self.dump, *self.object_list, *([self.files] if self.files else []))
 
     @property
     def name(self) -> str:
         """The name of the backup: its moment in UTC."""
         return self.moment.astimezone(UTC).strftime(_NAME)
+
+
+@attrs.frozen
+class UnreadableBackup:
+    """A backup of which no description can be read."""
+
+    name: str
+    reason: str
+    has_other_key: bool
+
+    @property
+    def moment(self) -> datetime | None:
+        """The moment in the name of the backup."""
+        return parse_backup_name(self.name)
+
+
+@attrs.frozen
+class BackupListing:
+    """The backups in a place, the oldest first."""
+
+    backups: list[Backup]
+    unreadable: list[UnreadableBackup]
+
+
+class _OtherKey(Corrupt):
+    """A file was encrypted with another key than `backup.key`."""
+
+
+def parse_backup_name(name: str) -> datetime | None:
+    """Return the moment in the name of a backup; None for another text."""
+    try:
+        return datetime.strptime(name, _NAME).replace(tzinfo=UTC)
+    except ValueError:
+        return None
 
 
 def read_chunk(read_line: Callable[[], bytes]) -> bytes:
@@ -89,149 +143,246 @@ class BackupRepository:
         self._plain = store
         self._reactor = reactor
         self._key = key
-        self._store: ObjectStore = store
-        self._chunks: set[str] | None = None
-        self.written = 0
+        self._ring = KeyRing([key]) if key is not None else None
+        self._store = store if self._ring is None else SealedObjectStore(store, self._ring, reactor=reactor)
+        self.objects = BackedUpObjects(self._store, sealed=key is not None)
+        """The objects of all backups, by their keys in the original object store."""
+        self.damaged_files: dict[str, str] = {}
+        """Why files could not be read that have an undamaged second copy, by their keys."""
+        self._written = 0
+
+    @property
+    def written(self) -> int:
         """The number of octets that were stored since the repository was opened."""
+        return self._written + self.objects.written
+
+    @property
+    def is_encrypted(self) -> bool:
+        """Whether the backups are encrypted."""
+        return self._key is not None
+
+    async def is_empty(self) -> bool:
+        """Tell whether the place has no data. Web consoles store a folder as an empty object."""
+        async for key, size in list_all_objects(self._plain):
+            if size or (key and not key.endswith("/")):
+                return False
+        return True
 
     async def open(self, *, create: bool = False) -> None:
-        """Check the layout and the key; `create` starts an empty repository. Raises `BackupFailed`."""
+        """Check the layout and the key; `create` starts or repairs a repository. Raises `BackupFailed`."""
         fingerprint = hashlib.blake2b(b"sora backup", digest_size=8, key=self._key).hexdigest() if self._key else None
+        wanted = json.dumps({"version": LAYOUT, "key": fingerprint}).encode()
         data = await self._plain.get(_FORMAT)
-        if data is None:
-            if not create:
-                raise BackupFailed("there is no backup in this place")
-            if await self._plain.list_keys(limit=1):
-                raise BackupFailed("this place has other data: choose an empty one for backups")
-            text = json.dumps({"version": LAYOUT, "key": fingerprint})
-            await self._plain.put(_FORMAT, text.encode())
-        else:
-            self._check_format(data, fingerprint)
-        if self._key is not None:
-            self._store = SealedObjectStore(self._plain, KeyRing([self._key]), reactor=self._reactor)
+        if data == wanted:
+            return
+        if (await self.list_backups()).backups:
+            self.damaged_files[_FORMAT] = "is missing or damaged"
+        elif data is not None:
+            raise BackupFailed(_explain_format(data, fingerprint))
+        elif not await self.is_empty():
+            raise BackupFailed(
+                "this place has other data: choose an empty one for backups"
+                if create
+                else "no backup in this place can be read: check the place and backup.key"
+            )
+        elif not create:
+            raise BackupFailed("there is no backup in this place")
+        if create:
+            await self._plain.put(_FORMAT, wanted)
 
-    def _check_format(self, data: bytes, fingerprint: str | None) -> None:
-        found = _parse_json(data, _FORMAT)
-        if found.get("version") != LAYOUT:
-            raise BackupFailed(f"the backups have layout {found.get('version')}, and this program knows {LAYOUT}")
-        expected = found.get("key")
-        if expected is not None and fingerprint is None:
-            raise BackupFailed("the backups are encrypted: set backup.key to their key")
-        if expected is None and fingerprint is not None:
-            raise BackupFailed("the backups in this place are not encrypted: choose another place, or unset backup.key")
-        if expected != fingerprint:
-            raise BackupFailed("the backups were encrypted with another key than backup.key")
+    async def _read_file(self, key: str) -> bytes:
+        """Return the decrypted content of a file. Raises `Corrupt`, and the errors of the store."""
+        try:
+            data = await self._plain.get(key)
+        except ObjectStoreUnavailable as error:
+            # This raises again if the whole place is away, and not only one file is unreadable.
+            await self._plain.get(_FORMAT)
+            raise Corrupt(f"cannot be read: {error}") from None
+        if data is None:
+            raise Corrupt("is missing")
+        if self._ring is None:
+            return data
+        try:
+            opened = await self._run(open_sealed_object, self._ring, key, data)
+        except ObjectStoreUnavailable:
+            raise _OtherKey("was encrypted with another key than backup.key") from None
+        except Corrupt:
+            opened = None
+        if opened is None:
+            raise Corrupt("is damaged")
+        return bytes(opened)
+
+    async def _read_either(self, key: str, read: Callable[[str], Awaitable[T]]) -> T:
+        """Read a file or else its second copy. Raises `Corrupt` with the reason for the first one."""
+        try:
+            return await read(key)
+        except Corrupt as error:
+            try:
+                found = await read(_SPARE + key)
+            except Corrupt:
+                raise error from None
+            self.damaged_files[key] = str(error)
+            return found
+
+    def _run(self, function: Callable[..., T], *arguments: Any) -> "Deferred[T]":
+        return aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *arguments)
 
     # ------------------------------------------------------------ backups
 
-    async def list_backups(self) -> list[Backup]:
-        """Return all complete backups, the oldest first."""
-        return [await self._read_backup(key) async for key, _ in _list_all(self._plain, _BACKUPS)]
+    async def list_backups(self) -> BackupListing:
+        """Return all backups that were finished."""
+        keys = {
+            key.removeprefix(_SPARE)
+            for prefix in (_BACKUPS, _SPARE + _BACKUPS)
+            async for key, _ in list_all_objects(self._plain, prefix)
+        }
+        listing = BackupListing([], [])
+        for key in sorted(keys):
+            name = key.removeprefix(_BACKUPS)
+            try:
+                if parse_backup_name(name) is not None:
+                    listing.backups.append(await self._read_either(key, self._read_backup))
+            except Corrupt as error:
+                listing.unreadable.append(UnreadableBackup(name, f"{key} {error}", isinstance(error, _OtherKey)))
+        return listing
 
     async def _read_backup(self, key: str) -> Backup:
-        data = await self._store.get(key)
-        if data is None:
-            raise BackupFailed(f"{key} has disappeared")
-        values = _parse_json(data, key)
+        data = await self._read_file(key)
         try:
+            values = json.loads(data)
+            # The first backups have neither a digest nor the name of their database.
+            if ("digest" in values or "database" in values) and values.pop("digest") != _hash_description(values):
+                raise ValueError(key)
             values |= {name: tuple(values[name]) for name in ("dump", "object_list")}
-            return Backup(**values | {"moment": datetime.fromisoformat(values["moment"])})
-        except (KeyError, TypeError, ValueError) as error:
-            raise BackupFailed(f"{key} is damaged: {error}") from None
+            backup = Backup(**values | {"moment": datetime.fromisoformat(values["moment"])})
+            numbers = (backup.needs_version, backup.objects, backup.size, backup.lost)
+            if not (all(map(_CHUNK_NAME.fullmatch, backup.chunks)) and all(isinstance(one, int) for one in numbers)):
+                raise ValueError(key)
+            if backup.moment.tzinfo is None or not key.endswith(backup.name):
+                raise ValueError(key)
+        except (AttributeError, KeyError, OverflowError, RecursionError, TypeError, ValueError):
+            raise Corrupt("is damaged") from None
+        return backup
 
     async def add_backup(self, backup: Backup) -> None:
         """Store the description of a backup whose chunks and objects are stored already."""
         values = attrs.asdict(backup) | {"moment": backup.moment.isoformat()}
-        await self._store.put(_BACKUPS + backup.name, json.dumps(values).encode())
+        data = json.dumps(values | {"digest": _hash_description(values)}).encode()
+        for prefix in ("", _SPARE):
+            await self._store.put(prefix + _BACKUPS + backup.name, data)
 
-    async def remove_backups(self, unwanted: Collection[Backup]) -> int:
-        """Delete backups, and the chunks and objects that no other backup has; returns the number of deleted keys."""
-        names = {backup.name for backup in unwanted}
-        kept = [backup for backup in await self.list_backups() if backup.name not in names]
-        needed = {_chunk_key(name) for backup in kept for name in (*backup.dump, *backup.object_list)}
-        # Most lists of objects share most of their chunks.
-        for chunk in {name for backup in kept for name in backup.object_list}:
-            needed.update(_OBJECTS + key for key in (await self.read_chunk(chunk)).decode().splitlines())
-        await self._plain.delete([_BACKUPS + name for name in names])
+    async def find_damaged_copies(self, backup: Backup) -> None:
+        """Read both copies of a backup's description and chunks, and add damaged ones to `damaged_files`."""
+        # The first backups have no second copies.
+        for prefix in ("", _SPARE) if backup.database else ("",):
+            for key in (_BACKUPS + backup.name, *map(_make_chunk_key, backup.chunks)):
+                try:
+                    await (self._read_backup if key.startswith(_BACKUPS) else self._read_chunk_file)(prefix + key)
+                except Corrupt as error:
+                    self.damaged_files[prefix + key] = str(error)
+
+    async def remove_descriptions(self, names: Collection[str]) -> None:
+        """Delete backups, but not their data."""
+        await self._plain.delete([prefix + _BACKUPS + name for name in names for prefix in (_SPARE, "")])
+
+    async def remove_unused(self, chunks: Iterable[str], objects: Collection[str], *, only_own: bool) -> int:
+        """Delete all chunks and objects except the given ones; returns the number of deleted files.
+
+        `only_own`: keep files that were encrypted with another key.
+        """
+        needed = {_make_chunk_key(name) for name in chunks}
         deleted = 0
-        for prefix in (_CHUNKS, _OBJECTS):
-            unused = [key async for key, _ in _list_all(self._plain, prefix) if key not in needed]
+        for prefix in (_CHUNKS, _SPARE + _CHUNKS, _OBJECTS):
+            unused = [
+                key
+                async for key, _ in list_all_objects(self._plain, prefix)
+                if key.removeprefix(_SPARE) not in needed
+                and not (prefix == _OBJECTS and key.removeprefix(_OBJECTS) in objects)
+                and not (only_own and await self._has_other_key(key))
+            ]
             for start in range(0, len(unused), _PAGE):
                 await self._plain.delete(unused[start : start + _PAGE])
             deleted += len(unused)
-        self._chunks = None
         return deleted
+
+    async def _has_other_key(self, key: str) -> bool:
+        try:
+            await self._read_file(key)
+        except Corrupt as error:
+            return isinstance(error, _OtherKey)
+        return False
 
     # ------------------------------------------------------------ chunks
 
     async def write_chunk(self, data: bytes) -> str:
-        """Store a chunk, unless it exists already, and return its name."""
-        if self._chunks is None:
-            self._chunks = {key async for key, _ in _list_all(self._plain, _CHUNKS)}
-        name = hashlib.blake2b(data, digest_size=32, key=self._key or b"").hexdigest()
-        key = _chunk_key(name)
-        if key not in self._chunks:
-            packed = await self._run(zlib.compress, data, _COMPRESSION)
-            await self._store.put(key, packed)
-            self._chunks.add(key)
-            self.written += len(packed)
+        """Store a chunk and return its name. Copies that exist already are read, and replaced if they are damaged."""
+        name, packed = self._name_chunk(data), b""
+        for key in (_make_chunk_key(name), _SPARE + _make_chunk_key(name)):
+            try:
+                await self._read_chunk_file(key)
+            except Corrupt:
+                packed = packed or await self._run(zlib.compress, data, _COMPRESSION)
+                await self._store.put(key, packed)
+                self._written += len(packed)
         return name
 
     async def read_chunk(self, name: str) -> bytes:
-        """Return a chunk. Raises `BackupFailed` if it is missing or damaged."""
+        """Return a chunk. Raises `BackupFailed` if both copies are missing or damaged."""
         try:
-            packed = await self._store.get(_chunk_key(name))
-            data = None if packed is None else await self._run(zlib.decompress, packed)
-        except (Corrupt, zlib.error) as error:
-            raise BackupFailed(f"part {name} of the backup is damaged: {error}") from None
-        if data is None:
-            raise BackupFailed(f"part {name} of the backup is missing")
-        if hashlib.blake2b(data, digest_size=32, key=self._key or b"").hexdigest() != name:
-            raise BackupFailed(f"part {name} of the backup is damaged")
-        return data
+            return await self._read_either(_make_chunk_key(name), self._read_chunk_file)
+        except Corrupt as error:
+            raise BackupFailed(f"part {name} of the backup {error}") from None
 
-    def _run(self, function: Callable[..., bytes], *arguments: Any) -> "Deferred[bytes]":
-        return aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *arguments)
+    async def _read_chunk_file(self, key: str) -> bytes:
+        return await self._run(self._unpack_chunk, key, await self._read_file(key))
 
-    # ------------------------------------------------------------ objects
+    def _unpack_chunk(self, key: str, packed: bytes) -> bytes:
+        with suppress(zlib.error):
+            data = zlib.decompressobj().decompress(packed, _INFLATED_MAX)
+            if key.endswith(self._name_chunk(data)):
+                return data
+        raise Corrupt("is damaged")
 
-    @property
-    def objects(self) -> "BackedUpObjects":
-        """The objects of all backups, by their keys in the original object store."""
-        return BackedUpObjects(self._store, sealed=self._key is not None)
-
-    async def list_objects(self) -> dict[str, int]:
-        """Return the keys and sizes of all stored objects."""
-        start = len(_OBJECTS)
-        sealed = self._key is not None
-        return {key[start:]: _clear_size(size, sealed) async for key, size in _list_all(self._plain, _OBJECTS)}
-
-    async def write_object(self, key: str, data: bytes) -> None:
-        """Store an object under its key in the original object store."""
-        await self._store.put(_OBJECTS + key, data)
-        self.written += len(data)
-
-    async def read_object_list(self, backup: Backup) -> AsyncIterator[str]:
-        """Yield the keys of a backup's objects, ascending."""
-        for name in backup.object_list:
-            for line in (await self.read_chunk(name)).decode().splitlines():
-                yield line
+    def _name_chunk(self, data: bytes) -> str:
+        return hashlib.blake2b(data, digest_size=32, key=self._key or b"").hexdigest()
 
 
 class BackedUpObjects:
-    """Implements `store.objects.ObjectStore` for the objects in a repository, read-only."""
+    """Implements `store.objects.ObjectStore` for the objects in a repository."""
 
     def __init__(self, store: ObjectStore, *, sealed: bool) -> None:
         self._store = store
         self._is_sealed = sealed
+        self.written = 0
+        """The number of octets that were stored."""
 
     def get(self, key: str) -> "Deferred[bytes | None]":
         """Return an object, or None if it does not exist."""
         return self._store.get(_OBJECTS + key)
 
-    def get_range(self, key: str, start: int, length: int) -> "Deferred[bytes | None]":
-        """Return part of an object, which may be shorter at the end; None if the object does not exist."""
-        return self._store.get_range(_OBJECTS + key, start, length)
+    @aio.returns_deferred
+    async def get_range(self, key: str, start: int, length: int) -> bytes | None:
+        """Return part of an object, which may be shorter at the end; None if the object does not exist.
+
+        Blocks that cannot be decrypted are returned as zeros, so that the other bodies in a pack can be read.
+        """
+        try:
+            return await self._store.get_range(_OBJECTS + key, start, length)
+        except Corrupt:
+            parts = []
+        end = min(start + length, await self.read_size(key) or 0)
+        while start < end:
+            size = min(CHUNK - start % CHUNK, end - start)
+            try:
+                parts.append(await self._store.get_range(_OBJECTS + key, start, size) or b"")
+            except Corrupt:
+                parts.append(bytes(size))
+            start += size
+        return b"".join(parts)
+
+    async def salvage(self, key: str) -> bytes:
+        """Return a damaged object with zeros in the place of the blocks that cannot be decrypted."""
+        return await self.get_range(key, 0, max(await self.read_size(key) or 0, 0)) or b""
 
     @aio.returns_deferred
     async def read_size(self, key: str) -> int | None:
@@ -251,26 +402,35 @@ class BackedUpObjects:
         page = await self._store.list_keys(prefix=_OBJECTS + prefix, after=after and _OBJECTS + after, limit=limit)
         return [(key[start:], _clear_size(size, self._is_sealed), time) for key, size, time in page]
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
-        """Raise `TypeError`, because backups are read-only."""
-        raise TypeError("a backup is not changed")
+    @aio.returns_deferred
+    async def put(self, key: str, data: bytes, label: str = "") -> None:
+        """Store an object without its label."""
+        await self._store.put(_OBJECTS + key, data)
+        self.written += len(data)
 
     def delete(self, keys: Iterable[str]) -> "Deferred[None]":
-        """Raise `TypeError`, because backups are read-only."""
-        raise TypeError("a backup is not changed")
+        """Raise `TypeError`, because only the repository knows which objects other backups need."""
+        raise TypeError("single objects of a backup are not deleted")
 
 
-async def _list_all(store: ObjectStore, prefix: str) -> AsyncIterator[tuple[str, int]]:
+async def list_all_objects(store: ObjectStore, prefix: str = "") -> AsyncIterator[tuple[str, int]]:
     """Yield keys and stored sizes, ascending by key."""
     after = ""
     while page := await store.list_keys(prefix=prefix, after=after, limit=_PAGE):
         for key, size, _ in page:
             yield key, size
+        # The folder of a web console has the empty key.
+        if page[-1][0] == after:
+            return
         after = page[-1][0]
 
 
-def _chunk_key(name: str) -> str:
+def _make_chunk_key(name: str) -> str:
     return f"{_CHUNKS}{name[:2]}/{name}"
+
+
+def _hash_description(values: dict[str, Any]) -> str:
+    return hashlib.blake2b(json.dumps(values, sort_keys=True).encode(), digest_size=16).hexdigest()
 
 
 def _clear_size(size: int, sealed: bool) -> int:
@@ -281,11 +441,18 @@ def _clear_size(size: int, sealed: bool) -> int:
     return octets - -(-octets // (CHUNK + TAG)) * TAG
 
 
-def _parse_json(data: bytes, key: str) -> dict[str, Any]:
+def _explain_format(data: bytes, fingerprint: str | None) -> str:
+    """Return why a place with another file `format` cannot be used."""
     try:
-        values = json.loads(data)
-    except ValueError:
-        values = None
-    if not isinstance(values, dict):
-        raise BackupFailed(f"{key} is damaged, or was not written by sora")
-    return values
+        found = json.loads(data)
+    except (ValueError, RecursionError):
+        found = None
+    if not isinstance(found, dict):
+        return f"{_FORMAT} is damaged, or was not written by sora"
+    if found.get("version") != LAYOUT:
+        return f"the backups have layout {found.get('version')}, and this program knows {LAYOUT}"
+    if fingerprint is None:
+        return "the backups are encrypted: set backup.key to their key"
+    if found.get("key") is None:
+        return "the backups in this place are not encrypted: choose another place, or unset backup.key"
+    return "the backups were encrypted with another key than backup.key"

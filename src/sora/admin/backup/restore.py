@@ -6,7 +6,7 @@ A check restores the database into a temporary server only.
 import os
 import pwd
 from collections.abc import Sequence
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 
@@ -15,9 +15,11 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult
-from sora.admin.backup.database_dump import DatabaseFacts, read_facts
-from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
-from sora.admin.backup.scratch import Show, load_backup, open_scratch_store, use_schema
+from sora.admin.backup.database_dump import DatabaseFacts, find_messages, read_facts
+from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
+from sora.admin.backup.place import open_mail_objects
+from sora.admin.backup.repository import BackupFailed, BackupRepository, list_all_objects
+from sora.admin.backup.scratch import ReadableBackup, Show, load_backup, open_scratch_store
 from sora.admin.bulk_run import open_bulk_run
 from sora.admin.invocation import CommandStorage
 from sora.admin.mail_files.reading import examine_all
@@ -28,26 +30,14 @@ from sora.core.config.storage import EmbeddedSection
 from sora.core.processors import count_usable_processors
 from sora.mail.append import DescribedBody
 from sora.mail.body_reader import CachedBodyReader
-from sora.mail.storage_check import StorageCheck
 from sora.postgres.migrate import load_deltas
 from sora.postgres.settings import DatabaseSettings
-from sora.service.embedded_binaries import PostgresBinaries, find_client_programs
-from sora.service.storage import (
-    Closers,
-    check_and_migrate,
-    find_or_start_database,
-    mark_state,
-    open_stored_objects,
-    read_bodies_in,
-)
-from sora.store.interfaces import MailStore
+from sora.service.embedded_lock import StateInUse
+from sora.service.storage import Closers, check_and_migrate, find_or_start_database, mark_state, read_bodies_in
+from sora.store.objects import ObjectStore
 
-_PAGE: Final = 1000
-_AT_ONCE: Final = 4
 _UNUSED_LOOKS: Final = 20
 _UNUSED_INTERVAL: Final = 0.1
-_EXPECTED_FINDINGS: Final = frozenset({"object-orphan", "staged-late"})
-"""Findings that are normal in a backup: objects of other backups, and bodies that still waited for their upload."""
 
 
 @attrs.frozen
@@ -60,13 +50,65 @@ class BackupCheckResult:
     findings: list[str]
 
 
-def choose_backup(backups: Sequence[Backup], at: datetime | None) -> Backup:
-    """Return the latest backup, or the latest one before a moment. Raises `BackupFailed` if there is none."""
-    found = [backup for backup in backups if at is None or backup.moment <= at]
-    if found:
-        return found[-1]
-    first = f": the first one is of {backups[0].moment:%Y-%m-%d %H:%M:%S %Z}" if backups else ""
-    raise BackupFailed(f"there is no backup of that time{first}" if backups else "no backup is complete")
+@attrs.frozen
+class ChosenBackup:
+    """The latest backup that can be restored."""
+
+    source: ReadableBackup
+    skipped: list[str]
+    """Why later backups cannot be restored."""
+    warnings: list[str]
+
+
+@attrs.frozen
+class RestoreResult:
+    """What a restore could not bring back, one line for each loss, and warnings."""
+
+    losses: list[str]
+    warnings: list[str]
+
+
+async def choose_backup(repository: BackupRepository, at: datetime | None) -> ChosenBackup:
+    """Return the latest backup whose database can be read, until a second. Raises `BackupFailed` if there is none."""
+    listing = await repository.list_backups()
+    # Lists show whole seconds.
+    wanted = [backup for backup in listing.backups if at is None or backup.moment.replace(microsecond=0) <= at]
+    failures = {
+        backup.name: backup.reason
+        for backup in listing.unreadable
+        if not backup.has_other_key and (at is None or (backup.moment or at) <= at)
+    }
+    for backup in reversed(wanted):
+        try:
+            inventory = await read_inventory(repository, backup)
+        except BackupFailed as error:
+            failures[backup.name] = str(error)
+            continue
+        if inventory.version > load_deltas()[-1].version:
+            raise BackupFailed("the backup was made by a newer version of sora: install that version first")
+        later = {name: reason for name, reason in sorted(failures.items()) if name > backup.name}
+        others = {one.name: one.reason for one in listing.unreadable if one.name not in later}
+        return ChosenBackup(ReadableBackup(repository, backup, inventory), _explain(later), _explain(others))
+    if listing.backups and not wanted and not failures:
+        first = listing.backups[0].moment
+        raise BackupFailed(f"there is no backup of that time: the first one is of {first:%Y-%m-%d %H:%M:%S %Z}")
+    failures |= {backup.name: backup.reason for backup in listing.unreadable}
+    raise BackupFailed("; ".join(["no backup is complete", *_explain(failures)]))
+
+
+def _explain(failures: dict[str, str]) -> list[str]:
+    return [f"backup {name} cannot be restored: {reason}" for name, reason in failures.items()]
+
+
+async def report_damages(damages: Sequence[ContentDamage], database: DatabaseSettings, reactor: Any) -> list[str]:
+    """Return a line for each damage, with the messages in a database that it affects."""
+    bodies = [damage.content.body for damage in damages if damage.content.body is not None]
+    messages = await aio.run_in_thread(reactor, reactor.getThreadPool(), find_messages, database, bodies)
+    places: dict[int | None, list[str]] = {}
+    for message in messages:
+        places.setdefault(message.body, []).append(f"; {message.account}, {message.mailbox}, UID {message.uid}")
+    ordered = sorted(damages, key=lambda damage: damage.content.body or 0)
+    return [str(damage) + "".join(places.get(damage.content.body, ())) for damage in ordered]
 
 
 def make_state_directory(section: EmbeddedSection) -> None:
@@ -93,39 +135,53 @@ def make_state_directory(section: EmbeddedSection) -> None:
 class RestoreRun:
     """Restores a backup. `show` is called with the name of the step and the amount that is done."""
 
-    def __init__(
-        self, configuration: Configuration, repository: BackupRepository, backup: Backup, reactor: Any, show: Show
-    ) -> None:
+    def __init__(self, configuration: Configuration, chosen: ChosenBackup, reactor: Any, show: Show) -> None:
         self._configuration = configuration
-        self._repository = repository
-        self._backup = backup
+        self._chosen = chosen
+        self._source = chosen.source
+        self._repository = chosen.source.repository
         self._reactor = reactor
         self._show = show
 
-    async def restore_everything(self, closers: Closers, *, replace: bool) -> None:
-        """Restore the database and missing objects. No server may be running.
+    async def restore_everything(self, closers: Closers, *, replace: bool) -> RestoreResult:
+        """Restore the database, and the objects that are missing or damaged. No server may be running.
 
         `replace` allows replacing a database that has accounts. Raises `BackupFailed`; the database is then unchanged.
         """
-        newest = load_deltas()[-1].version
-        if self._backup.needs_version > newest:
-            raise BackupFailed("the backup was made by a newer version of sora: install that version first")
-        if self._configuration.database is None or self._configuration.s3 is None:
-            make_state_directory(self._configuration.embedded)
-        database = await find_or_start_database(self._configuration, self._reactor, closers, serving=True)
-        facts = await self._wait_until_unused(database)
+        configuration = self._configuration
+        configuration.require_references("database")
+        if configuration.database is None or configuration.s3 is None:
+            make_state_directory(configuration.embedded)
+        try:
+            database = await find_or_start_database(configuration, self._reactor, closers, serving=True)
+        except StateInUse as error:
+            raise StateInUse([f"{error}: stop the server first, with `systemctl stop sora`"]) from None
+        self._check_target(await self._wait_until_unused(database), replace=replace)
+        mark_state(configuration)
+        damages = await self._verify_objects(open_mail_objects(configuration, self._reactor, closers))
+        warnings = await load_backup(self._source, database, self._reactor, self._show)
+        await check_and_migrate(configuration, database, self._reactor)
+        losses = await report_damages(damages, database, self._reactor)
+        copies = [
+            f"{key} {reason}; the restore did without it" for key, reason in self._repository.damaged_files.items()
+        ]
+        return RestoreResult([*self._chosen.skipped, *losses], [*self._chosen.warnings, *copies, *warnings])
+
+    async def restore_bodies(self, closers: Closers) -> RestoreResult:
+        """Copy back the objects that are missing or damaged in the object store. The server may be running."""
+        damages = await self._verify_objects(open_mail_objects(self._configuration, self._reactor, closers))
+        return RestoreResult([*self._chosen.skipped, *map(str, damages)], self._chosen.warnings)
+
+    def _check_target(self, facts: DatabaseFacts, *, replace: bool) -> None:
         if facts.connections:
             raise BackupFailed(f"the database has {facts.connections} other connections: stop every sora server first")
         if facts.tables and not facts.is_sora:
             raise BackupFailed(f"the schema {facts.schema!r} of the database has tables of another program")
         if facts.accounts and not replace:
             raise BackupFailed(f"the database has {facts.accounts} accounts: --replace replaces all of them")
-        if facts.schema != self._backup.schema and not facts.tables and self._configuration.database is None:
-            await use_schema(self._configuration.embedded.state, database, self._backup.schema, self._reactor)
-        await self._restore_objects(closers)
-        tools = self._find_tools(facts.major)
-        await load_backup(self._repository, self._backup, database, tools, self._reactor, self._show)
-        await check_and_migrate(self._configuration, database, self._reactor)
+        if facts.accounts and self._chosen.skipped:
+            step = f"--at {self._source.backup.name} replaces the accounts by that earlier backup"
+            raise BackupFailed("; ".join([*self._chosen.skipped, step]))
 
     async def _wait_until_unused(self, database: DatabaseSettings) -> DatabaseFacts:
         """Return the facts about a database. Waits for connections of a server that has just been stopped."""
@@ -136,73 +192,67 @@ class RestoreRun:
             await aio.sleep(self._reactor, _UNUSED_INTERVAL)
         return facts
 
-    async def _restore_objects(self, closers: Closers) -> None:
-        """Copy the objects of the backup that the object store lacks."""
-        mark_state(self._configuration)
-        target = open_stored_objects(self._configuration, self._reactor, closers)
-        present: dict[str, int] = {}
-        after = ""
-        while page := await target.list_keys(after=after, limit=_PAGE):
-            present |= {key: size for key, size, _ in page}
-            after = page[-1][0]
+    async def _verify_objects(self, target: ObjectStore | None) -> list[ContentDamage]:
+        """Return what cannot be read of the backup's objects. With a target, copy them to it first."""
+        self._configuration.require_references("storage")
+        inventory, objects = self._source.inventory, self._repository.objects
+        keys = list(self._configuration.storage.sealing.decode_keys().values())
+        copier = ObjectCopier(inventory, keys, self._reactor)
+        stored = {key async for key, _ in list_all_objects(objects)}
+        damages: list[ContentDamage] = []
         done = 0
 
-        async def copy(key: str) -> None:
+        async def verify(key: str) -> None:
             nonlocal done
-            data = await self._repository.objects.get(key)
-            if data is None:
-                raise BackupFailed(f"the object {key} is missing in the backup")
-            await target.put(key, data)
+            found = await (
+                copier.read_object(objects, key) if target is None else copier.copy_object(key, objects, target)
+            )
+            # The server may have deleted what is not required before the backup could copy it.
+            damages.extend(damage for damage in found.damages if damage.content.is_required or key in stored)
             done += 1
             self._show("objects", done)
 
-        stored = await self._repository.list_objects()
-        keys = [key async for key in self._repository.read_object_list(self._backup)]
-        missing = [key for key in keys if key not in present or present[key] != stored.get(key)]
-        await aio.run_for_each(missing, copy, concurrency=_AT_ONCE)
+        await aio.run_for_each(list(inventory.objects), verify, concurrency=COPIES_AT_ONCE)
+        return damages
 
     async def restore_accounts(self, storage: CommandStorage, addresses: Sequence[str]) -> list[AccountRestoreResult]:
         """Restore what some accounts lack, while the server runs. Raises `BackupFailed`."""
         async with (
-            self._open_scratch_store() as source,
+            open_scratch_store(self._source, self._configuration.embedded, self._reactor, self._show) as (source, _),
             open_bulk_run(storage, self._configuration, self._reactor, processes=count_usable_processors()) as run,
         ):
-            bodies = self._open_bodies(source)
+            objects = read_bodies_in(self._repository.objects, self._configuration, self._reactor)
+            bodies = CachedBodyReader(source.bodies, objects, None, clock=self._reactor, memory_max=0)
 
             def describe(messages: Sequence[bytes]) -> "Deferred[list[DescribedBody]]":
                 return run.workers.run(examine_all, messages)
 
             restore = AccountRestore(source, bodies, storage.store, run.make_appender(), describe, self._show)
             try:
-                return [await restore.run(address) for address in addresses]
+                results = [await restore.run(address) for address in addresses]
             finally:
                 bodies.close()
+        for result in results:
+            result.problems += self._chosen.skipped
+        return results
 
     async def check(self) -> BackupCheckResult:
-        """Restore the database into a temporary server, and read every message of the backup."""
-        async with self._open_scratch_store() as source:
-            objects = read_bodies_in(self._repository.objects, self._configuration, self._reactor)
-            sealed = bool(self._configuration.storage.sealing.keys)
-            check = StorageCheck(source.checks, objects, clock=self._reactor, sealed=sealed, contents=True)
-            findings = []
-            async for finding in check.list_findings():
-                self._show("bodies", check.counted.bodies)
-                if finding.kind not in _EXPECTED_FINDINGS:
-                    findings.append(f"{finding.kind}: {finding.where}: {finding.detail}")
-            accounts = 0
-            after = ""
-            while rows := await source.accounts.list_accounts(after=after):
+        """Do what a restore does, but into a temporary server and without copying objects, and recount everything."""
+        damages = await self._verify_objects(None)
+        await self._repository.find_damaged_copies(self._source.backup)
+        findings = [f"backup-damaged: {text}" for text in self._chosen.skipped]
+        findings += [f"file-damaged: {key} {reason}" for key, reason in self._repository.damaged_files.items()]
+        scratch = open_scratch_store(self._source, self._configuration.embedded, self._reactor, self._show)
+        async with scratch as (store, database):
+            findings += await report_damages(damages, database, self._reactor)
+            among = None
+            while (among := await store.checks.find_next_slice(among)) is not None:
+                for finding in await store.checks.find_contradictions(among):
+                    # A body that still waited for its upload is normal in a backup.
+                    if finding.kind != "staged-late":
+                        findings.append(f"{finding.kind}: {finding.where}: {finding.detail}")
+            accounts, after = 0, ""
+            while rows := await store.accounts.list_accounts(after=after):
                 after = rows[-1].address
                 accounts += len(rows)
-            return BackupCheckResult(self._backup.name, accounts, check.counted.bodies, findings)
-
-    def _open_scratch_store(self) -> AbstractAsyncContextManager[MailStore]:
-        section = self._configuration.embedded
-        return open_scratch_store(self._repository, self._backup, section, self._find_tools, self._reactor, self._show)
-
-    def _open_bodies(self, source: MailStore) -> CachedBodyReader:
-        objects = read_bodies_in(self._repository.objects, self._configuration, self._reactor)
-        return CachedBodyReader(source.bodies, objects, None, clock=self._reactor, memory_max=0)
-
-    def _find_tools(self, major: int) -> PostgresBinaries:
-        return find_client_programs(major, self._configuration.embedded.binaries, "psql")
+        return BackupCheckResult(self._source.backup.name, accounts, self._source.inventory.bodies, findings)

@@ -107,6 +107,24 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         _, inbox = self.wait(self.find("INBOX"))
         self.assertGreater(inbox.uid_next, 100_000)
 
+    def test_account_that_could_not_sign_in_comes_back_suspended(self) -> None:
+        former = self.wait(self.backup.accounts.read_account(ANN)).id
+        for status in (AccountStatus.SUSPENDED, AccountStatus.DELETED):
+            self.wait(self.backup.accounts.set_status(former, status))
+            self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+            self.assertTrue(self.restore().suspended)
+            self.assertIs(self.wait(self.live.accounts.read_account(ANN)).status, AccountStatus.SUSPENDED)
+
+    def test_hold_and_end_of_an_app_password_come_back(self) -> None:
+        former, end = self.wait(self.backup.accounts.read_account(ANN)).id, datetime(2999, 1, 1, tzinfo=UTC)
+        self.wait(self.backup.recoveries.set_hold(former, "case 7"))
+        self.wait(self.backup.credentials.add(former, NewCredential(hash=HASH, name="a", expires_at=end), count_max=9))
+        self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+        self.restore()
+        account = self.wait(self.live.accounts.read_account(ANN))
+        self.assertEqual(account.held_for, "case 7")
+        self.assertIn(end, [row.expires_at for row in self.wait(self.live.credentials.list_credentials(account.id))])
+
     def test_only_deleted_messages_are_added_and_moved_ones_are_not(self) -> None:
         async def change() -> None:
             _, inbox = await self.find("INBOX")

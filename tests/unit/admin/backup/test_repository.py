@@ -59,7 +59,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
 
     async def make(self, repository: BackupRepository, days: int, dump: bytes, objects: dict[str, bytes]) -> Backup:
         for key, data in objects.items():
-            await repository.write_object(key, data)
+            await repository.objects.put(key, data)
         backup = Backup(
             moment=FIRST + timedelta(days=days),
             schema="public",
@@ -68,6 +68,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
             object_list=(await repository.write_chunk("".join(f"{key}\n" for key in objects).encode()),),
             objects=len(objects),
             size=1,
+            database="01",
         )
         await repository.add_backup(backup)
         return backup
@@ -77,35 +78,58 @@ class RepositoryTests(unittest.SynchronousTestCase):
             self.objects.objects.clear()
             written = self.wait(self.make(self.open(key), 0, b"dump\n", {"a/b": b"mail" * 40_000, "c": b""}))
             again = self.open(key, create=False)
-            self.assertEqual(self.wait(again.list_backups()), [written])
+            self.assertEqual(self.wait(again.list_backups()).backups, [written])
             self.assertEqual(self.wait(again.read_chunk(written.dump[0])), b"dump\n")
-            self.assertEqual(self.wait(again.list_objects()), {"a/b": 160_000, "c": 0})
+            self.assertEqual([row[:2] for row in self.wait(again.objects.list_keys())], [("a/b", 160_000), ("c", 0)])
             self.assertEqual(self.wait(again.objects.read_size("a/b")), 160_000)
             self.assertEqual(self.wait(again.objects.get_range("a/b", 100_001, 3)), b"ail")
             clear = [name for name, (data, _) in self.objects.objects.items() if b"mail" in data or b"public" in data]
             self.assertEqual(bool(clear), key is None)
 
-    def test_removing_a_backup_keeps_what_others_need(self) -> None:
-        repository = self.open()
-        old = self.wait(self.make(repository, 0, b"one\n", {"a": b"1", "b": b"2"}))
-        new = self.wait(self.make(repository, 1, b"two\n", {"b": b"2", "c": b"3"}))
-        self.wait(repository.remove_backups([old]))
-        self.assertEqual(self.wait(repository.list_backups()), [new])
-        self.assertEqual(sorted(self.wait(repository.list_objects())), ["b", "c"])
-        self.assertEqual(self.wait(repository.read_chunk(new.dump[0])), b"two\n")
-        error = self.failureResultOf(aio.start(repository.read_chunk(old.dump[0])), BackupFailed)
-        self.assertIn("is missing", str(error.value))
+    def flip(self, prefix: str) -> None:
+        for key, (data, time) in self.objects.objects.items():
+            if key.startswith(prefix):
+                middle = len(data) // 2
+                self.objects.objects[key] = (data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1 :], time)
 
-    def test_a_damaged_chunk_is_noticed(self) -> None:
+    def test_damaged_chunk_is_read_from_its_second_copy_and_written_again(self) -> None:
         for key in (None, KEY):
             self.objects.objects.clear()
             repository = self.open(key)
             name = self.wait(repository.write_chunk(b"dump\n"))
-            [place] = [one for one in self.objects.objects if one.startswith("chunks/")]
-            data, time = self.objects.objects[place]
-            self.objects.objects[place] = (data[:-1] + bytes([data[-1] ^ 1]), time)
+            self.flip("chunks/")
+            self.assertEqual(self.wait(repository.read_chunk(name)), b"dump\n")
+            self.assertEqual(len(repository.damaged_files), 1)
+            self.flip("spare-chunks/")
             error = self.failureResultOf(aio.start(repository.read_chunk(name)), BackupFailed)
             self.assertIn("is damaged", str(error.value))
+            self.wait(repository.write_chunk(b"dump\n"))
+            self.assertEqual(self.wait(repository.read_chunk(name)), b"dump\n")
+
+    def test_damaged_description_hides_no_other_backup(self) -> None:
+        for key in (None, KEY):
+            self.objects.objects.clear()
+            repository = self.open(key)
+            old, new = (self.wait(self.make(repository, day, b"dump\n", {})) for day in (0, 1))
+            self.flip(f"backups/{old.name}")
+            self.assertEqual(self.wait(repository.list_backups()).backups, [old, new])
+            self.flip(f"spare-backups/{old.name}")
+            listing = self.wait(repository.list_backups())
+            self.assertEqual((listing.backups, [one.name for one in listing.unreadable]), ([new], [old.name]))
+
+    def test_lost_format_file_is_written_again(self) -> None:
+        self.wait(self.make(self.open(KEY), 0, b"dump\n", {}))
+        former, _ = self.objects.objects.pop("format")
+        self.assertIn("backup.key", self.refusal(bytes(32)))
+        self.assertEqual(list(self.open(KEY, create=False).damaged_files), ["format"])
+        self.open(KEY)
+        self.assertEqual(self.objects.objects["format"][0], former)
+
+    def test_folders_of_a_web_console_are_no_data(self) -> None:
+        for key in ("", "nightly/"):
+            self.objects.objects = {key: (b"", 0.0)}
+            self.open()
+            self.assertIn("format", self.objects.objects)
 
     def test_a_wrong_place_or_key_is_refused_with_what_to_do(self) -> None:
         self.assertIn("no backup in this place", self.refusal())
@@ -126,5 +150,5 @@ class RepositoryTests(unittest.SynchronousTestCase):
     def test_a_description_that_makes_no_sense_is_named(self) -> None:
         repository = self.open()
         self.wait(self.objects.put("backups/20260501T120000Z", b'{"dump": [], "object_list": []}'))
-        error = self.failureResultOf(aio.start(repository.list_backups()), BackupFailed)
-        self.assertIn("backups/20260501T120000Z is damaged", str(error.value))
+        [unreadable] = self.wait(repository.list_backups()).unreadable
+        self.assertEqual(unreadable.reason, "backups/20260501T120000Z is damaged")

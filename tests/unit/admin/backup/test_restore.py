@@ -8,38 +8,65 @@ from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
 
+import attrs
 from twisted.trial import unittest
 
-from sora.admin.backup.repository import Backup, BackupFailed
-from sora.admin.backup.restore import choose_backup, make_state_directory
+from sora import aio
+from sora.admin.backup import restore
+from sora.admin.backup.repository import BackupFailed, parse_backup_name
+from sora.admin.backup.restore import ChosenBackup, RestoreRun, choose_backup, make_state_directory
+from sora.core.config.model import Configuration
 from sora.core.config.storage import EmbeddedSection
-
-FIRST = datetime(2026, 5, 1, 12, tzinfo=UTC)
-BACKUPS = [
-    Backup(
-        moment=FIRST + timedelta(days=day),
-        schema="public",
-        needs_version=14,
-        dump=(),
-        object_list=(),
-        objects=0,
-        size=0,
-    )
-    for day in range(3)
-]
+from sora.postgres.settings import DatabaseSettings
+from tests.unit.admin.backup.memory_backups import MemoryBackupCase
 
 
-class ChooseBackupTests(unittest.SynchronousTestCase):
-    def test_the_last_backup_until_a_moment_is_chosen(self) -> None:
-        self.assertIs(choose_backup(BACKUPS, None), BACKUPS[2])
-        self.assertIs(choose_backup(BACKUPS, FIRST + timedelta(days=1)), BACKUPS[1])
-        self.assertIs(choose_backup(BACKUPS, FIRST + timedelta(days=1, seconds=-1)), BACKUPS[0])
+class ChooseBackupTests(MemoryBackupCase):
+    def choose(self, at: datetime | None = None) -> ChosenBackup:
+        return self.wait(choose_backup(self.repository, at))
 
-    def test_a_moment_before_all_backups_is_refused_with_the_first_one(self) -> None:
-        with self.assertRaisesRegex(BackupFailed, "the first one is of 2026-05-01 12:00:00 UTC"):
-            choose_backup(BACKUPS, FIRST - timedelta(days=1))
+    def test_moment_in_whole_seconds_selects_the_backup_of_that_second(self) -> None:
+        backups = [self.back_up(day).backup for day in range(3)]
+        shown = backups[1].moment.replace(microsecond=0)
+        self.assertEqual(self.choose().source.backup, backups[2])
+        self.assertEqual(self.choose(shown).source.backup, backups[1])
+        self.assertEqual(self.choose(parse_backup_name(backups[1].name)).source.backup, backups[1])
+        self.assertEqual(self.choose(shown - timedelta(seconds=1)).source.backup, backups[0])
+
+    def test_moment_before_all_backups_is_refused_with_the_first_one(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "no backup is complete"):
-            choose_backup([], None)
+            self.choose()
+        self.back_up(0)
+        with self.assertRaisesRegex(BackupFailed, "the first one is of 2026-05-01 12:00:00 UTC"):
+            self.choose(datetime(2026, 4, 1, tzinfo=UTC))
+
+    def test_backup_without_its_database_is_skipped_and_reported(self) -> None:
+        old = self.back_up(0).backup
+        self.add_body(b"mail")
+        new = self.back_up(1).backup
+        self.remove_files(new.dump[0])
+        chosen = self.choose()
+        self.assertEqual(chosen.source.backup, old)
+        self.assertIn(f"backup {new.name} cannot be restored", chosen.skipped[0])
+        run = RestoreRun(Configuration(), chosen, self.reactor, lambda *_: None)
+        with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
+            run._check_target(attrs.evolve(self.facts, accounts=1), replace=True)
+
+    def test_backup_of_a_newer_schema_is_refused(self) -> None:
+        self.version = 9999
+        self.back_up(0)
+        with self.assertRaisesRegex(BackupFailed, "newer version of sora"):
+            self.choose()
+
+    def test_restore_waits_until_the_connections_of_a_stopped_server_are_gone(self) -> None:
+        self.back_up(0)
+        counts = iter((2, 1, 0, 7))
+        self.patch(restore, "read_facts", lambda _: attrs.evolve(self.facts, connections=next(counts)))
+        run = RestoreRun(Configuration(), self.choose(), self.reactor, lambda *_: None)
+        waiting = aio.start(run._wait_until_unused(DatabaseSettings()))
+        self.assertNoResult(waiting)
+        self.reactor.pump([0.1, 0.1])
+        self.assertEqual(self.successResultOf(waiting).connections, 0)
 
 
 class StateDirectoryTests(unittest.SynchronousTestCase):

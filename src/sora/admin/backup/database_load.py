@@ -1,0 +1,165 @@
+"""Replaces the tables of a database by those of a dump, in one transaction. Everything here blocks.
+
+The tables are created by this program's own deltas, up to the version of the dump. The dump supplies only rows and the
+values of sequences, as data. The functions follow with the next migration.
+"""
+
+import io
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+import psycopg2
+from psycopg2 import sql
+
+from sora.admin.backup.database_dump import connect_to_database
+from sora.admin.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
+from sora.admin.backup.repository import BackupFailed
+from sora.postgres import definitions
+from sora.postgres.migrate import CREATE_VERSIONS, load_deltas
+from sora.postgres.settings import DatabaseSettings
+
+# Objects that belong to an extension are not dropped.
+_DROP_ALL: Final = """
+DO $$
+DECLARE
+    one record;
+BEGIN
+    FOR one IN
+        SELECT 1 AS turn, format('TABLE IF EXISTS %s', c.oid::regclass) AS what, c.oid, 'pg_class'::regclass AS class
+          FROM pg_class AS c WHERE relkind IN ('r', 'p') AND relnamespace = current_schema()::regnamespace
+        UNION ALL
+        SELECT 2, format('SEQUENCE IF EXISTS %s', c.oid::regclass), c.oid, 'pg_class'::regclass
+          FROM pg_class AS c WHERE relkind = 'S' AND relnamespace = current_schema()::regnamespace
+        UNION ALL
+        SELECT 3, format('ROUTINE IF EXISTS %s', p.oid::regprocedure), p.oid, 'pg_proc'::regclass
+          FROM pg_proc AS p WHERE pronamespace = current_schema()::regnamespace
+        UNION ALL
+        SELECT 4, format('TYPE IF EXISTS %s', t.oid::regtype), t.oid, 'pg_type'::regclass
+          FROM pg_type AS t WHERE typtype IN ('e', 'd') AND typnamespace = current_schema()::regnamespace
+        ORDER BY 1
+    LOOP
+        IF NOT EXISTS (SELECT FROM pg_depend AS d
+                        WHERE d.classid = one.class AND d.objid = one.oid AND d.deptype = 'e') THEN
+            EXECUTE 'DROP ' || one.what || ' CASCADE';
+        END IF;
+    END LOOP;
+END $$;
+"""
+_RELATIONS: Final = """
+SELECT relname::text, relkind::text FROM pg_class
+ WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p', 'S') AND relpersistence = 'p'
+"""
+# Pairs of statements for before and after the loading. Rows arrive in any order, and must not fire triggers. Indexes
+# are built faster at the end.
+_SUSPENSIONS: Final = """
+WITH tables AS (
+    SELECT oid, relkind FROM pg_class
+     WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition)
+SELECT 1, format('ALTER TABLE %s DROP CONSTRAINT %I', conrelid::regclass, conname),
+       format('ALTER TABLE %1$s ADD CONSTRAINT %2$I %3$s; COMMENT ON CONSTRAINT %2$I ON %1$s IS %4$L',
+              conrelid::regclass, conname, pg_get_constraintdef(c.oid), obj_description(c.oid, 'pg_constraint'))
+  FROM pg_constraint AS c JOIN tables AS t ON t.oid = conrelid WHERE contype = 'f'
+UNION ALL
+SELECT 2, format('DROP INDEX %s', indexrelid::regclass),
+       format('%s; COMMENT ON INDEX %s IS %L', pg_get_indexdef(indexrelid), indexrelid::regclass,
+              obj_description(indexrelid, 'pg_class'))
+  FROM pg_index JOIN tables AS t ON t.oid = indrelid WHERE t.relkind = 'r' AND NOT indisunique
+UNION ALL
+SELECT 3, format('ALTER TABLE %1$s DISABLE TRIGGER USER; TRUNCATE %1$s', oid::regclass),
+       format('ALTER TABLE %s ENABLE TRIGGER USER', oid::regclass)
+  FROM tables
+ORDER BY 1
+"""
+# No node holds a lease any longer. The object store's catalogue is written again, because it may describe a later state
+# or be lost.
+_END: Final = """
+UPDATE leases SET until = now() WHERE until > now();
+DELETE FROM catalogued;
+"""
+_DAY_SUFFIX: Final = re.compile(r"_[0-9]{8}\Z")
+"""The end of the name of a day's partition, which pg_dump writes as a table."""
+_FUNCTIONS_TABLE: Final = "schema_functions"
+
+
+@contextmanager
+def _explain_errors() -> Iterator[None]:
+    try:
+        yield
+    except psycopg2.Error as error:
+        reason = error.diag.message_primary or str(error).strip()
+        raise BackupFailed(f"the database cannot be loaded, and stays as it was: {reason}") from None
+
+
+class DumpLoader:
+    """Loads one dump. The methods raise `BackupFailed`; the database is then unchanged."""
+
+    def __init__(self, settings: DatabaseSettings) -> None:
+        self._connection: Any = connect_to_database(settings)
+        self._cursor = self._connection.cursor()
+        self._parser = DumpParser()
+        self._kinds: dict[str, str] = {}
+        self._resumptions: list[str] = []
+        self.skipped: set[str] = set()
+        """Tables and sequences in the dump that are not sora's."""
+
+    def create_tables(self, version: int) -> None:
+        """Drop everything, and create the empty tables of a schema version."""
+        run = self._cursor.execute
+        with _explain_errors():
+            run(f"SET client_min_messages = warning; SET lock_timeout = '10s'; {_DROP_ALL}")
+            run(CREATE_VERSIONS + definitions.CREATE)
+            for delta in load_deltas():
+                if delta.version <= version:
+                    run(delta.sql)
+            run(_RELATIONS)
+            self._kinds = dict(self._cursor.fetchall())
+            run(_SUSPENSIONS)
+            for _, before, after in self._cursor.fetchall():
+                run(before)
+                self._resumptions.append(after)
+
+    def write_chunk(self, chunk: bytes) -> None:
+        """Load the next chunk of the dump."""
+        with _explain_errors():
+            for part in self._parser.parse_chunk(chunk):
+                if isinstance(part, DumpedRows):
+                    self._load_rows(part)
+                else:
+                    self._set_sequence(part)
+
+    def _load_rows(self, rows: DumpedRows) -> None:
+        parent = _DAY_SUFFIX.sub("", rows.table)
+        table = parent if self._kinds.get(parent) == "p" else rows.table
+        if self._kinds.get(table) not in ("r", "p"):
+            self.skipped.add(table)
+        elif table != _FUNCTIONS_TABLE:
+            columns = sql.SQL(", ").join(map(sql.Identifier, rows.columns))
+            statement = sql.SQL("COPY {} ({}) FROM STDIN").format(sql.Identifier(table), columns)
+            self._cursor.copy_expert(statement, io.BytesIO(rows.text), size=262_144)
+
+    def _set_sequence(self, sequence: DumpedSequence) -> None:
+        if self._kinds.get(sequence.name) != "S":
+            self.skipped.add(sequence.name)
+            return
+        self._cursor.execute("SELECT setval(%s, %s, %s)", (sequence.name, sequence.value, sequence.is_called))
+
+    def commit(self, *, keeps_numbers: bool) -> None:
+        """Build the indexes, check the references and commit. Without `keeps_numbers`, it looks as after a crash."""
+        with _explain_errors():
+            for statement in (*reversed(self._resumptions), _END):
+                self._cursor.execute(statement)
+            if keeps_numbers:
+                self._cursor.execute("INSERT INTO unbroken DEFAULT VALUES")
+            self._connection.commit()
+        # Statistics only make the first queries faster.
+        with suppress(psycopg2.Error):
+            self._cursor.execute("ANALYZE")
+            self._connection.commit()
+
+    def close(self) -> None:
+        """Close the connection. What was not committed is rolled back."""
+        with suppress(psycopg2.Error):
+            self._connection.cancel()
+        self._connection.close()

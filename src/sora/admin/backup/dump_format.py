@@ -1,0 +1,101 @@
+"""Reads and writes the dump of a database: the rows of its tables and the values of its sequences.
+
+The text has the form in which pg_dump writes these two, and the first backups are whole outputs of pg_dump. Every other
+line is ignored, so nothing in a dump is ever executed.
+"""
+
+import re
+from collections.abc import Iterator, Sequence
+from typing import Final
+
+import attrs
+
+ROWS_END: Final = b"\\.\n"
+_NAME: Final = r'(?:[a-z_][a-z0-9_$]*|"(?:[^"\0]|"")+")'
+_ROWS_START: Final = re.compile(rf"COPY (?:{_NAME}\.)?({_NAME}) \(({_NAME}(?:, {_NAME})*)\) FROM stdin;\n")
+_SEQUENCE: Final = re.compile(rf"SELECT pg_catalog\.setval\('(?:{_NAME}\.)?({_NAME})', (\d{{1,19}}), (true|false)\);\n")
+_ESCAPE: Final = re.compile(rb"\\(.)", re.DOTALL)
+_ESCAPED: Final = {b"b": b"\b", b"f": b"\f", b"n": b"\n", b"r": b"\r", b"t": b"\t", b"v": b"\v"}
+
+
+@attrs.frozen
+class DumpedRows:
+    """Some rows of a table, in the text format of COPY."""
+
+    table: str
+    columns: tuple[str, ...]
+    text: bytes
+
+    def read_values(self, *names: str) -> Iterator[list[str | None]]:
+        """Yield some columns of each row. Raises `ValueError` if a column is missing."""
+        positions = [self.columns.index(name) for name in names]
+        last = max(positions)
+        for line in self.text.split(b"\n")[:-1]:
+            fields = line.split(b"\t", last + 1)
+            if len(fields) <= last:
+                raise ValueError(f"a row of {self.table} is too short")
+            yield [_decode_field(fields[position]) for position in positions]
+
+
+@attrs.frozen
+class DumpedSequence:
+    """The state of a sequence."""
+
+    name: str
+    value: int
+    is_called: bool
+
+
+def _decode_field(field: bytes) -> str | None:
+    if field == b"\\N":
+        return None
+    return _ESCAPE.sub(lambda found: _ESCAPED.get(found[1], found[1]), field).decode()
+
+
+def _quote_name(name: str) -> str:
+    return '"' + name.replace('"', '""') + '"'
+
+
+def _unquote_name(name: str) -> str:
+    return name[1:-1].replace('""', '"') if name.startswith('"') else name
+
+
+def format_rows_start(table: str, columns: Sequence[str]) -> bytes:
+    """Return the line before the rows of a table."""
+    return f"COPY {_quote_name(table)} ({', '.join(map(_quote_name, columns))}) FROM stdin;\n".encode()
+
+
+def format_sequence(sequence: DumpedSequence) -> bytes:
+    """Return the line for a sequence."""
+    is_called = "true" if sequence.is_called else "false"
+    return f"SELECT pg_catalog.setval('{_quote_name(sequence.name)}', {sequence.value}, {is_called});\n".encode()
+
+
+class DumpParser:
+    """Finds rows and sequences in the chunks of a dump, which consist of whole lines."""
+
+    def __init__(self) -> None:
+        self._open_table: DumpedRows | None = None
+
+    def parse_chunk(self, chunk: bytes) -> Iterator[DumpedRows | DumpedSequence]:
+        """Yield the content of the next chunk."""
+        start = 0
+        while start < len(chunk):
+            if self._open_table is None:
+                end = chunk.find(b"\n", start) + 1 or len(chunk)
+                yield from self._parse_line(chunk[start:end].decode("utf-8", "replace"))
+                start = end
+            elif chunk.startswith(ROWS_END, start):
+                self._open_table = None
+                start += len(ROWS_END)
+            else:
+                end = chunk.find(b"\n" + ROWS_END, start) + 1 or len(chunk)
+                yield attrs.evolve(self._open_table, text=chunk[start:end])
+                start = end
+
+    def _parse_line(self, line: str) -> Iterator[DumpedSequence]:
+        if found := _ROWS_START.fullmatch(line):
+            columns = tuple(map(_unquote_name, re.findall(_NAME, found[2])))
+            self._open_table = DumpedRows(_unquote_name(found[1]), columns, b"")
+        elif found := _SEQUENCE.fullmatch(line):
+            yield DumpedSequence(_unquote_name(found[1]), int(found[2]), found[3] == "true")

@@ -1,0 +1,71 @@
+"""Deletes old backups, and the data that no remaining backup needs."""
+
+from datetime import datetime, timedelta
+
+import attrs
+
+from sora.admin.backup.inventory import read_inventory
+from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
+
+
+@attrs.frozen
+class ExpiryResult:
+    """The number of deleted backups, and why data was kept that may be unused."""
+
+    backups: int
+    warnings: list[str]
+
+
+async def expire_backups(repository: BackupRepository, now: datetime, keep: float) -> ExpiryResult:
+    """Delete backups that are older than `keep` seconds.
+
+    The newest backup stays, and so does the newest one that is complete and whose database can be read. Backups with
+    another key are never deleted.
+    """
+    first = now - timedelta(seconds=min(keep, now.timestamp()))
+    listing = await repository.list_backups()
+    protected = {backup.name for backup in listing.backups[-1:]}
+    for backup in reversed(listing.backups):
+        if not backup.lost and await _can_read_dump(repository, backup):
+            protected.add(backup.name)
+            break
+    else:
+        protected = {backup.name for backup in listing.backups}
+    kept = [backup for backup in listing.backups if backup.moment >= first or backup.name in protected]
+    damaged = [backup for backup in listing.unreadable if not backup.has_other_key]
+    old = {backup.name for backup in listing.backups} - {backup.name for backup in kept}
+    old |= {backup.name for backup in damaged if kept and (backup.moment or now) < first}
+    await repository.remove_descriptions(old)
+    try:
+        if unknown := [backup for backup in damaged if backup.name not in old]:
+            raise BackupFailed(unknown[0].reason)
+        objects = await _list_needed_objects(repository, kept)
+    except BackupFailed as error:
+        return ExpiryResult(len(old), [f"unused data stays until a damaged backup has expired: {error}"])
+    chunks = {name for backup in kept for name in backup.chunks}
+    await repository.remove_unused(chunks, objects, only_own=len(damaged) < len(listing.unreadable))
+    return ExpiryResult(len(old), [])
+
+
+async def _can_read_dump(repository: BackupRepository, backup: Backup) -> bool:
+    try:
+        for name in backup.dump:
+            await repository.read_chunk(name)
+    except BackupFailed:
+        return False
+    return True
+
+
+async def _list_needed_objects(repository: BackupRepository, backups: list[Backup]) -> set[str]:
+    """Return the keys of the objects of some backups. Raises `BackupFailed` if that is unknown for one of them."""
+    needed: set[str] = set()
+    # Most lists of objects share most of their chunks.
+    seen: set[str] = set()
+    for backup in backups:
+        try:
+            for name in set(backup.object_list) - seen:
+                needed.update((await repository.read_chunk(name)).decode().split("\n"))
+                seen.add(name)
+        except BackupFailed:
+            needed.update((await read_inventory(repository, backup)).objects)
+    return needed

@@ -1,0 +1,182 @@
+"""Collects the configuration and the keys of a host for an encrypted backup, and decides where they are restored.
+
+The server's account can write backups, and root restores them. So a backup never chooses where root writes: files are
+installed only as the configuration, below its folder and as DKIM keys, and are never executable.
+"""
+
+import base64
+import json
+import os
+import re
+import tomllib
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+
+from sora.admin.backup.repository import BackupFailed
+from sora.admin.quickstart import spam_filter
+from sora.core.config.kinds import ValueOrigin
+from sora.core.config.location import HOST_FILE
+from sora.core.config.model import Configuration
+from sora.core.encoding import decode_file_text
+from sora.disk.root_access import read_file_safely
+
+SETTINGS_FOLDER: Final = Path("/etc/sora")
+POSTFIX_FILES: Final = (Path("/etc/postfix/main.cf"), Path("/etc/postfix/master.cf"))
+RSPAMD_SETTINGS: Final = Path("/etc/rspamd/local.d")
+FILE_MAX: Final = 16_777_216
+"""The largest file of a host in octets."""
+_FILE_REFERENCE: Final = "file:"
+_POSTFIX_SOCKET: Final = re.compile(r"unix:.*/postfix/sora/lmtp")
+
+
+@attrs.define
+class HostFiles:
+    """The files that a host needs besides its mail."""
+
+    config: Path
+    files: dict[Path, bytes] = attrs.field(factory=dict, repr=False)
+    """The contents by absolute path, also of the configuration."""
+    environment: dict[str, str] = attrs.field(factory=dict, repr=False)
+    """The variables to which the configuration refers."""
+    problems: list[str] = attrs.Factory(list)
+    """Why files are missing without which the service would not be the same."""
+    warnings: list[str] = attrs.Factory(list)
+
+    def encode(self) -> bytes:
+        """Return the form in which a backup stores the files."""
+        files = {str(path): base64.b64encode(data).decode() for path, data in sorted(self.files.items())}
+        return json.dumps({"config": str(self.config), "files": files, "environment": self.environment}).encode()
+
+    @classmethod
+    def decode(cls, data: bytes) -> "HostFiles":
+        """Return the files of a backup. Raises `BackupFailed`."""
+        try:
+            values = json.loads(data)
+            files = {Path(path): base64.b64decode(text) for path, text in values["files"].items()}
+            found = cls(
+                Path(values["config"]), files, {name: str(text) for name, text in values["environment"].items()}
+            )
+        except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
+            raise BackupFailed("the host's files in the backup are malformed") from None
+        for path in files:
+            if path.anchor != "/" or ".." in path.parts or not path.name or not str(path).isprintable():
+                raise BackupFailed(f"the backup has a file with the forbidden name {str(path)!r}")
+        if found.config not in files:
+            raise BackupFailed("the backup lacks the configuration file")
+        return found
+
+    def add_path(self, path: Path, *, is_needed: bool) -> None:
+        """Add a file, or all files below a folder. A path that does not exist is left out."""
+        try:
+            if path.is_dir() and not path.is_symlink():
+                for entry in sorted(path.iterdir()):
+                    self.add_path(entry, is_needed=is_needed)
+            elif path not in self.files and path.exists():
+                self.files[path] = read_file_safely(path, FILE_MAX)[0]
+        except OSError as error:
+            (self.problems if is_needed else self.warnings).append(f"{path} is not in the backup: {error.strerror}")
+
+    def relocate_files(self) -> dict[Path, bytes]:
+        """Return the files by their paths on a new host, without the DKIM keys.
+
+        Files from outside the settings folder go to `restored` in it, and the configuration then names them there.
+        """
+        moved = {
+            path: _relocate_path(path)
+            for path in self.files
+            if path != self.config and path.parent != spam_filter.KEY_FOLDER
+        }
+        try:
+            text = decode_file_text(self.files[self.config])
+            values = list(_list_values(tomllib.loads(text)))
+        except ValueError as error:
+            raise BackupFailed(f"the configuration in the backup cannot be read: {error}") from None
+        for name, value in values:
+            path = _resolve_value(value, self.config)
+            is_folder = name == "global_path" and any(file.is_relative_to(path) for file in moved)
+            if path in moved or is_folder:
+                prefix = _FILE_REFERENCE if value.startswith(_FILE_REFERENCE) else ""
+                new = _relocate_path(path)
+                for quote in "\"'" if f"{prefix}{new}" != value else "":
+                    text = text.replace(f"{quote}{value}{quote}", f"{quote}{prefix}{new}{quote}")
+        return {new: self.files[old] for old, new in moved.items()} | {HOST_FILE: text.encode()}
+
+    def format_environment(self) -> bytes:
+        """Return the variables as systemd's `EnvironmentFile` takes them (systemd.exec(5))."""
+        escaped = {name: re.sub(r'(["\\`$])', r"\\\1", value) for name, value in self.environment.items()}
+        return "".join(f'{name}="{value}"\n' for name, value in escaped.items()).encode()
+
+    def list_dkim_keys(self) -> dict[Path, bytes]:
+        """Return the DKIM keys by their paths."""
+        return {
+            path: data
+            for path, data in self.files.items()
+            if path.parent == spam_filter.KEY_FOLDER and path.suffix == ".key"
+        }
+
+
+def is_beside_postfix(configuration: Configuration) -> bool:
+    """Tell whether a configuration serves the Postfix of its host, as quickstart sets that up."""
+    return any(_POSTFIX_SOCKET.fullmatch(server.addr) for server in configuration.list_started_servers("lmtp"))
+
+
+def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
+    """Return the configuration file, the files and variables that it names, and what quickstart has made."""
+    config = Path(os.path.abspath(config))
+    found = HostFiles(config)
+    found.files[config] = config.read_bytes()
+    named = {Path(os.path.abspath(path)) for path in _list_paths(configuration)}
+    for name, value in _list_values(tomllib.loads(decode_file_text(found.files[config]))):
+        path = _resolve_value(value, config)
+        if value.startswith("env:") and value[4:] in os.environ:
+            found.environment[value[4:]] = os.environ[value[4:]]
+        elif name == "global_path" or value.startswith(_FILE_REFERENCE) or (path in named and not os.path.isdir(path)):
+            found.add_path(path, is_needed=True)
+    if config == HOST_FILE or config.is_relative_to(SETTINGS_FOLDER):
+        for entry in sorted(SETTINGS_FOLDER.iterdir()) if os.access(SETTINGS_FOLDER, os.R_OK) else ():
+            # Only root can read the file with the variables, whose values are known already.
+            if entry.name not in ("environment", "restored"):
+                found.add_path(entry, is_needed=False)
+    if is_beside_postfix(configuration):
+        for path in (*POSTFIX_FILES, RSPAMD_SETTINGS):
+            found.add_path(path, is_needed=False)
+        found.add_path(spam_filter.KEY_FOLDER, is_needed=True)
+    return found
+
+
+def _relocate_path(path: Path) -> Path:
+    return path if path.is_relative_to(SETTINGS_FOLDER) else SETTINGS_FOLDER / "restored" / path.relative_to("/")
+
+
+def _resolve_value(value: str, config: Path) -> Path:
+    """Return the path that a text of the configuration names if it is a path or refers to a file."""
+    try:
+        return Path(os.path.abspath(ValueOrigin(config.parent, {}).resolve_path(value.removeprefix(_FILE_REFERENCE))))
+    except ValueError:
+        return config.parent
+
+
+def _list_values(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+    """Yield all texts in a TOML document, each with the last part of its key."""
+    if isinstance(value, str):
+        yield name, value
+    elif isinstance(value, dict):
+        for key, item in value.items():
+            yield from _list_values(item, key)
+    elif isinstance(value, list):
+        for item in value:
+            yield from _list_values(item, name)
+
+
+def _list_paths(value: Any) -> Iterator[Path]:
+    """Yield all paths in a configuration."""
+    if isinstance(value, Path):
+        yield value
+    elif attrs.has(type(value)):
+        yield from _list_paths([getattr(value, field.name) for field in attrs.fields(type(value))])
+    elif isinstance(value, dict | list | tuple):
+        for item in value.values() if isinstance(value, dict) else value:
+            yield from _list_paths(item)

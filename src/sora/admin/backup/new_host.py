@@ -1,0 +1,172 @@
+"""Brings a lost host back on an empty one: its files, its mail, and the services around it."""
+
+import os
+import re
+import sys
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+import attrs
+
+from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
+from sora.admin.backup.repository import BackupFailed
+from sora.admin.quickstart import host, spam_filter, unit
+from sora.admin.quickstart.files import TextFile, keep_copy
+from sora.admin.quickstart.plan import UNIT_FOLDER
+from sora.admin.quickstart.run import set_up_restored_host
+from sora.admin.quickstart.site import parse_domain
+from sora.admin.terminal import print_text
+from sora.core.config.load import SecretRequirement, parse_configuration
+from sora.core.config.location import HOST_FILE, has_state
+from sora.core.config.model import Configuration
+from sora.disk.root_access import FileOwner, write_file_safely
+
+ENVIRONMENT_FILE: Final = SETTINGS_FOLDER / "environment"
+_DOMAINS_SETTING: Final = re.compile(r"^virtual_mailbox_domains\s*=(.*(?:\n[ \t].*)*)", re.MULTILINE)
+_VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
+_DATA_FOLDER: Final = re.compile(
+    r"/(?:var/lib/sora.*|(?:var/(?:backups|local|mail)|srv|mnt|media)/.+|(?:data|backup).*)"
+)
+"""Folders from which the system executes nothing."""
+
+
+@attrs.frozen
+class NewHost:
+    """The changes that make this host the one in a backup."""
+
+    saved: HostFiles
+    files: dict[Path, bytes] = attrs.field(repr=False)
+    """The configuration and the files that it names, by their paths on this host."""
+    configuration: Configuration
+    """The configuration, without the secrets that are in files."""
+    domains: list[str]
+    """The domains for which Postfix is set up; none if quickstart did not make the host."""
+
+    def find_obstacles(self, *, replace: bool) -> Iterator[str]:
+        """Yield the reasons why root must not make these changes."""
+        if not replace and HOST_FILE.exists() and HOST_FILE.read_bytes() != self.files[HOST_FILE]:
+            yield f"this host has another {HOST_FILE}: --replace replaces its configuration, its keys and its mail"
+        by_hand = "look at it with --files, install it by hand, and restore without --new-host"
+        if self.configuration.embedded.binaries is not None or self.configuration.embedded.account not in (
+            None,
+            "sora",
+        ):
+            yield f"the saved configuration chooses the programs or the account of PostgreSQL: {by_hand}"
+        for path in (self.configuration.embedded.state, self.configuration.storage.objects):
+            if path is not None and not _may_hold_data(path):
+                yield f"the saved configuration keeps data in {path}, which is no empty data folder: {by_hand}"
+        place = self.configuration.backup.place or ""
+        if place.startswith("/") and not _is_data_folder(Path(place)):
+            yield f"the saved configuration keeps backups in {place}, which is no data folder: {by_hand}"
+
+    def format_changes(self) -> Iterator[str]:
+        """Yield a description of the changes, line by line."""
+        for path in sorted([*self.files, *self.saved.list_dkim_keys()]):
+            yield f"{path}: {'replaced' if os.path.lexists(path) else 'new'}"
+        database = self.configuration.database
+        where = self.configuration.embedded.state if database is None else f"the database {database.name}"
+        yield f"accounts and mail: into {where}"
+        if self.domains:
+            yield f"Postfix, Rspamd and the nightly backup: as quickstart sets them up, for {', '.join(self.domains)}"
+
+    def install_files(self) -> Configuration:
+        """Create the server's account, write the files, and return the configuration. Raises `OSError`."""
+        if host.has_systemd() and (UNIT_FOLDER / "sora.service").exists():
+            host.run_program("systemctl", "stop", "sora")
+        if not host.has_account():
+            host.make_account(self.configuration.embedded.state)
+        for path, data in self.files.items():
+            _install_file(path, data, host.find_owner("root", unit.ACCOUNT))
+        if self.saved.environment:
+            _install_file(ENVIRONMENT_FILE, self.saved.format_environment(), FileOwner(0, 0))
+        # The group of Rspamd may not exist yet. With the keys in place, quickstart makes no new ones.
+        for path, data in self.saved.list_dkim_keys().items():
+            _install_file(path, data, FileOwner(0, 0))
+        if (objects := self.configuration.storage.objects) is not None:
+            host.make_folder(objects, owner=unit.ACCOUNT, group=unit.ACCOUNT, mode=0o700)
+        text = self.files[HOST_FILE].decode()
+        installed = parse_configuration(text, HOST_FILE, self.saved.environment, secrets=SecretRequirement.WHEN_NEEDED)
+        return installed.with_state_directory(None, HOST_FILE)
+
+    def start_services(self) -> None:
+        """Set up and start the server and, if the lost host had them, Postfix and Rspamd."""
+        if not self.domains:
+            self._start_server_alone()
+            return
+        keys = self.saved.list_dkim_keys()
+        wanted = ["postfix"] if not host.has_program("postconf") else []
+        if keys:
+            # Rspamd starts as soon as it is installed, and must find its settings then.
+            for file in spam_filter.make_files():
+                file.write_file()
+            wanted += spam_filter.list_missing_packages()
+        if wanted:
+            host.install_packages(wanted)
+        if keys:
+            host.make_folder(spam_filter.KEY_FOLDER, owner="root", group=spam_filter.GROUP, mode=0o750)
+        for path, data in keys.items():
+            write_file_safely(path, data, 0o640, host.find_owner("root", spam_filter.GROUP))
+        set_up_restored_host(HOST_FILE, self.domains, wants_spam_filter=bool(keys))
+
+    def _start_server_alone(self) -> None:
+        programs = Path(sys.executable).parent
+        text = unit.make_unit(programs=programs, config=HOST_FILE, state=self.configuration.embedded.state)
+        file = TextFile(path=UNIT_FOLDER / "sora.service", text=text)
+        if file.read_present() is None:
+            file.write_file()
+        if not host.has_systemd():
+            print_text(f"start the server with: {' '.join(host.make_server_command(programs, HOST_FILE))}")
+            return
+        host.run_program("systemctl", "daemon-reload")
+        host.start_service("sora", again=True)
+
+
+def plan_new_host(saved: HostFiles) -> NewHost:
+    """Return the changes for the files of a backup. Raises `BackupFailed` and `ConfigurationInvalid`."""
+    files = saved.relocate_files()
+    parsed = parse_configuration(
+        files[HOST_FILE].decode(), HOST_FILE, saved.environment, secrets=SecretRequirement.WHEN_NEEDED
+    )
+    if not all(map(_VARIABLE_NAME.fullmatch, saved.environment)):
+        raise BackupFailed("the backup has an environment variable with a forbidden name")
+    configuration = parsed.with_state_directory(None, HOST_FILE)
+    return NewHost(saved, files, configuration, _list_domains(saved, configuration))
+
+
+def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:
+    """Return the domains of the lost host's Postfix, of its DKIM keys and of its certificate."""
+    if not is_beside_postfix(configuration):
+        return []
+    ordered = configuration.active_letsencrypt
+    names = list(ordered.autoconfig_domains) if ordered is not None else []
+    for setting in _DOMAINS_SETTING.findall(saved.files.get(POSTFIX_FILES[0], b"").decode("utf-8", "replace")):
+        names += re.split(r"[,\s]+", setting)
+    names += [path.name.removesuffix(f".{spam_filter.SELECTOR}.key") for path in saved.list_dkim_keys()]
+    domains = []
+    for name in names:
+        try:
+            if not name.endswith(".key"):
+                domains.append(parse_domain(name))
+        except ValueError:
+            # Postfix also takes the names of lookup tables.
+            continue
+    return list(dict.fromkeys(domains))
+
+
+def _is_data_folder(path: Path) -> bool:
+    """Tell whether a folder can be given to the server's account without giving it power over the host."""
+    return _DATA_FOLDER.fullmatch(str(path)) is not None and ".." not in path.parts
+
+
+def _may_hold_data(path: Path) -> bool:
+    """Tell whether a folder is a data folder without data of other programs."""
+    if not _is_data_folder(path):
+        return False
+    return path == unit.STATE or not path.exists() or has_state(path) or set(os.listdir(path)) <= {"lost+found"}
+
+
+def _install_file(path: Path, data: bytes, owner: FileOwner) -> None:
+    if path.is_file() and not path.is_symlink() and path.read_bytes() != data:
+        print_text(f"what was there is kept in {keep_copy(path)}")
+    write_file_safely(path, data, 0o640, owner)

@@ -1,0 +1,153 @@
+"""Opens the directory or bucket of the backups, and refuses places that are not what the operator means."""
+
+import os
+import re
+from contextlib import suppress
+from pathlib import Path
+from typing import Any, Final
+
+import attrs
+
+from sora.admin.backup.repository import BackupFailed, BackupRepository
+from sora.core.config.model import Configuration
+from sora.core.config.secret import decode_key
+from sora.core.errors import ConfigurationInvalid
+from sora.disk.file_writing import inherit_owner
+from sora.disk.object_store import DirectoryObjectStore
+from sora.disk.root_access import find_directory_owner
+from sora.service.storage import OBJECTS_DIRECTORY, Closers, make_s3_settings, open_stored_objects
+from sora.store.objects import ObjectStore
+
+BUCKET_SCHEME: Final = "s3://"
+FILE_SYSTEM_TABLE: Final = Path("/etc/fstab")
+_REMOTE: Final = re.compile(r"[^/]*:|//|\\\\")
+"""The start of `host:path`, of a URL, or of the name of a network share."""
+
+
+def normalize_place(text: str) -> str:
+    """Return the one spelling of a place. Raises `ConfigurationInvalid` for a form that is not supported."""
+    if text.startswith(BUCKET_SCHEME):
+        return text.rstrip("/")
+    if not text or _REMOTE.match(text):
+        raise ConfigurationInvalid(
+            [f"{text!r} is neither a directory of this host nor s3://BUCKET/PREFIX: mount a directory of another host"]
+        )
+    return os.path.abspath(os.path.expanduser(text))
+
+
+def find_mail_directory(configuration: Configuration) -> Path:
+    """Return the directory of the bodies, which is used without `[s3]`."""
+    return configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
+
+
+def open_mail_objects(configuration: Configuration, reactor: Any, closers: Closers) -> ObjectStore:
+    """Open the server's object store without decoding. Root uses the rights of a directory's owner."""
+    configuration.require_references("s3", "storage")
+    if configuration.s3 is not None:
+        return open_stored_objects(configuration, reactor, closers)
+    return _open_directory(find_mail_directory(configuration), reactor, closers)
+
+
+def _open_directory(path: Path, reactor: Any, closers: Closers) -> ObjectStore:
+    directory = DirectoryObjectStore(path, reactor=reactor, owner=find_directory_owner(path))
+    closers.append(directory.close)
+    return directory
+
+
+def _split_bucket(place: str) -> tuple[str, str]:
+    bucket, _, prefix = place.removeprefix(BUCKET_SCHEME).partition("/")
+    return bucket, f"{prefix}/" if prefix else ""
+
+
+def open_place(configuration: Configuration, place: str, reactor: Any, closers: Closers) -> BackupRepository:
+    """Return the repository in a normalized place, not yet opened. Raises `ConfigurationInvalid`.
+
+    A bucket uses the access data of [backup.s3], or else of [s3].
+    """
+    configuration.require_references("backup")
+    key = decode_key(configuration.backup.key) if configuration.backup.key is not None else None
+    if not place.startswith(BUCKET_SCHEME):
+        try:
+            os.listdir(place)
+        except OSError as error:
+            raise ConfigurationInvalid([f"{place}: {error.strerror}"]) from None
+        return BackupRepository(_open_directory(Path(place), reactor, closers), reactor, key=key)
+    # The S3 client takes as long to import as everything else.
+    from sora.s3.client import S3ObjectStore
+
+    section = configuration.backup.s3 or configuration.s3
+    if section is None:
+        raise ConfigurationInvalid([f"{place}: set [backup.s3], which says how to reach the object store"])
+    bucket, prefix = _split_bucket(place)
+    settings = attrs.evolve(make_s3_settings(section), bucket=bucket, prefix=prefix)
+    if complaints := settings.find_complaints():
+        raise ConfigurationInvalid([f"{place}: {complaint}" for complaint in complaints])
+    store = S3ObjectStore(settings, reactor)
+    closers.append(store.close)
+    return BackupRepository(store, reactor, key=key)
+
+
+def prepare_place(configuration: Configuration, place: str, *, must_exist: bool) -> None:
+    """Check that a place suits new backups, and create its directory. Raises `BackupFailed`, `ConfigurationInvalid`."""
+    if _overlaps_mail(configuration, place):
+        raise ConfigurationInvalid(
+            [f"{place} overlaps the server's own objects, and would be lost with them: choose another place"]
+        )
+    if place.startswith(BUCKET_SCHEME):
+        return
+    path = Path(place)
+    if (mount_point := _find_unmounted(path)) is not None:
+        raise BackupFailed(f"{place} is on {mount_point}, which {FILE_SYSTEM_TABLE} names and which is not mounted")
+    if os.path.lexists(path):
+        return
+    if must_exist:
+        raise explain_emptied_place(place)
+    try:
+        # Backups contain the mail and the password hashes of all accounts.
+        path.mkdir(mode=0o700)
+        descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
+        try:
+            inherit_owner(descriptor, path.parent)
+        finally:
+            os.close(descriptor)
+    except FileNotFoundError:
+        raise ConfigurationInvalid([f"{path.parent} does not exist: mount its disk, or create it"]) from None
+    except OSError as error:
+        raise ConfigurationInvalid([f"{place}: {error.strerror}"]) from None
+
+
+def explain_emptied_place(place: str) -> BackupFailed:
+    """Return the error for a place whose backups are gone."""
+    return BackupFailed(f"{place} had backups and is empty now: mount its disk, or begin again with --new-place")
+
+
+def _overlaps_mail(configuration: Configuration, place: str) -> bool:
+    mail = configuration.s3
+    if not place.startswith(BUCKET_SCHEME):
+        ours, theirs = Path(place).resolve(), find_mail_directory(configuration).resolve()
+        # A repository keeps its files in the folder `objects`, as the state directory does.
+        return mail is None and (ours.is_relative_to(theirs) or theirs.is_relative_to(ours / OBJECTS_DIRECTORY))
+    if mail is None or (configuration.backup.s3 or mail).url != mail.url:
+        return False
+    bucket, prefix = _split_bucket(place)
+    return bucket == mail.bucket and (prefix.startswith(mail.prefix) or mail.prefix.startswith(prefix))
+
+
+def _find_unmounted(path: Path) -> Path | None:
+    """Return a directory above a path on which the system should have mounted a disk, and has not."""
+    with suppress(OSError):
+        # Looking into the directory mounts it if that is done on demand.
+        path.exists()
+        for line in FILE_SYSTEM_TABLE.read_text("utf-8", "replace").splitlines():
+            fields = line.partition("#")[0].split()
+            if len(fields) > 1 and fields[1].startswith("/") and path.resolve().is_relative_to(_unescape(fields[1])):
+                mounted = Path("/proc/self/mounts").read_text("utf-8", "replace").splitlines()
+                if _unescape(fields[1]).resolve() not in {_unescape(mount.split()[1]) for mount in mounted} | {
+                    Path("/")
+                }:
+                    return _unescape(fields[1])
+    return None
+
+
+def _unescape(field: str) -> Path:
+    return Path(field.replace("\\040", " "))

@@ -1,0 +1,362 @@
+"""`sora-admin restore`, which lists, checks and restores backups."""
+
+import os
+import sys
+from collections.abc import Awaitable, Callable
+from datetime import UTC, datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, TypeVar
+
+import attrs
+import click
+
+from sora.admin.backup.command import PLACE, choose_place
+from sora.admin.command_audit import record_command
+from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_error, open_configured, pass_invocation
+from sora.admin.parameters import address_callback, make_callback, parse_moment
+from sora.admin.terminal import (
+    TerminalProgress,
+    TerminalTable,
+    format_octets,
+    json_option,
+    print_json,
+    print_note,
+    print_text,
+)
+from sora.core.errors import ConfigurationInvalid, SoraError
+
+if TYPE_CHECKING:
+    from sora.admin.backup.account_restore import AccountRestoreResult
+    from sora.admin.backup.host_files import HostFiles
+    from sora.admin.backup.new_host import NewHost
+    from sora.admin.backup.repository import Backup, BackupListing, BackupRepository
+    from sora.admin.backup.restore import ChosenBackup, RestoreResult, RestoreRun
+    from sora.core.config.model import Configuration
+    from sora.service.storage import Closers
+
+T = TypeVar("T")
+
+
+def _parse_moment_or_name(text: str) -> datetime:
+    from sora.admin.backup.repository import parse_backup_name
+
+    return parse_backup_name(text) or parse_moment(text)
+
+
+@click.command()
+@click.option("--from", "place", metavar=PLACE, help="Where the backups are. Default: backup.place.")
+@click.option(
+    "--at",
+    callback=make_callback(_parse_moment_or_name),
+    help="Use the last backup until then: 2h (ago), 2026-12-31T08:00 (UTC), or the name of a backup.",
+)
+@click.option(
+    "--key-file",
+    type=click.Path(path_type=Path, exists=True, dir_okay=False),
+    help="The file with the key of the backups. Default: backup.key.",
+)
+@click.option(
+    "--email", "emails", multiple=True, callback=address_callback, help="Only restore this account (repeatable)."
+)
+@click.option("--replace", is_flag=True, help="Replace a database that has accounts.")
+@click.option(
+    "--new-host", is_flag=True, help="Also restore configuration and keys, and set up and start all services."
+)
+@click.option("--yes", "-y", is_flag=True, help="With --new-host: do not ask.")
+@click.option("--bodies", is_flag=True, help="Only copy back bodies that the server lacks or has damaged.")
+@click.option(
+    "--files",
+    type=click.Path(path_type=Path, file_okay=False),
+    help="Only write the configuration and the keys into this new directory.",
+)
+@click.option("--list", "lists", is_flag=True, help="Only list the backups.")
+@click.option("--check", "checks", is_flag=True, help="Only restore into a temporary place, and read every message.")
+@json_option
+@pass_invocation
+def restore(
+    invocation: Invocation,
+    /,
+    *,
+    place: str | None,
+    at: datetime | None,
+    key_file: Path | None,
+    as_json: bool,
+    **mode: Any,
+) -> None:
+    """Restore a backup: everything, or single accounts beside a running server.
+
+    To restore everything, stop the server first. UIDs, flags and passwords are as they were, so that clients download
+    nothing again. With --email, messages are added that the account does not have any more; nothing is removed, and
+    other accounts do not change. Of a damaged backup, all that is left is restored. The exit code is 1 if anything is
+    lost, or if a check finds anything wrong.
+    """
+    chosen = [mode[name] for name in ("emails", "bodies", "files", "lists", "checks")]
+    if sum(map(bool, (*chosen, mode["replace"] or mode["new_host"]))) > 1:
+        raise click.UsageError("choose one of --email, --replace, --new-host, --bodies, --files, --list and --check")
+    request = _RestoreRequest(invocation, place, at, key_file, as_json)
+    if mode["lists"]:
+        _list_backups(request)
+    elif mode["checks"]:
+        _check_backup(request)
+    elif mode["emails"]:
+        _restore_accounts(request, mode["emails"])
+    elif mode["bodies"]:
+        _restore_bodies(request)
+    elif mode["files"]:
+        _extract_files(request, mode["files"])
+    elif mode["new_host"]:
+        _restore_host(request, replace=mode["replace"], asks=not mode["yes"])
+    else:
+        _restore_everything(request, replace=mode["replace"])
+
+
+@attrs.frozen
+class _OpenBackups:
+    """The backups of a request, while the reactor runs."""
+
+    configuration: "Configuration"
+    repository: "BackupRepository"
+    at: datetime | None
+    reactor: Any
+    closers: "Closers"
+    progress: TerminalProgress
+
+    async def choose(self) -> "ChosenBackup":
+        from sora.admin.backup.restore import choose_backup
+
+        return await choose_backup(self.repository, self.at)
+
+    def make_run(self, chosen: "ChosenBackup", configuration: "Configuration | None" = None) -> "RestoreRun":
+        from sora.admin.backup.restore import RestoreRun
+
+        return RestoreRun(configuration or self.configuration, chosen, self.reactor, self.progress.show_step)
+
+    async def read_host_files(self, chosen: "ChosenBackup") -> "HostFiles":
+        from sora.admin.backup.host_files import HostFiles
+        from sora.admin.backup.repository import BackupFailed
+
+        backup = chosen.source.backup
+        if backup.files is None or not self.repository.is_encrypted:
+            raise BackupFailed(
+                f"backup {backup.name} has no configuration, because it is not encrypted or an earlier version made it"
+            )
+        return HostFiles.decode(await self.repository.read_chunk(backup.files))
+
+
+@attrs.frozen
+class _RestoreRequest:
+    """The options that all kinds of restoring share."""
+
+    invocation: Invocation
+    place: str | None
+    at: datetime | None
+    key_file: Path | None
+    as_json: bool
+
+    def run(self, work: Callable[[_OpenBackups], Awaitable[T]]) -> T:
+        """Open the backups, run a function and close everything. An expected error ends the command."""
+        progress = TerminalProgress("restore")
+
+        async def main(reactor: Any) -> T:
+            from sora.admin.backup.place import open_place
+            from sora.service.storage import close_all
+
+            closers: Closers = []
+            try:
+                configuration = self._load_configuration()
+                repository = open_place(
+                    configuration, choose_place(configuration, self.place, "--from"), reactor, closers
+                )
+                await repository.open()
+                return await work(_OpenBackups(configuration, repository, self.at, reactor, closers, progress))
+            finally:
+                progress.clear_line()
+                await close_all(closers)
+
+        self.invocation.load_configuration()
+        return self.invocation.run_coroutine(main)
+
+    def _load_configuration(self) -> "Configuration":
+        from sora.core.config.kinds import ValueOrigin, read_secret
+        from sora.core.config.secret import decode_key
+
+        configuration = self.invocation.load_configuration()
+        if self.key_file is None:
+            return configuration
+        try:
+            key = read_secret(f"file:{self.key_file}", ValueOrigin())
+            decode_key(key)
+        except ValueError as error:
+            raise ConfigurationInvalid([f"{self.key_file}: {error}"]) from None
+        missing = tuple(item for item in configuration.missing_references if item[0] != ("backup", "key"))
+        return attrs.evolve(
+            configuration, backup=attrs.evolve(configuration.backup, key=key), missing_references=missing
+        )
+
+
+def _list_backups(request: _RestoreRequest) -> None:
+    async def work(backups: _OpenBackups) -> "BackupListing":
+        return await backups.repository.list_backups()
+
+    listing = request.run(work)
+    for unreadable in listing.unreadable:
+        print_note(f"warning: backup {unreadable.name} cannot be restored: {unreadable.reason}")
+    if not listing.backups:
+        exit_refused("no backup is complete")
+    if request.as_json:
+        for backup in listing.backups:
+            values = {"backup": backup.name, "moment": backup.moment, "objects": backup.objects, "octets": backup.size}
+            print_json(values | {"bodies_missing": backup.lost})
+        return
+    TerminalTable("backup", "moment (UTC)", "size", right=(2,)).add_rows(
+        (backup.name, f"{backup.moment.astimezone(UTC):%Y-%m-%d %H:%M:%S}", format_octets(backup.size))
+        for backup in listing.backups
+    )
+    for backup in listing.backups:
+        if backup.lost:
+            print_note(f"warning: backup {backup.name} lacks {backup.lost:,} bodies")
+
+
+def _check_backup(request: _RestoreRequest) -> None:
+    async def work(backups: _OpenBackups) -> Any:
+        chosen = await backups.choose()
+        _print_warnings(chosen.warnings)
+        return await backups.make_run(chosen).check()
+
+    result = request.run(work)
+    if request.as_json:
+        print_json(result)
+    else:
+        for finding in result.findings:
+            print_text(finding)
+        end = f"{len(result.findings)} findings" if result.findings else "nothing is wrong"
+        print_text(f"backup {result.backup}: {result.accounts:,} accounts, {result.bodies:,} bodies: {end}")
+    if result.findings:
+        sys.exit(REFUSED)
+
+
+def _restore_accounts(request: _RestoreRequest, emails: tuple[str, ...]) -> None:
+    async def work(backups: _OpenBackups) -> "list[AccountRestoreResult]":
+        chosen = await backups.choose()
+        _print_warnings(chosen.warnings)
+        storage = await open_configured(backups.configuration, backups.reactor)
+        backups.closers.append(storage.close)
+        await record_command(storage.store)
+        return await backups.make_run(chosen).restore_accounts(storage, emails)
+
+    results = request.run(work)
+    for result in results:
+        if request.as_json:
+            print_json(result)
+            continue
+        created = ", which was created again" if result.created else ""
+        suspended = " and is suspended" if result.suspended else ""
+        counts = f"{result.messages:,} messages restored, {result.present:,} present already"
+        print_text(f"{result.account}{created}{suspended}: {counts}")
+        _print_warnings(result.problems)
+    if any(result.problems for result in results):
+        sys.exit(REFUSED)
+
+
+def _restore_bodies(request: _RestoreRequest) -> None:
+    async def work(backups: _OpenBackups) -> "tuple[Backup, RestoreResult]":
+        chosen = await backups.choose()
+        return chosen.source.backup, await backups.make_run(chosen).restore_bodies(backups.closers)
+
+    backup, result = request.run(work)
+    _report_restore(request, backup, result, f"the bodies of backup {backup.name} are restored")
+
+
+def _restore_everything(request: _RestoreRequest, *, replace: bool) -> None:
+    async def work(backups: _OpenBackups) -> "tuple[Backup, RestoreResult]":
+        chosen = await backups.choose()
+        return chosen.source.backup, await backups.make_run(chosen).restore_everything(backups.closers, replace=replace)
+
+    backup, result = request.run(work)
+    _report_restore(request, backup, result, f"backup {backup.name} is restored", ": start the server")
+
+
+def _extract_files(request: _RestoreRequest, folder: Path) -> None:
+    from sora.disk.root_access import write_file_safely
+
+    async def work(backups: _OpenBackups) -> "HostFiles":
+        chosen = await backups.choose()
+        _print_warnings(chosen.warnings + chosen.skipped)
+        return await backups.read_host_files(chosen)
+
+    saved = request.run(work)
+    files = {folder / path.relative_to("/"): data for path, data in saved.files.items()}
+    files |= {folder / "environment": saved.format_environment()} if saved.environment else {}
+    try:
+        folder.mkdir(mode=0o700)
+        for path, data in sorted(files.items()):
+            write_file_safely(path, data, 0o600)
+    except OSError as error:
+        exit_refused(f"{error.filename}: {error.strerror}")
+    for path in sorted(files):
+        if request.as_json:
+            print_json({"file": str(path)})
+        else:
+            print_text(str(path))
+
+
+def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> None:
+    if os.geteuid() != 0:
+        exit_refused("only root sets up a host; --files shows what the backup has")
+    if asks and not sys.stdin.isatty():
+        raise click.UsageError("no terminal to ask on: use --yes, or --files to look first")
+    # Services and their accounts must be able to enter the folders that are made.
+    os.umask(0o022)
+
+    async def work(backups: _OpenBackups) -> "tuple[Backup, RestoreResult, NewHost]":
+        from sora.admin.backup.new_host import plan_new_host
+        from sora.admin.backup.repository import BackupFailed
+
+        chosen = await backups.choose()
+        planned = plan_new_host(await backups.read_host_files(chosen))
+        if obstacles := list(planned.find_obstacles(replace=replace)):
+            raise BackupFailed("; ".join(obstacles))
+        for line in planned.format_changes():
+            print_text(line, err=request.as_json)
+        if asks and not click.confirm(f"Restore backup {chosen.source.backup.name}?", default=True):
+            raise BackupFailed("nothing was changed")
+        run = backups.make_run(chosen, planned.install_files())
+        return chosen.source.backup, await run.restore_everything(backups.closers, replace=replace), planned
+
+    try:
+        backup, result, planned = request.run(work)
+        try:
+            planned.start_services()
+        except BaseException:
+            _print_losses(result)
+            print_note("the mail is restored; when the following is corrected, `sora-admin quickstart` does the rest")
+            raise
+    except SoraError as error:
+        exit_with_error(error)
+    except OSError as error:
+        exit_refused(f"{error.filename}: {error.strerror}")
+    step = ": let the DNS lead to this host, and run `sora-admin doctor`"
+    _report_restore(request, backup, result, f"the host of backup {backup.name} is restored", step)
+
+
+def _print_warnings(warnings: list[str]) -> None:
+    for warning in warnings:
+        print_note(f"warning: {warning}")
+
+
+def _print_losses(result: "RestoreResult") -> None:
+    for loss in result.losses:
+        print_note(f"lost: {loss}")
+
+
+def _report_restore(
+    request: _RestoreRequest, backup: "Backup", result: "RestoreResult", text: str, next_step: str = ""
+) -> None:
+    _print_warnings(result.warnings)
+    if request.as_json:
+        print_json({"backup": backup.name, "moment": backup.moment, "losses": result.losses})
+    else:
+        _print_losses(result)
+        print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
+    if result.losses:
+        sys.exit(REFUSED)

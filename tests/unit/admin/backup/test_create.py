@@ -1,0 +1,162 @@
+"""A backup has what the database needs, never destroys a good copy, and expires others only if nothing is wrong."""
+
+import json
+from typing import Any
+
+import attrs
+
+from sora.admin.backup.create import BackupOutcome
+from sora.admin.backup.inventory import SEALED
+from sora.admin.backup.repository import BackupFailed, BackupRepository
+from sora.core.errors import StorageFull
+from sora.s3.seal import KeyRing, seal_object
+from tests.unit.admin.backup.memory_backups import DAY, KEY, MemoryBackupCase, flip_octet
+
+
+def count_problems(outcome: BackupOutcome) -> tuple[int, int]:
+    """Return the numbers of bodies that the backup lacks, and that only the server lacks."""
+    return len(outcome.lost), len(outcome.only_in_backup)
+
+
+class CreateTests(MemoryBackupCase):
+    def read_copy(self, key: str) -> bytes | None:
+        return self.wait(self.repository.objects.get(key))
+
+    def test_objects_of_the_database_are_copied_and_no_others(self) -> None:
+        key = self.add_body(b"mail")
+        self.wait(self.objects.put("backup/format", b"other"))
+        self.assertEqual(count_problems(self.back_up(0)), (0, 0))
+        self.assertEqual((self.read_copy(key), self.read_copy("backup/format")), (b"mail", None))
+
+    def test_damage_on_the_server_keeps_the_good_copy_and_all_backups(self) -> None:
+        key = self.add_body(b"mail")
+        self.back_up(0)
+        for day, wrong in enumerate((b"ma", b"mail and more", None), 1):
+            self.wait(self.objects.delete([key]) if wrong is None else self.objects.put(key, wrong))
+            self.assertEqual(count_problems(self.back_up(day, keep=1.0)), (0, 1))
+            self.assertEqual(self.read_copy(key), b"mail")
+        self.assertEqual(self.list_days(), [0, 1, 2, 3])
+
+    def test_body_that_is_right_nowhere_is_named_and_nothing_expires(self) -> None:
+        self.back_up(0)
+        missing, altered = self.add_body(b"one"), self.add_body(b"two")
+        self.wait(self.objects.delete([missing]))
+        flip_octet(self.objects, altered, 0)
+        outcome = self.back_up(1, keep=1.0)
+        self.assertEqual({damage.content.key for damage in outcome.lost}, {missing, altered})
+        self.assertEqual((outcome.backup.lost, self.list_days()), (2, [0, 1]))
+
+    def test_body_that_was_deleted_after_the_dump_is_not_missed(self) -> None:
+        key = self.add_body(b"mail")
+        dumps = [self.open_dump()]
+        del self.bodies[key], self.objects.objects[key]
+        dumps.append(self.open_dump())
+        self.open_dump = iter(dumps).__next__  # type: ignore[method-assign]
+        self.assertEqual(count_problems(self.back_up(0)), (0, 0))
+
+    def test_damaged_copy_is_repaired(self) -> None:
+        key = self.add_body(b"mail")
+        self.back_up(0)
+        flip_octet(self.place, f"objects/{key}", -1)
+        self.assertEqual(count_problems(self.back_up(1)), (0, 0))
+        self.assertEqual(self.read_copy(key), b"mail")
+
+    def test_damaged_copy_is_repaired_on_one_of_the_days_of_verification(self) -> None:
+        key = self.add_body(b"mail")
+        self.back_up(0)
+        repairs = 0
+        for day in (1, 2, 3):
+            flip_octet(self.place, f"objects/{key}", -day)
+            damaged = self.place.objects[f"objects/{key}"]
+            self.back_up(day, verify_days=3)
+            repairs += self.place.objects[f"objects/{key}"] != damaged
+        self.assertEqual(repairs, 1)
+
+    def test_pack_is_joined_from_two_damaged_versions(self) -> None:
+        pack = self.add_pack(b"a" * 70_000, b"b" * 70_000, b"c" * 70_000)
+        whole = self.objects.objects[pack][0]
+        self.back_up(0)
+        flip_octet(self.place, f"objects/{pack}", 200)
+        flip_octet(self.objects, pack, 200_000)
+        self.assertEqual(self.back_up(1).lost, [])
+        self.assertEqual(self.read_copy(pack), whole)
+
+    def test_sealed_body_is_verified_with_the_sealing_keys(self) -> None:
+        key = self.add_body(b"mail")
+        self.wait(self.objects.put(key, seal_object(KeyRing([KEY[::-1]]), key, b"mail")))
+        [damage] = self.back_up(0).lost
+        self.assertEqual((damage.kind, "storage.sealing.keys" in damage.reason), (SEALED, True))
+        self.sealing_keys = [KEY, KEY[::-1]]
+        self.assertEqual(count_problems(self.back_up(1)), (0, 0))
+
+    def test_other_database_is_refused(self) -> None:
+        self.back_up(0)
+        before, self.database = dict(self.place.objects), "02"
+        with self.assertRaisesRegex(BackupFailed, "backups of another database"):
+            self.back_up(1, keep=1.0)
+        self.assertEqual(self.place.objects, before)
+
+    def test_expiry_deletes_only_what_no_remaining_backup_needs(self) -> None:
+        first, second = self.add_body(b"one"), self.add_body(b"two")
+        self.back_up(0)
+        del self.bodies[first]
+        self.remove_files(self.back_up(1).backup.object_list[0])
+        del self.bodies[second]
+        self.assertEqual(self.back_up(2, keep=DAY).deleted, 1)
+        self.assertEqual((self.list_days(), self.read_copy(first), self.read_copy(second)), ([1, 2], None, b"two"))
+
+    def test_data_of_an_unreadable_backup_stays_until_it_expires(self) -> None:
+        key = self.add_body(b"mail")
+        name = self.back_up(0).backup.name
+        for prefix in ("backups/", "spare-backups/"):
+            flip_octet(self.place, prefix + name, -5)
+        del self.bodies[key]
+        self.assertIn(name, self.back_up(1, keep=DAY * 2).warnings[0])
+        self.assertEqual(self.read_copy(key), b"mail")
+        self.assertEqual(self.back_up(3, keep=DAY * 2).deleted, 1)
+        self.assertIsNone(self.read_copy(key))
+
+    def test_full_place_loses_old_backups_except_the_last_complete_one(self) -> None:
+        self.back_up(0)
+        self.back_up(1)
+        self.wait(self.objects.delete([self.add_body(b"lost")]))
+        self.back_up(2)
+        self.back_up(3)
+
+        def refuse(*_: Any) -> None:
+            raise StorageFull("full")
+
+        self.patch(self.place, "put", refuse)
+        self.assertRaises(StorageFull, self.back_up, 4)
+        self.assertEqual(self.list_days(), [0, 1, 2, 3])
+        self.assertRaises(StorageFull, self.back_up, 4, keep=1.0)
+        self.assertEqual(self.list_days(), [1, 3])
+
+
+class EncryptedCreateTests(CreateTests):
+    key = KEY
+
+
+class FormerPlaceTests(MemoryBackupCase):
+    """Places with backups that this program and key did not make."""
+
+    def test_place_of_the_first_format_knows_its_database_from_the_dump(self) -> None:
+        backup = self.back_up(0).backup
+        values = attrs.asdict(backup, filter=lambda field, _: field.name not in ("database", "files", "lost"))
+        self.wait(self.place.delete([key for key in self.place.objects if key.startswith("spare-")]))
+        self.wait(self.place.put(f"backups/{backup.name}", json.dumps(values, default=str).encode()))
+        self.database = "02"
+        self.assertRaises(BackupFailed, self.back_up, 1)
+        self.database = "01"
+        self.back_up(1, keep=DAY * 9)
+        self.assertEqual(self.list_days(), [0, 1])
+
+    def test_backups_with_another_key_are_never_deleted(self) -> None:
+        self.repository = BackupRepository(self.place, self.reactor, key=KEY)
+        key = self.add_body(b"mail")
+        self.back_up(0)
+        before = dict(self.place.objects)
+        del self.bodies[key]
+        self.repository = BackupRepository(self.place, self.reactor, key=KEY[::-1])
+        self.assertIn("another key than backup.key", self.back_up(5, keep=1.0).warnings[0])
+        self.assertLessEqual(before.items(), self.place.objects.items())

@@ -1,0 +1,77 @@
+"""A backup has the files of its host, and cannot choose where root writes them."""
+
+import os
+from pathlib import Path
+
+from twisted.trial import unittest
+
+from sora.admin.backup import host_files, new_host
+from sora.admin.backup.host_files import HostFiles, collect_host_files
+from sora.admin.backup.new_host import plan_new_host
+from sora.admin.backup.repository import BackupFailed
+from sora.admin.quickstart import spam_filter
+from sora.core.config.load import load_configuration
+from sora.core.config.location import HOST_FILE
+
+POSTFIX = '[servers.lmtp]\naddr = "unix:/var/spool/postfix/sora/lmtp"\n'
+STATE = '[embedded]\nstate = "/var/lib/sora"\n'
+
+
+class HostFileTests(unittest.SynchronousTestCase):
+    def setUp(self) -> None:
+        self.folder = Path(self.mktemp()).absolute()
+        (self.folder / "dkim").mkdir(parents=True)
+        self.patch(spam_filter, "KEY_FOLDER", self.folder / "dkim")
+        self.patch(host_files, "RSPAMD_SETTINGS", self.folder / "none")
+        for module in (host_files, new_host):
+            self.patch(module, "POSTFIX_FILES", (self.folder / "main.cf",))
+
+    def collect(self, text: str, **files: str) -> HostFiles:
+        for name, content in (files | {"sora.toml": text}).items():
+            (self.folder / name).parent.mkdir(exist_ok=True)
+            (self.folder / name).write_text(content)
+        config = self.folder / "sora.toml"
+        return collect_host_files(load_configuration(config), config)
+
+    def test_named_files_and_variables_come_back_below_the_settings_folder(self) -> None:
+        self.patch(os, "environ", {"SECOND": "08" * 32})
+        text = '[storage.sealing]\nkeys = { a = "file:key", b = "env:SECOND" }\n[sieve]\nglobal_path = "scripts"\n'
+        saved = HostFiles.decode(self.collect(text, key="07" * 32, **{"scripts/a.sieve": "keep;"}).encode())
+        files, there = saved.relocate_files(), Path(f"/etc/sora/restored{self.folder}")
+        self.assertEqual(set(files), {HOST_FILE, there / "key", there / "scripts/a.sieve"})
+        self.assertIn(f'a = "file:{there}/key"'.encode(), files[HOST_FILE])
+        self.assertIn(f'global_path = "{there}/scripts"'.encode(), files[HOST_FILE])
+        self.assertEqual(saved.format_environment(), b'SECOND="' + b"08" * 32 + b'"\n')
+
+    def test_all_domains_and_their_keys_come_back(self) -> None:
+        files = {
+            "main.cf": "virtual_mailbox_domains = a.example,\n  hash:/etc/x b.example\n",
+            "dkim/c.example.sora.key": "k",
+        }
+        planned = plan_new_host(self.collect(STATE + POSTFIX, **files))
+        self.assertEqual(planned.domains, ["a.example", "b.example", "c.example"])
+        self.assertEqual(planned.saved.list_dkim_keys(), {self.folder / "dkim/c.example.sora.key": b"k"})
+        self.assertEqual(list(planned.find_obstacles(replace=True)), [])
+
+    def test_dkim_key_that_cannot_be_read_is_a_problem(self) -> None:
+        os.mkfifo(self.folder / "dkim/a.example.sora.key")
+        [problem] = self.collect(POSTFIX).problems
+        self.assertIn("a.example.sora.key is not in the backup", problem)
+
+    def test_backup_cannot_place_files_elsewhere(self) -> None:
+        saved = HostFiles(HOST_FILE, {HOST_FILE: b"", Path("/etc/cron.d/x"): b"", Path("/etc/postfix/master.cf"): b""})
+        others = set(saved.relocate_files()) - {HOST_FILE}
+        self.assertEqual({path.is_relative_to("/etc/sora/restored") for path in others}, {True})
+        for name in ("/etc/sora/../cron.d/x", "etc/x", "/etc/sora/a\nb"):
+            hostile = HostFiles(HOST_FILE, {HOST_FILE: b"", Path(name): b""})
+            self.assertRaises(BackupFailed, HostFiles.decode, hostile.encode())
+
+    def test_backup_cannot_choose_programs_or_get_folders_of_the_system(self) -> None:
+        for text in (
+            f'{STATE}binaries = "/var/lib/sora/bin"',
+            '[embedded]\nstate = "/etc/cron.d"',
+            f'{STATE}[storage]\nobjects = "/srv/../usr/local/sbin"',
+            f'{STATE}[backup]\nplace = "/etc"',
+        ):
+            planned = plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()}))
+            self.assertEqual(len(list(planned.find_obstacles(replace=True))), 1, text)
