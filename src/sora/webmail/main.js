@@ -29,7 +29,7 @@ function showList(route) {
 }
 
 function showTitle() {
-  const unread = findRole("inbox")?.unreadThreads;
+  const unread = state.access === "signed-in" && findRole("inbox")?.unreadThreads;
   const place = state.access === "signed-in" && openMailbox() ? mailboxName(openMailbox()) : t("title");
   document.title = unread ? `(${unread}) ${place}` : place;
 }

@@ -1,9 +1,12 @@
 // Signs the user in and out. The server keeps the sign-in in a cookie that no script can read.
 
-import { ask, SignedOut, Unreachable } from "./jmap/connection.js";
+import { accountId, ask, hasUser, restartPage, SignedOut, STORED_ACCOUNT, Unreachable } from "./jmap/connection.js";
+import { notify } from "./notices.js";
 import { state } from "./store.js";
 import { t } from "./texts/texts.js";
+import { askToConfirm } from "./views/confirm.js";
 import { forgetCopy } from "./writing/draft.js";
+import { closeDraft } from "./writing/saving.js";
 
 const SIGN_IN_PATH = "/webmail/session";
 
@@ -50,14 +53,29 @@ export function renewSignIn(password) {
   return signIn(state.address, password, localStorage.getItem(MARK) === STAYS);
 }
 
-/** Sign out here, or on all devices. Nothing of the mail stays in the page. */
+/** Sign out here, or on all devices. Nothing of the mail stays in any tab of this browser. */
 export async function signOut({ everywhere = false } = {}) {
-  const answer = await ask(SIGN_IN_PATH + (everywhere ? "?everywhere" : ""), { method: "DELETE" });
-  if (!answer.ok) return;
+  if (!(await closeDraft()) && !(await askToConfirm(t("confirm.unsaved"), t("confirm.unsaved-do")))) return;
+  const answer = await ask(SIGN_IN_PATH + (everywhere ? "?everywhere" : ""), { method: "DELETE" }).catch(() => null);
+  if (!answer?.ok) {
+    notify({ text: t("sign-in.not-ended") });
+    return;
+  }
   localStorage.removeItem(MARK);
-  forgetCopy();
-  location.replace("/");
+  localStorage.removeItem(STORED_ACCOUNT);
+  followOtherTabs();
 }
+
+/** Empty the page if its user has signed out, or somebody else has signed in. */
+function followOtherTabs() {
+  if (!hasUser() || localStorage.getItem(STORED_ACCOUNT) === accountId()) return;
+  forgetCopy();
+  restartPage();
+}
+
+addEventListener("storage", followOtherTabs);
+// A page that "Back" brings out of the browser's memory has missed the events of the meantime.
+addEventListener("pageshow", followOtherTabs);
 
 /**
  * Return the address and password of a link such as `http://127.0.0.1:1080/#demo@example.org:PASSWORD`, which a server

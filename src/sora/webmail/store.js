@@ -9,7 +9,7 @@
  */
 
 export const state = {
-  /** "starting", "signed-out" or "signed-in" */
+  /** "starting", "signed-out", "signed-in", or "leaving" while the page is replaced by an empty one */
   access: "starting",
   /** The user's address. */
   address: "",

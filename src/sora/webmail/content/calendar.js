@@ -1,10 +1,12 @@
 // Reads events from iCalendar texts (RFC 5545), as far as an invitation shows them.
 
+import { fromDefinedZone } from "./time-zones.js";
+
 /**
  * @typedef {object} CalendarTime
  * @property {Date} date
  * @property {boolean} isWholeDay
- * @property {string} zone the name of a time zone that this browser does not know, else empty
+ * @property {string} zone the name of a time zone that neither the browser nor the calendar knows, else empty
  *
  * @typedef {object} CalendarEvent
  * @property {string} method such as REQUEST, CANCEL or REPLY
@@ -57,8 +59,23 @@ function fromZone(utc, zone) {
   return new Date(2 * utc - Date.UTC(year, month - 1, day, hour, minute, second));
 }
 
+/** Return the observances of the time zones that a calendar defines, by the names of the zones. */
+function readZones(text) {
+  const zones = new Map();
+  let observances = [];
+  let observance = null;
+  for (const { name, value } of readLines(text)) {
+    if (name === "BEGIN" && /^VTIMEZONE$/i.test(value)) observances = [];
+    else if (name === "BEGIN" && /^(STANDARD|DAYLIGHT)$/i.test(value)) observances.push((observance = {}));
+    else if (name === "END") observance = null;
+    else if (name === "TZID") zones.set(unescape(value), observances);
+    else if (observance) observance[name] = name === "RDATE" ? `${observance.RDATE ?? ""},${value}` : value;
+  }
+  return zones;
+}
+
 /** @returns {CalendarTime | null} */
-function readTime({ parameters, value }) {
+function readTime({ parameters, value }, zones) {
   const [, year, month, day, hour, minute, second, isUtc] = TIME.exec(value) ?? [];
   if (!year) return null;
   if (!hour) return { date: new Date(+year, +month - 1, +day), isWholeDay: true, zone: "" };
@@ -69,7 +86,8 @@ function readTime({ parameters, value }) {
   try {
     return { date: zone ? fromZone(utc, zone) : local, isWholeDay: false, zone: "" };
   } catch {
-    return { date: local, isWholeDay: false, zone };
+    const date = fromDefinedZone(zones.get(zone) ?? [], utc);
+    return { date: date ?? local, isWholeDay: false, zone: date ? "" : zone };
   }
 }
 
@@ -87,6 +105,7 @@ function readPerson({ parameters, value }) {
 export function readEvent(text) {
   const event = { method: "", summary: "", location: "", organizer: "", attendees: [], start: null, end: null, repeats: false };
   const inside = [];
+  const times = {};
   let duration = "";
   let isFound = false;
   for (const line of readLines(text)) {
@@ -99,11 +118,13 @@ export function readEvent(text) {
     else if (line.name === "LOCATION") event.location = unescape(line.value);
     else if (line.name === "ORGANIZER") event.organizer = readPerson(line);
     else if (line.name === "ATTENDEE") event.attendees.push(readPerson(line));
-    else if (line.name === "DTSTART") event.start = readTime(line);
-    else if (line.name === "DTEND") event.end = readTime(line);
+    else if (line.name === "DTSTART") times.start = line;
+    else if (line.name === "DTEND") times.end = line;
     else if (line.name === "DURATION") duration = line.value;
     else if (line.name === "RRULE") event.repeats = true;
   }
+  const zones = readZones(text);
+  for (const [name, line] of Object.entries(times)) event[name] = readTime(line, zones);
   if (event.start && !event.end && duration) event.end = addDuration(event.start, duration);
   return isFound ? event : null;
 }

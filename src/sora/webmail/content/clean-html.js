@@ -4,6 +4,8 @@
 // from elsewhere. Nothing here is needed for that: it takes away what would look broken, and makes links safe.
 
 import { t } from "../texts/texts.js";
+import { readContentId } from "./content-ids.js";
+import { parseHtml } from "./parse-html.js";
 
 const ELEMENTS = new Set(
   `a abbr address article aside b bdi bdo big blockquote br caption center cite code col colgroup dd del details dfn div dl
@@ -24,6 +26,7 @@ const LINKS = new Set(["http:", "https:", "mailto:", "tel:"]);
 const QUOTES = ".gmail_quote, .yahoo_quoted, .moz-cite-prefix + blockquote, blockquote[type=cite]";
 /** Lengths that grow with the frame, which itself grows with its content. */
 const ENDLESS = /\d(?:[sld]?v(?:h|b|max|min))\b/;
+const NAMED_HOST = /^\s*(?:https?:\/\/)?((?:[\w-]{1,63}\.){1,20}[a-z]{2,63})(?=[/:?#\s]|$)/i;
 const PICTURE_IN_STYLE = /url\(|image-set\(|image\(/i;
 
 /**
@@ -36,6 +39,7 @@ const PICTURE_IN_STYLE = /url\(|image-set\(|image\(/i;
  * @property {boolean} hasRemotePictures whether there are pictures from elsewhere
  * @property {boolean} hasColours whether the message chooses colours, so that it needs a light background
  * @property {string[]} backgrounds the pictures behind elements
+ * @property {{named: string, host: string}[]} misleadingLinks links whose text names another host than they lead to
  */
 
 /** Add rules to a document. Pictures of such rules are asked for without naming this page, unlike those of elements. */
@@ -55,11 +59,12 @@ export function addRules(target, text) {
 export function showHtml(target, source, options) {
   // The frame's own parser, so that its policy applies. What it returns neither runs scripts nor loads anything.
   const { DOMParser } = /** @type {any} */ (target.defaultView);
-  const parsed = new DOMParser().parseFromString(source, "text/html");
-  const result = { hasRemotePictures: false, hasColours: false, backgrounds: [] };
+  const parsed = parseHtml(source, new DOMParser());
+  const result = { hasRemotePictures: false, hasColours: false, backgrounds: [], misleadingLinks: [] };
   const styles = [...parsed.querySelectorAll("style")].map((style) => cleanSheet(style.textContent, options, result));
   const body = target.createElement("div");
   copyAttributes(parsed.body, body, options, result);
+  copyPageColours(parsed, target, body, result);
   // A stack instead of recursion: mail may be nested deeply.
   const left = [[parsed.body, body]];
   while (left.length) {
@@ -83,12 +88,34 @@ export function showHtml(target, source, options) {
       }
     }
   }
-  for (const link of body.querySelectorAll("a[data-leads]")) showHost(target, link);
   if (!options.isUnfolded) foldQuote(target, body);
   const backgrounds = result.backgrounds.map((image, index) => `[data-background="${index}"] { background-image: ${image} }`);
   addRules(target, [...styles, ...backgrounds].join("\n"));
   target.body.replaceChildren(body);
+  // All texts are read before any is changed, so that the browser lays the message out only once.
+  const links = [...body.querySelectorAll("a[href^=http]")].map((link) => [link, findOtherHost(link)]);
+  for (const [link, named] of links.filter(([, one]) => one)) {
+    result.misleadingLinks.push({ named, host: link.hostname });
+    showHost(target, link);
+  }
   return result;
+}
+
+/** Give the frame the colours of a message's page, and the names by which its rules choose them. */
+function copyPageColours(parsed, target, content, result) {
+  for (const name of ["class", "id"]) {
+    content.removeAttribute(name);
+    for (const one of ["documentElement", "body"]) {
+      if (parsed[one].hasAttribute(name)) target[one].setAttribute(name, parsed[one].getAttribute(name));
+    }
+  }
+  for (const name of ["bgcolor", "text"].filter((one) => parsed.body.hasAttribute(one))) {
+    target.body.setAttribute(name, parsed.body.getAttribute(name));
+    result.hasColours = true;
+  }
+  const { color, backgroundColor } = parsed.documentElement.style;
+  Object.assign(target.documentElement.style, { color, backgroundColor });
+  result.hasColours ||= Boolean(color || backgroundColor);
 }
 
 function copyAttributes(from, to, options, result) {
@@ -164,7 +191,7 @@ function copyPicture(from, target, options, result) {
   if (isRemote(source) && (width <= 2 || height <= 2)) return null;
   const picture = target.createElement("img");
   if (source.toLowerCase().startsWith("cid:")) {
-    picture.src = options.findPart(source.slice(4)) ?? "";
+    picture.src = options.findPart(readContentId(source)) ?? options.findPart(source.slice(4)) ?? "";
   } else if (/^data:image\/(png|jpe?g|gif|webp|avif|bmp);/i.test(source)) {
     picture.src = source;
   } else if (isRemote(source)) {
@@ -198,15 +225,22 @@ function copyLink(from, to) {
   to.target = "_blank";
   to.rel = "noopener noreferrer";
   to.title = url.href;
-  // A text that names one host while the link leads to another one is how people are deceived.
-  const named = /^\s*(?:https?:\/\/)?((?:[\w-]+\.)+[a-z]{2,})(?=[/:?#\s]|$)/i.exec(from.textContent)?.[1].toLowerCase();
-  if (url.protocol.startsWith("http") && named && !isSameSite(named, url.hostname)) to.dataset.leads = url.hostname;
 }
 
-/** Write the host to which a link leads behind its text. Rules of the message cannot hide it. */
+/** Return the host that the text of a link names, if the link leads elsewhere: that is how people are deceived. */
+function findOtherHost(link) {
+  // The message can hide any piece of the text, so each piece counts.
+  const pieces = [link, ...link.querySelectorAll("*")].flatMap((one) => [...one.childNodes].map((node) => node.data ?? ""));
+  return [link.innerText, link.textContent, ...pieces.filter((piece) => /^\s*(https?:|www\.)/i.test(piece))]
+    .map((text) => NAMED_HOST.exec(text.normalize("NFKC").replace(/\p{Cf}/gu, ""))?.[1].toLowerCase())
+    .find((named) => named && !isSameSite(named, link.hostname));
+}
+
+/** Write the host to which a link leads behind its text. The message's rules can hide that, but not the page's warning. */
 function showHost(target, link) {
   const host = target.createElement("b");
-  host.textContent = ` (${link.dataset.leads})`;
+  link.dataset.leads = link.hostname;
+  host.textContent = ` (${link.hostname})`;
   host.style.cssText = "display: inline !important; font: bold 14px sans-serif !important; visibility: visible !important";
   link.append(host);
 }

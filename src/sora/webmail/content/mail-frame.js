@@ -11,10 +11,10 @@ const ZOOM_MIN = 0.4;
 const BASE = new URL("../frames/", import.meta.url).pathname;
 
 const STYLE = `
-  html { overflow: hidden; }
-  html, body { height: auto !important; min-height: 0 !important; }
-  body { display: flow-root; margin: 0; padding: 0; overflow-wrap: break-word; font: 15px/1.5 system-ui, sans-serif; }
-  html.paper { background: #fff; color: #1c1e21; color-scheme: light; }
+  html { overflow: auto hidden !important; }
+  html, body { height: auto !important; min-height: 0 !important; margin: 0 !important; }
+  body { display: flow-root; padding: 0; overflow-wrap: break-word; font: 15px/1.5 system-ui, sans-serif; }
+  :where(html.paper) { background: #fff; color: #1c1e21; color-scheme: light; }
   html.paper body { padding: 12px; }
   img { max-width: 100%; height: auto; }
   .narrow :is(table, td, th, div, img) { max-width: 100% !important; min-width: 0 !important; }
@@ -63,7 +63,7 @@ function fill(frame, source, options, onShown) {
   onShown(result);
 }
 
-/** Make a frame as high as its content. Content that is too wide is laid out anew, and made smaller if that is not enough. */
+/** Make a frame as high as its content. Content that is too wide is laid out anew, then made smaller, then scrolled. */
 function fit(frame) {
   const target = frame.contentDocument;
   const content = target?.body?.firstElementChild;
@@ -74,6 +74,7 @@ function fit(frame) {
   body.classList.remove("narrow");
   if (isTooWide()) body.classList.add("narrow");
   if (isTooWide()) body.style.zoom = String(Math.max(ZOOM_MIN, content.clientWidth / content.scrollWidth));
-  const height = Math.min(HEIGHT_MAX, Math.ceil(body.getBoundingClientRect().height));
+  const scrollBar = frame.clientHeight - target.documentElement.clientHeight;
+  const height = Math.min(HEIGHT_MAX, Math.ceil(body.getBoundingClientRect().height) + scrollBar);
   if (frame.style.height !== `${height}px`) frame.style.height = `${height}px`;
 }

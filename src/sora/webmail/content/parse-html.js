@@ -24,9 +24,25 @@ export function prepareParser() {
   return preparation;
 }
 
-/** Return HTML as a document that the page does not show. @param {string} text */
-export function parseHtml(text) {
-  return parser.parseFromString(text, "text/html");
+/**
+ * Return HTML as a document that the page does not show.
+ *
+ * The fields of a form hide the form's properties of the same name, and named pictures those of the document. So forms
+ * become plain boxes, and such names go, by functions that no name can hide.
+ * @param {string} text
+ * @param {DOMParser} [by] the parser of another frame
+ */
+export function parseHtml(text, by = parser) {
+  const page = by.parseFromString(text, "text/html");
+  const find = (selector) => Document.prototype.querySelectorAll.call(page, selector);
+  for (const form of find("form")) {
+    const box = Document.prototype.createElement.call(page, "div");
+    for (const child of [...Reflect.get(Node.prototype, "childNodes", form)]) box.append(child);
+    Element.prototype.replaceWith.call(form, box);
+  }
+  for (const one of find("embed, iframe, object")) one.remove();
+  for (const picture of find("img[name]")) picture.removeAttribute("name");
+  return page;
 }
 
 /** Write elements where the cursor is, so that the browser can undo it. @param {Element} element its children are written */
@@ -37,5 +53,6 @@ export function insertChildren(element) {
 
 /** Return the HTML of what is in an element. @param {Element} element */
 export function toHtml(element) {
-  return /** @type {any} */ (element).getHTML();
+  // Safari has `getHTML` since version 18. Reading the other property makes no markup.
+  return /** @type {any} */ (element).getHTML?.() ?? element.innerHTML;
 }

@@ -3,18 +3,34 @@
 import { html, nothing } from "../lit.js";
 import { t } from "../texts/texts.js";
 
-const LINK = /\b(?:https?:\/\/|www\.|mailto:)[^\s<>"]*[^\s<>".,;:!?')\]}]/gi;
+const LINK = /\b(?:https?:\/\/|www\.|mailto:)[^\s<>"]+/gi;
+const OPENING = { ")": "(", "]": "[", "}": "{" };
 const QUOTE = /^(>+) ?/;
+
+/** Return a link without the punctuation behind it. A closing bracket belongs to the link if the link has opened it. */
+function trimLink(text) {
+  const open = { "(": 0, "[": 0, "{": 0 };
+  let end = 0;
+  for (let at = 0; at < text.length; at += 1) {
+    const letter = text[at];
+    if (letter in open) open[letter] += 1;
+    const isClosing = open[OPENING[letter]] > 0;
+    if (isClosing) open[OPENING[letter]] -= 1;
+    if (isClosing || !".,;:!?')]}".includes(letter)) end = at + 1;
+  }
+  return text.slice(0, end);
+}
 
 /** Return a text whose addresses are links. */
 function withLinks(text) {
   const parts = [];
   let end = 0;
   for (const match of text.matchAll(LINK)) {
-    const target = match[0].startsWith("www.") ? `https://${match[0]}` : match[0];
+    const link = trimLink(match[0]);
+    const target = /^www/i.test(link) ? `https://${link}` : link;
     parts.push(text.slice(end, match.index));
-    parts.push(html`<a href=${target} target="_blank" rel="noopener noreferrer">${match[0]}</a>`);
-    end = match.index + match[0].length;
+    parts.push(html`<a href=${target} target="_blank" rel="noopener noreferrer">${link}</a>`);
+    end = match.index + link.length;
   }
   return [...parts, text.slice(end)];
 }

@@ -1,7 +1,10 @@
 // Reduces HTML to what the editor can write: paragraphs, lists, emphasis, links, tables and pictures of the message.
 
+import { readContentId } from "./content-ids.js";
+
 const ELEMENTS = new Set(
-  `a b blockquote br code div em h1 h2 h3 h4 hr i li ol p pre s strong sub sup table tbody td th thead tr u ul`.split(
+  `a b blockquote br caption code div em h1 h2 h3 h4 hr i li ol p pre s strong sub sup table tbody td tfoot th thead tr u
+  ul`.split(
     /\s+/,
   ),
 );
@@ -12,6 +15,8 @@ const BLOCKS = new Set(
 );
 const DROPPED = new Set("script style template title head meta link base iframe object embed form svg math".split(" "));
 const LINKS = /^(https?|mailto|tel):/i;
+const EMBEDDED = /^data:image\/(png|jpe?g|gif|webp|avif|bmp);base64,[a-z\d+/]+=*$/i;
+const ATTRIBUTES = ["colspan", "rowspan", "start", "dir"];
 /** Styles that other editors write instead of elements. */
 const STYLES = [
   [/font-weight:\s*(bold|[6-9]00)/i, "b"],
@@ -51,13 +56,14 @@ export function simplify(source, findPart) {
 function copyElement(node, findPart) {
   const name = node.localName;
   if (name === "img") {
-    const cid = node.dataset.cid ?? /^cid:(.+)/i.exec(node.getAttribute("src") ?? "")?.[1];
-    const url = cid && findPart(cid);
+    const source = node.getAttribute("src") ?? "";
+    const cid = node.dataset.cid ?? readContentId(source);
+    const url = (cid && findPart(cid)) || (EMBEDDED.test(source) && source);
     if (!url) return null;
     const picture = document.createElement("img");
     picture.src = url;
     picture.alt = node.alt;
-    picture.dataset.cid = cid;
+    if (cid) picture.dataset.cid = cid;
     return picture;
   }
   if (!ELEMENTS.has(name)) {
@@ -67,6 +73,7 @@ function copyElement(node, findPart) {
   }
   const copy = document.createElement(name);
   if (name === "a" && LINKS.test(node.getAttribute("href") ?? "")) copy.setAttribute("href", node.getAttribute("href"));
+  for (const one of ATTRIBUTES) if (node.hasAttribute(one)) copy.setAttribute(one, node.getAttribute(one));
   if (node.classList.contains(SIGNATURE)) copy.className = SIGNATURE;
   return copy;
 }

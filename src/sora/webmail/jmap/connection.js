@@ -47,6 +47,21 @@ export class SignedOut extends Error {}
 /** The session object (RFC 8620 2); null until the user has signed in. */
 let session = null;
 
+/** The key under which all tabs of a browser see whose cookie it has. */
+export const STORED_ACCOUNT = "account";
+
+/** Whether the page has shown the mail of somebody. It never shows that of anybody else. */
+export function hasUser() {
+  return session !== null;
+}
+
+/** Replace the page by a new one, so that no module keeps anything of the user. */
+export function restartPage() {
+  Object.assign(state, { access: "leaving", draft: null });
+  changed();
+  location.replace("/");
+}
+
 /** The id of the account whose mail is shown. */
 export function accountId() {
   return session.primaryAccounts[MAIL];
@@ -79,7 +94,7 @@ export async function ask(url, options = {}) {
   }
   if (answer.status === 401) {
     // A late answer must not end a sign-in that happened meanwhile.
-    if (session === askedIn) state.access = "signed-out";
+    if (session === askedIn && state.access !== "leaving") state.access = "signed-out";
     changed();
     throw new SignedOut();
   }
@@ -99,7 +114,12 @@ function setOnline(isOnline) {
 
 /** Read the session object. Throws `SignedOut` if the browser has no valid cookie. */
 export async function openSession() {
-  session = await (await ask(SESSION_URL)).json();
+  const opened = await (await ask(SESSION_URL)).json();
+  if (hasUser() && opened.primaryAccounts[MAIL] !== accountId()) restartPage();
+  // Nothing may continue with what the page knows of the former user.
+  if (state.access === "leaving") await new Promise(() => {});
+  session = opened;
+  localStorage.setItem(STORED_ACCOUNT, accountId());
   state.address = session.username;
   state.access = "signed-in";
   changed();

@@ -1,7 +1,7 @@
 // Conversations: which Emails an action is for, and what a list tells of them.
 
 import { state } from "../store.js";
-import { listThread } from "./emails.js";
+import { listThread, listWholeThread } from "./emails.js";
 import { isOwnAddress } from "./identities.js";
 import { findRole, openMailbox } from "./mailboxes.js";
 
@@ -21,21 +21,27 @@ export function chosenThreads(email) {
   return [...state.selected].map((id) => state.emails.get(id)?.threadId).filter(Boolean);
 }
 
-/** Return the Emails of conversations that are in the open mailbox; of what a search found, those that are not away. */
+/**
+ * Return the Emails of conversations that are in the open mailbox. In a search, return those that it has found and, unless
+ * it names a mailbox, the other received ones.
+ */
 export function emailsHere(threadIds) {
-  const mailbox = openMailbox();
+  const mailboxId = openMailbox()?.id ?? state.list?.filter.inMailbox;
   const away = ["drafts", "sent", "trash", "junk"].map((role) => findRole(role)?.id);
   const isHere = (email) =>
-    mailbox ? email.mailboxIds[mailbox.id] : !Object.keys(email.mailboxIds).every((id) => away.includes(id));
+    mailboxId
+      ? email.mailboxIds[mailboxId]
+      : state.list?.ids.includes(email.id) || !Object.keys(email.mailboxIds).every((id) => away.includes(id));
   return threadIds.flatMap(listThread).filter(isHere);
 }
 
 /** Return what a list tells of the conversation for which an Email stands. */
 export function summarize(email) {
   const members = listThread(email.threadId);
+  const hidden = listWholeThread(email.threadId).length - members.length;
   const emails = members.length ? members : [email];
   return {
-    count: (state.threads.get(email.threadId) ?? [email.id]).length,
+    count: (state.threads.get(email.threadId) ?? [email.id]).length - hidden,
     isUnread: emails.some((one) => !one.keywords.$seen && !one.keywords.$draft),
     isFlagged: emails.some((one) => one.keywords.$flagged),
     isAnswered: Boolean(email.keywords.$answered),

@@ -36,6 +36,7 @@ const BODY_PROPERTIES = [
   "header:List-Unsubscribe-Post:asText",
   "header:List-Id:asText",
 ];
+const ATTACHED_PROPERTIES = "from to cc subject sentAt textBody htmlBody attachments bodyValues".split(" ");
 const PART_PROPERTIES = [
   "partId",
   "blobId",
@@ -77,9 +78,17 @@ export function forgetOldEmails(needed) {
   }
 }
 
-/** Return the known Emails of a conversation, oldest first. */
-export function listThread(threadId) {
+/** Return all known Emails of a conversation, oldest first. */
+export function listWholeThread(threadId) {
   return (state.threads.get(threadId) ?? []).map((id) => state.emails.get(id)).filter(Boolean);
+}
+
+/** Return the Emails of a conversation that the page shows: spam and trash only in their own mailboxes (RFC 8621 2). */
+export function listThread(threadId) {
+  const isAway = (id) => id !== state.list?.filter.inMailbox && ["junk", "trash"].includes(state.mailboxes.get(id)?.role);
+  const all = listWholeThread(threadId);
+  const shown = all.filter((email) => !Object.keys(email.mailboxIds).every(isAway));
+  return shown.length ? shown : all;
 }
 
 /** Whether the texts of all Emails of a conversation are there. */
@@ -109,6 +118,31 @@ export async function loadThread(threadId, isAgain = false) {
   learnEmails(emails);
   // Something may have come since the list was loaded.
   if (missing && !isAgain && !isThreadLoaded(threadId)) await loadThread(threadId, true);
+}
+
+/** Return an Email with its texts in full length, for a message that takes them over. */
+export async function loadWholeTexts(email) {
+  await loadThread(email.threadId);
+  if (!Object.values(email.bodyValues ?? {}).some((text) => text.isTruncated)) return email;
+  const [answer] = await call(["Email/get", { ids: [email.id], ...GET_BODIES, maxBodyValueBytes: 0 }]);
+  return { ...email, ...answer.list[0] };
+}
+
+/** Return a message that is attached to another one; undefined if the part is none. */
+export async function loadAttachedEmail({ blobId }) {
+  const [answer] = await call(["Email/parse", { blobIds: [blobId], ...GET_BODIES, properties: ATTACHED_PROPERTIES }]);
+  return answer.parsed?.[blobId] && { ...answer.parsed[blobId], blobId };
+}
+
+/** Return the parts that a message shows one after the other: texts, pictures, sound and films. */
+export function listShownParts(email) {
+  return email.htmlBody?.length ? email.htmlBody : (email.textBody ?? []);
+}
+
+/** Return all parts of a message except its texts. Pictures between texts are not in `attachments` (RFC 8621 4.1.4). */
+export function listFiles(email) {
+  const between = [...(email.htmlBody ?? []), ...(email.textBody ?? [])].filter((part) => !part.type.startsWith("text/"));
+  return [...new Map([...between, ...(email.attachments ?? [])].map((part) => [part.blobId, part])).values()];
 }
 
 /** Return the address of a part of an Email, such as an attachment. */

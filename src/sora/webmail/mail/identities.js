@@ -46,13 +46,19 @@ export function findIdentity(id = "") {
 /** Return the identity to which a message was sent. @param {import("../jmap/types.js").Email} email */
 export function findRecipientIdentity(email) {
   const addresses = [...(email.to ?? []), ...(email.cc ?? []), ...(email.from ?? [])].map((one) => one.email.toLowerCase());
-  return identities.find((one) => addresses.includes(one.email.toLowerCase())) ?? findIdentity();
+  const find = (list) => identities.find((one) => list.includes(one.email.toLowerCase()));
+  return find(addresses) ?? find(addresses.map(withoutDetail)) ?? findIdentity();
+}
+
+/** Return an address as the server delivers it: in small letters, and without a detail such as `+club`. */
+function withoutDetail(address) {
+  return address.toLowerCase().replace(/\+[^@]*@/, "@");
 }
 
 /** Whether an address is one of the user's. */
 export function isOwnAddress({ email }) {
   const own = [state.address, ...identities.map((identity) => identity.email)];
-  return own.some((address) => address.toLowerCase() === email.toLowerCase());
+  return own.some((address) => withoutDetail(address) === withoutDetail(email));
 }
 
 /** Return what stands below a new message. @param {Identity} identity @param {boolean} isPlain */

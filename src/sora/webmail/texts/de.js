@@ -15,6 +15,9 @@ export default {
   "sign-in.password": "Passwort",
   "sign-in.stay": "Auf diesem Gerät angemeldet bleiben",
   "sign-in.do": "Anmelden",
+  "sign-in.not-ended": "Sie sind noch angemeldet: Der Server ist nicht erreichbar.",
+  "confirm.unsaved": "Die angefangene Nachricht konnte nicht gespeichert werden. Beim Abmelden geht sie verloren.",
+  "confirm.unsaved-do": "Trotzdem abmelden",
   "sign-in.wrong": "Die Adresse oder das Passwort ist falsch.",
   "sign-out": "Abmelden",
   "sign-out-everywhere": "Auf allen Geräten abmelden",
@@ -63,6 +66,7 @@ export default {
   "message.cut": "Der Rest dieses langen Textes steht in der gespeicherten Nachricht.",
   "message.pictures-withheld": "Bilder aus dem Internet werden nicht gezeigt.",
   "message.pictures-reason": "Der Absender könnte sehen, wann und wo Sie dies lesen.",
+  "message.misleading-link": "Vorsicht: Der Link mit dem Text „{named}“ führt zu {host}.",
   "message.show-pictures": "Bilder zeigen",
 
   "attachment.list": { one: "{count} Anhang", other: "{count} Anhänge" },
@@ -141,6 +145,7 @@ export default {
   "write.nobody": "Wer soll die Nachricht bekommen? Geben Sie eine Adresse ein.",
   "write.wrong-address": "„{address}“ ist keine E-Mail-Adresse.",
   "write.not-uploaded": "Ein Anhang konnte nicht hochgeladen werden. Entfernen Sie ihn, oder hängen Sie ihn noch einmal an.",
+  "write.pictures-left-out": "Bilder aus dem Internet wurden nicht eingefügt. Kopieren Sie jedes Bild einzeln.",
   "write.not-saved": "Der Entwurf ist noch nicht gespeichert. {reason}",
   "write.not-sent": "Die Nachricht wurde nicht gesendet. {reason}",
 

@@ -16,6 +16,9 @@ export default {
   "sign-in.password": "Password",
   "sign-in.stay": "Stay signed in on this device",
   "sign-in.do": "Sign in",
+  "sign-in.not-ended": "You are still signed in: the server cannot be reached.",
+  "confirm.unsaved": "The message that you are writing could not be saved. It is lost if you sign out.",
+  "confirm.unsaved-do": "Sign out anyway",
   "sign-in.wrong": "The address or the password is wrong.",
   "sign-out": "Sign out",
   "sign-out-everywhere": "Sign out on all devices",
@@ -64,6 +67,7 @@ export default {
   "message.cut": "The rest of this long text is in the saved message.",
   "message.pictures-withheld": "Pictures from the internet are not shown.",
   "message.pictures-reason": "The sender could see when and where you read this.",
+  "message.misleading-link": "Careful: the link that reads “{named}” leads to {host}.",
   "message.show-pictures": "Show pictures",
 
   "attachment.list": { one: "{count} attachment", other: "{count} attachments" },
@@ -142,6 +146,7 @@ export default {
   "write.nobody": "Who should get the message? Add an address.",
   "write.wrong-address": "“{address}” is not an email address.",
   "write.not-uploaded": "An attachment could not be uploaded. Remove it or attach it again.",
+  "write.pictures-left-out": "Pictures from the internet were not pasted. Copy each picture by itself.",
   "write.not-saved": "The draft is not saved yet. {reason}",
   "write.not-sent": "The message was not sent. {reason}",
 

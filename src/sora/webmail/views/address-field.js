@@ -13,7 +13,7 @@ const typing = { field: "", text: "", found: /** @type {any[]} */ ([]), chosen: 
 /** Put what is typed into the list of addresses. Returns whether there was something. */
 function finish(draft, field, people = parseAddresses(typing.text)) {
   const known = new Set(draft[field].map((one) => one.email.toLowerCase()));
-  const added = people.filter((one) => !known.has(one.email.toLowerCase()));
+  const added = people.filter((one) => !known.has(one.email.toLowerCase()) && known.add(one.email.toLowerCase()));
   Object.assign(typing, { text: "", found: [], chosen: 0 });
   if (added.length) {
     draft[field] = [...draft[field], ...added.map(({ name, email }) => ({ name, email }))];
@@ -39,6 +39,15 @@ function type(event, draft, field) {
     typing.text = value;
     finish(draft, field);
   } else complete(field, value);
+}
+
+/** Take several lines as they are: the field would join them. */
+function paste(event, draft, field) {
+  const text = event.clipboardData.getData("text/plain");
+  if (!/[\r\n\t]/.test(text)) return;
+  event.preventDefault();
+  const { value, selectionStart, selectionEnd } = event.target;
+  finish(draft, field, parseAddresses(value.slice(0, selectionStart) + text + value.slice(selectionEnd)));
 }
 
 function press(event, draft, field) {
@@ -98,7 +107,7 @@ export function addressField(draft, field) {
         aria-activedescendant=${found.length ? `person-${typing.chosen}` : nothing}
         .value=${live(isTyping ? typing.text : "")}
         @input=${(event) => type(event, draft, field)} @keydown=${(event) => press(event, draft, field)}
-        @blur=${() => leave(draft, field)}>
+        @paste=${(event) => paste(event, draft, field)} @blur=${() => leave(draft, field)}>
     </div>
     <ul id="people-${field}" class="suggestions" role="listbox" aria-label=${t("write.people")} ?hidden=${!found.length}>
       ${found.map((person, index) => suggestion(person, index, draft, field))}

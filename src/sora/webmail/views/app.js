@@ -54,17 +54,14 @@ function closeMenu() {
 }
 
 export function app() {
-  if (state.access === "starting") return nothing;
-  const isSignedOut = state.access === "signed-out";
-  if (isSignedOut && !state.mailboxes.size) return signInPage();
+  // If a sign-in has ended, the state stays for the same user, but nothing of it is drawn.
+  if (state.access !== "signed-in") return state.access === "signed-out" ? signInPage() : nothing;
   const { page } = state.route;
-  return html`<div class="app ${state.route.thread ? "reading" : ""} ${state.isMenuOpen ? "with-menu" : ""}"
-      ?inert=${isSignedOut}>
+  return html`<div class="app ${state.route.thread ? "reading" : ""} ${state.isMenuOpen ? "with-menu" : ""}">
       ${state.isOnline ? nothing : html`<p class="offline" role="status">${icon("offline")} ${t("offline")}</p>`}
       ${menu()}
       <div class="shade" @click=${closeMenu}></div>
       ${page in PAGES ? drawPage(page) : html`<main class="mail">${messageList()}${conversation()}</main>`}
     </div>
-    ${isSignedOut ? nothing : composer()}${notice()}${state.dialog?.()}
-    ${isSignedOut ? html`<div class="over">${signInPage()}</div>` : nothing}`;
+    ${composer()}${notice()}${state.dialog?.()}`;
 }

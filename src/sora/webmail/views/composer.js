@@ -1,10 +1,11 @@
 // The message that is being written: beside the rest of the page on wide screens, above it on small ones.
 
 import { mailFrame } from "../content/mail-frame.js";
+import { SIGNATURE } from "../content/simple-html.js";
 import { html, keyed, live, nothing, ref } from "../lit.js";
 import { downloadUrl } from "../jmap/connection.js";
 import { findIdentity, listIdentities, signatureOf } from "../mail/identities.js";
-import { changed, state } from "../store.js";
+import { changed, onChange, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { formatSize } from "../times.js";
 import { renewEditor, togglePlain } from "../writing/draft.js";
@@ -18,6 +19,9 @@ import { icon } from "./icons.js";
 import { askForSendTime, listSendTimes } from "./send-time.js";
 
 /** @typedef {import("../writing/draft.js").Draft} Draft */
+
+const COVERING = "(width < 45rem)";
+const QUOTATION_START = /\n\n(?:.*\n>|-{5,} )/;
 
 /** Drafts whose fields for copies are shown though they are empty. @type {WeakSet<Draft>} */
 const withCopies = new WeakSet();
@@ -34,10 +38,12 @@ function senderField(draft) {
     // The signature changes with the sender, unless somebody has edited it.
     const kind = draft.isPlain ? "text" : "html";
     const [old, other] = [signatureOf(before, draft.isPlain), signatureOf(next, draft.isPlain)];
-    if (old && draft[kind].includes(old)) {
-      draft[kind] = draft[kind].replace(old, () => other);
-      renewEditor(draft);
-    }
+    const text = draft[kind];
+    // In plain text, the quotation follows the signature.
+    const end = !old && draft.isPlain ? text.search(QUOTATION_START) : -1;
+    if (old) draft[kind] = text.replace(old, () => other);
+    else draft[kind] = end < 0 ? text + other : text.slice(0, end) + other + text.slice(end);
+    if (draft[kind] !== text) renewEditor(draft);
     touchDraft(draft);
   };
   return html`<div class="field">
@@ -64,10 +70,13 @@ function fields(draft) {
     touchDraft(draft);
   };
   return html`<div class="fields">
-    ${senderField(draft)} ${addressField(draft, "to")}
-    ${hasCopies
-      ? [addressField(draft, "cc"), addressField(draft, "bcc")]
-      : html`<button type="button" class="copies" @click=${showCopies}>${t("write.copies")}</button>`}
+    ${senderField(draft)}
+    <div class="recipient-fields">
+      ${addressField(draft, "to")}
+      ${hasCopies
+        ? [addressField(draft, "cc"), addressField(draft, "bcc")]
+        : html`<button type="button" class="copies" @click=${showCopies}>${t("write.copies")}</button>`}
+    </div>
     <div class="field">
       <label for="write-subject">${t("write.subject")}</label>
       <input id="write-subject" dir="auto" autocomplete="off" .value=${live(draft.subject)} @input=${write}>
@@ -83,7 +92,7 @@ function quotation(draft) {
     isUnfolded: true,
     findPart: (cid) => {
       const part = draft.attachments.find((one) => one.cid === cid);
-      return part && downloadUrl(part.blobId, part.name, part.type);
+      return part && downloadUrl(part.blobId, part.name ?? undefined, part.type);
     },
   };
   const leaveOut = () => {
@@ -99,7 +108,8 @@ function quotation(draft) {
 
 /** @param {Draft} draft @param {import("../writing/draft.js").Attachment} attachment */
 function attachmentRow(draft, attachment) {
-  const { name, size, blobId, progress, failure } = attachment;
+  const { size, blobId, progress, failure } = attachment;
+  const name = attachment.name || t("attachment.unnamed");
   return html`<li class=${failure ? "complaint" : ""}>
     ${icon("attachment")}<span class="name" dir="auto">${name}</span>
     <span class="size">${failure || formatSize(size)}</span>
@@ -184,7 +194,38 @@ function focusOnce(element, draft) {
   if (begun.has(draft)) return;
   begun.add(draft);
   const first = draft.to.length ? ".text" : "#write-to";
-  queueMicrotask(() => /** @type {HTMLElement | null} */ (element.querySelector(first))?.focus());
+  queueMicrotask(() => {
+    const field = /** @type {HTMLElement | null} */ (element.querySelector(first));
+    field?.focus();
+    if (field?.matches(".text")) placeCursor(field, draft);
+  });
+  // On telephones the editor covers the page, so "Back" must close it instead of changing what lies below.
+  if (matchMedia(COVERING).matches && !history.state?.isWriting) history.pushState({ isWriting: true }, "");
+}
+
+addEventListener("popstate", () => {
+  if (state.draft && matchMedia(COVERING).matches) closeDraft();
+});
+
+// The entry in the history ends with the editor.
+onChange(() => {
+  if (state.draft || !history.state?.isWriting || state.access !== "signed-in") return;
+  history.replaceState(null, "");
+  history.back();
+});
+
+/** Put the cursor behind what the user has written: before the signature and the quotation. @param {Draft} draft */
+function placeCursor(field, draft) {
+  if (draft.isPlain) {
+    const ends = [draft.text.indexOf("\n\n-- \n"), draft.text.search(QUOTATION_START), draft.text.length];
+    const end = Math.min(...ends.filter((at) => at >= 0));
+    field.setSelectionRange(end, end);
+    return;
+  }
+  const texts = document.createTreeWalker(field, NodeFilter.SHOW_TEXT);
+  let last = null;
+  while (texts.nextNode() && !texts.currentNode.parentElement.closest(`.${SIGNATURE}`)) last = texts.currentNode;
+  if (last) getSelection().collapse(last, last.length);
 }
 
 export function composer() {
@@ -205,7 +246,7 @@ export function composer() {
       ${draft.failure ? html`<p class="complaint" role="alert">${draft.failure}</p>` : nothing}
       ${editor(draft)} ${quotation(draft)}
       <ul class="files">
-        ${draft.attachments.filter((one) => !one.cid).map((one) => attachmentRow(draft, one))}
+        ${draft.attachments.filter((one) => !one.cid || !one.blobId).map((one) => attachmentRow(draft, one))}
       </ul>
     </div>
     ${buttons(draft)}

@@ -3,7 +3,9 @@
 import { markRead } from "../actions/marking.js";
 import { html, nothing, repeat } from "../lit.js";
 import { describeFailure } from "../mail/changes.js";
+import { findOpenRow } from "../mail/conversations.js";
 import { listThread, isThreadLoaded, loadThread } from "../mail/emails.js";
+import { loadSnippets } from "../mail/snippets.js";
 import { onRoute } from "../routes.js";
 import { afterDrawing, changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -55,9 +57,20 @@ async function load(opened) {
     if (!email.keywords.$seen || email === emails.at(-1)) opened.unfolded.add(email.id);
   }
   if (isFirst) afterDrawing(revealUnread);
+  if (isFirst && state.route.page === "search" && emails.length > 1) unfoldMatches(opened, emails);
   changed();
   markRead(opened.thread);
   prefetchNext(opened.thread);
+}
+
+/** Unfold the messages that a search has found: that of the row, and others whose text has the words. */
+async function unfoldMatches(opened, emails) {
+  const { list } = state;
+  const row = findOpenRow();
+  if (row) opened.unfolded.add(row);
+  if (list) await loadSnippets(list, emails.map((email) => email.id).filter((id) => !list.snippets.has(id)));
+  for (const { id } of emails) if (list?.snippets.get(id)?.preview?.includes("<mark>")) opened.unfolded.add(id);
+  if (shown === opened) afterDrawing(revealUnread);
 }
 
 /** Scroll to the first unfolded message: what was read before is above. */
@@ -72,7 +85,8 @@ function prefetchNext(thread) {
   const { ids } = state.list ?? { ids: [] };
   const at = ids.findIndex((id) => id && state.emails.get(id)?.threadId === thread);
   const next = at >= 0 && state.emails.get(ids[at + 1])?.threadId;
-  if (next) requestIdleCallback(() => loadThread(next).catch(() => {}));
+  // Safari has no `requestIdleCallback`.
+  if (next) (globalThis.requestIdleCallback ?? setTimeout)(() => loadThread(next).catch(() => {}));
 }
 
 function toggle(email) {

@@ -4,10 +4,11 @@ import { insertChildren, parseHtml, toHtml } from "../content/parse-html.js";
 import { simplify } from "../content/simple-html.js";
 import { html, keyed, live, ref } from "../lit.js";
 import { downloadUrl } from "../jmap/connection.js";
+import { notify } from "../notices.js";
 import { t } from "../texts/texts.js";
 import { makeUniqueName } from "../writing/draft.js";
-import { touchDraft } from "../writing/saving.js";
-import { attachFiles, finishUploads } from "../writing/uploading.js";
+import { awaitUpload, finishUploads, touchDraft } from "../writing/saving.js";
+import { attachFiles } from "../writing/uploading.js";
 import { askForLink } from "./link-chooser.js";
 import { icon } from "./icons.js";
 
@@ -28,7 +29,7 @@ const COMMANDS = [
 function findPicture(draft) {
   return (cid) => {
     const part = draft.attachments.find((one) => one.cid === cid && one.blobId);
-    return part && downloadUrl(part.blobId, part.name, part.type);
+    return part && downloadUrl(part.blobId, part.name ?? undefined, part.type);
   };
 }
 
@@ -44,38 +45,53 @@ function read(element, draft) {
   touchDraft(draft);
 }
 
+/** Begin to upload a picture of the text, and return its Content-ID. */
+function attachPicture(draft, file) {
+  const cid = `${makeUniqueName()}@picture`;
+  attachFiles(draft, [file], cid);
+  return cid;
+}
+
 /** Put pictures into the text, as soon as they are uploaded. */
 async function insertPictures(element, draft, files) {
-  for (const file of files) {
-    const cid = `${makeUniqueName()}@picture`;
-    attachFiles(draft, [file], cid);
-    await finishUploads(draft);
-    const url = findPicture(draft)(cid);
-    if (!url) continue;
-    const whole = document.createElement("div");
-    const picture = document.createElement("img");
-    picture.src = url;
-    picture.alt = file.name;
-    picture.dataset.cid = cid;
-    whole.append(picture);
-    element.focus();
-    insertChildren(whole);
-    read(element, draft);
+  const cids = files.map((file) => attachPicture(draft, file));
+  await finishUploads(draft);
+  const whole = document.createElement("div");
+  for (const [at, cid] of cids.entries()) {
+    const src = findPicture(draft)(cid);
+    if (src) whole.appendChild(Object.assign(document.createElement("img"), { src, alt: files[at].name })).dataset.cid = cid;
+  }
+  element.focus();
+  insertChildren(whole);
+  read(element, draft);
+}
+
+/** Make parts of the pictures that pasted HTML contains as `data:` URLs, which many mail programs do not show. */
+function attachEmbedded(draft, pasted) {
+  for (const picture of pasted.querySelectorAll("img:not([data-cid])")) {
+    const [, type, data] = /^data:([^;]+);base64,(.*)/is.exec(picture.src);
+    const octets = Uint8Array.from(atob(data), (one) => one.charCodeAt(0));
+    picture.dataset.cid = attachPicture(draft, new File([octets], type.replace("/", "."), { type }));
   }
 }
 
 function paste(event, draft) {
-  const { clipboardData } = event;
+  const { clipboardData, currentTarget } = event;
   const files = [...clipboardData.files];
-  const text = clipboardData.getData("text/html");
-  if (files.length && !text) {
-    event.preventDefault();
-    insertPictures(event.currentTarget, draft, files.filter((file) => file.type.startsWith("image/")));
-    attachFiles(draft, files.filter((file) => !file.type.startsWith("image/")));
-  } else if (text) {
-    event.preventDefault();
-    insertChildren(simplify(parseHtml(text).body, findPicture(draft)));
-  }
+  const markup = clipboardData.getData("text/html");
+  if (!files.length && !markup) return;
+  event.preventDefault();
+  const { body } = parseHtml(markup);
+  const pasted = simplify(body, findPicture(draft));
+  const missing = body.querySelectorAll("img").length - pasted.querySelectorAll("img").length;
+  const hasContent = pasted.textContent.trim() || pasted.querySelector("img");
+  // Word processors add a picture of the copied text. A browser adds the copied picture to HTML that only names it.
+  const pictures = missing || !hasContent ? files.filter((file) => file.type.startsWith("image/")) : [];
+  attachEmbedded(draft, pasted);
+  if (hasContent || !files.length) insertChildren(pasted);
+  attachFiles(draft, files.filter((file) => !file.type.startsWith("image/")));
+  if (pictures.length) awaitUpload(draft, insertPictures(currentTarget, draft, pictures));
+  if (missing > pictures.length) notify({ text: t("write.pictures-left-out") });
 }
 
 function command(name, drawing, value = "") {

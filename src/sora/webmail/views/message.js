@@ -1,29 +1,22 @@
 // One message of a conversation: who wrote it, its text and its attachments.
 
 import { editDraft } from "../actions/writing.js";
-import { mailFrame } from "../content/mail-frame.js";
-import { plainText } from "../content/plain-text.js";
 import { downloadUrl } from "../jmap/connection.js";
-import { html, keyed, nothing } from "../lit.js";
+import { html, nothing } from "../lit.js";
 import { shortPreview } from "../mail/conversations.js";
-import { partUrl } from "../mail/emails.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { mediumDate, fullDate, shortDate } from "../times.js";
 import { cancelSending, findSendTime } from "../writing/sending.js";
 import { actionButton } from "./action-button.js";
-import { isPicture } from "./attachment-viewer.js";
 import { attachments } from "./attachments.js";
 import { dropMenu } from "./drop-menu.js";
 import { icon } from "./icons.js";
 import { invitations } from "./invitation.js";
+import { messageContent } from "./message-content.js";
 import { showSource } from "./message-source.js";
 import { unsubscribeLink } from "./unsubscribing.js";
 
-/** Emails whose remote pictures the user wants to see. @type {Set<string>} */
-const withPictures = new Set();
-/** Emails of which it is known that they have remote pictures. @type {Set<string>} */
-const havePictures = new Set();
 /** Emails of which all addresses are shown. @type {Set<string>} */
 const withDetails = new Set();
 
@@ -51,41 +44,6 @@ function details(email) {
     ${fullAddresses("message.reply-to", email.replyTo)}
     <dt>${t("message.date")}</dt><dd>${fullDate(email.sentAt ?? email.receivedAt)}</dd>
   </dl>`;
-}
-
-/** Return the text of a message: HTML in a frame, everything else as text. */
-function content(email) {
-  const parts = email.htmlBody?.length ? email.htmlBody : (email.textBody ?? []);
-  return parts.map((part) => {
-    if (isPicture(part)) return html`<img class="picture" src=${partUrl(part)} alt=${part.name ?? ""} loading="lazy">`;
-    const { value, isTruncated } = email.bodyValues?.[part.partId] ?? {};
-    if (value === undefined) return nothing;
-    const rest = isTruncated ? html`<p class="hint">${icon("file")} <span>${t("message.cut")}</span></p>` : nothing;
-    if (part.type !== "text/html") return [plainText(value, part["header:Content-Type:asRaw"] ?? ""), rest];
-    const options = {
-      withPictures: withPictures.has(email.id),
-      findPart: (cid) => {
-        const found = email.attachments.find((one) => one.cid === cid);
-        return found && partUrl(found);
-      },
-    };
-    const onShown = ({ hasRemotePictures }) => {
-      if (!hasRemotePictures || havePictures.has(email.id)) return;
-      havePictures.add(email.id);
-      changed();
-    };
-    return [keyed(`${email.id} ${part.partId} ${options.withPictures}`, mailFrame(value, options, onShown)), rest];
-  });
-}
-
-function pictureNotice(email) {
-  if (!havePictures.has(email.id) || withPictures.has(email.id)) return nothing;
-  return html`<p class="hint" title=${t("message.pictures-reason")}>
-    ${icon("pictures")} <span>${t("message.pictures-withheld")}</span>
-    <button type="button" class="named" @click=${() => toggle(withPictures, email.id)}>
-      ${t("message.show-pictures")}
-    </button>
-  </p>`;
 }
 
 /** Return what can be done with a message that is not finished, or that is to be sent later. */
@@ -151,8 +109,8 @@ export function message(email, isUnfolded, onToggle) {
         ${unsubscribeLink(email)}
       </div>
     </header>
-    ${hasDetails ? details(email) : nothing} ${draftNotice(email)} ${pictureNotice(email)} ${invitations(email)}
-    <div class="content">${content(email)}</div>
+    ${hasDetails ? details(email) : nothing} ${draftNotice(email)} ${invitations(email)}
+    ${messageContent(email)}
     ${attachments(email)}
   </article>`;
 }

@@ -1,16 +1,18 @@
 // Begins answers to messages, forwards them, and goes on with drafts.
 
+import { listContentIds } from "../content/content-ids.js";
 import { parseHtml, toHtml } from "../content/parse-html.js";
 import { QUOTATION, toText } from "../content/simple-html.js";
-import { loadThread } from "../mail/emails.js";
+import { listFiles, listShownParts, listWholeThread, loadWholeTexts } from "../mail/emails.js";
 import { findIdentity, findRecipientIdentity, isOwnAddress, listIdentities, signatureOf } from "../mail/identities.js";
 import { t } from "../texts/texts.js";
 import { fullDate } from "../times.js";
 import { makeDraft } from "./draft.js";
+import { parseAddresses } from "./people.js";
 
 const PREFIXES = { reply: /^\s*(re|aw|sv|antw)\s*:/i, forward: /^\s*(fwd?|wg|vs|tr)\s*:/i };
 const REFERENCES_MAX = 50;
-const HARMFUL = "script, meta, link, base, iframe, frame, frameset, object, embed, form, title, template, noscript";
+const HARMFUL = "script, meta, link, base, iframe, frame, frameset, object, embed, title, template, noscript";
 
 /** @typedef {import("../jmap/types.js").Email} Email */
 
@@ -21,13 +23,19 @@ function prefixSubject(subject, kind) {
 
 /** Return the HTML of a message and its plain text, whatever it has. @param {Email} email */
 function readBodies(email) {
-  const read = (parts, type) =>
-    (parts ?? [])
-      .filter((part) => part.type === type)
-      .map((part) => email.bodyValues?.[part.partId]?.value ?? "")
-      .join("\n");
-  const html = read(email.htmlBody, "text/html");
-  const text = read(email.textBody, "text/plain");
+  const read = (part) => email.bodyValues?.[part.partId]?.value ?? "";
+  const isHtml = (part) => part.type === "text/html";
+  const isPlain = (part) => part.type === "text/plain";
+  const asHtml = (part) => {
+    const lines = document.createElement("div");
+    appendLines(lines, read(part).split("\n"));
+    return toHtml(lines);
+  };
+  // Telephones and mailing lists put texts of both kinds one after the other.
+  const shown = listShownParts(email).filter((part) => isHtml(part) || isPlain(part));
+  const html = shown.some(isHtml) ? shown.map((part) => (isHtml(part) ? read(part) : asHtml(part))).join("\n") : "";
+  const texts = (email.textBody ?? []).filter((part) => isHtml(part) || isPlain(part));
+  const text = texts.map((part) => (isHtml(part) ? toText(parseHtml(read(part)).body) : read(part))).join("\n");
   return { html, text: text || toText(parseHtml(html).body) };
 }
 
@@ -78,28 +86,34 @@ function quoteText(email, kind) {
   return [...introduce(email, kind), ...(kind === "forward" ? [""] : []), ...quoted].join("\n");
 }
 
-/** Return the attachments that a new message takes over: all, or the pictures within the text. @param {Email} email */
-function takeAttachments(email, isWhole) {
-  const { html } = readBodies(email);
-  return (email.attachments ?? [])
-    .map(({ name, type, size, blobId, cid }) => ({
-      name: name || t("attachment.unnamed"),
-      type,
-      size,
-      blobId,
-      cid: cid && html.includes(`cid:${cid}`) ? cid : null,
-    }))
-    .filter((one) => isWhole || one.cid);
+/** Return the files of a message as attachments. Those that its HTML shows keep their Content-ID. @param {Email} email */
+function takeAttachments(email) {
+  const cids = listContentIds(readBodies(email).html);
+  return listFiles(email).map(({ name, type, charset, size, blobId, cid }) => ({
+    name,
+    type,
+    // The server names us-ascii for all texts that declare nothing.
+    charset: /^(?!us-ascii$)[\w.:+-]{1,60}$/i.test(charset ?? "") ? charset : null,
+    size,
+    blobId,
+    cid: cids.has(cid) ? cid : null,
+  }));
 }
 
-/** Return a draft that refers to a message. @param {Email} email */
-async function refer(email, kind, given) {
-  await loadThread(email.threadId);
+/** Return a draft that refers to a message. @param {Email} original */
+async function refer(original, kind, given) {
+  const email = await loadWholeTexts(original);
   const identity = findRecipientIdentity(email);
-  const draft = makeDraft({ identityId: identity.id, subject: prefixSubject(email.subject, kind), ...given });
+  const draft = makeDraft({
+    identityId: identity.id,
+    subject: prefixSubject(email.subject, kind),
+    references: [...(email.references ?? []), ...(email.messageId ?? [])].slice(-REFERENCES_MAX),
+    ...given,
+  });
   if (draft.isPlain) draft.text = `${signatureOf(identity, true)}\n\n${quoteText(email, kind)}`;
   else draft.quotation = quoteHtml(email, kind);
-  draft.attachments = takeAttachments(email, kind === "forward").filter((one) => !draft.isPlain || !one.cid);
+  const files = takeAttachments(email).map((one) => (draft.isPlain ? { ...one, cid: null } : one));
+  draft.attachments = kind === "forward" ? files : files.filter((one) => one.cid);
   return draft;
 }
 
@@ -120,7 +134,6 @@ export async function answerEmail(email, { toAll = false } = {}) {
     to,
     cc: toAll ? others : [],
     inReplyTo: email.messageId,
-    references: [...(email.references ?? []), ...(email.messageId ?? [])].slice(-REFERENCES_MAX),
     origin: { emailId: email.id, keyword: "$answered" },
   });
 }
@@ -130,9 +143,16 @@ export async function forwardEmail(email) {
   return refer(email, "forward", { origin: { emailId: email.id, keyword: "$forwarded" } });
 }
 
-/** Return a draft that was saved here or by another program. @param {Email} email */
-export async function openSavedDraft(email) {
-  await loadThread(email.threadId);
+/** Return the Email that a saved draft answers or, if it only refers to it, forwards. @param {Email} draft */
+function findOrigin(draft) {
+  const messageId = draft.inReplyTo?.[0] ?? draft.references?.at(-1);
+  const origin = messageId && listWholeThread(draft.threadId).find((one) => one.messageId?.includes(messageId));
+  return origin ? { emailId: origin.id, keyword: draft.inReplyTo ? "$answered" : "$forwarded" } : null;
+}
+
+/** Return a draft that was saved here or by another program. @param {Email} saved */
+export async function openSavedDraft(saved) {
+  const email = await loadWholeTexts(saved);
   const { html, text } = readBodies(email);
   const page = parseHtml(html);
   const quoted = page.createElement("div");
@@ -152,24 +172,26 @@ export async function openSavedDraft(email) {
     text: html ? "" : text.replaceAll("\r\n", "\n"),
     html: html ? toHtml(page.body) : "",
     quotation: toHtml(quoted),
-    attachments: takeAttachments(email, true),
+    attachments: takeAttachments(email),
     inReplyTo: email.inReplyTo ?? null,
     references: email.references,
+    origin: findOrigin(email),
   });
 }
 
 /** Return a message to somebody whom a `mailto:` link names (RFC 6068). @param {string} link */
 export function writeToLink(link) {
   const url = new URL(link);
-  const fields = Object.fromEntries([...url.searchParams].map(([name, value]) => [name.toLowerCase(), value]));
-  const list = (text) => (text ? text.split(",").map((email) => ({ name: null, email: email.trim() })) : []);
-  const draft = makeDraft({
-    to: [...list(decodeURIComponent(url.pathname)), ...list(fields.to)],
-    cc: list(fields.cc),
-    subject: fields.subject ?? "",
-  });
-  if (!fields.body) return draft;
+  // Unlike in forms, a plus sign stands for itself (RFC 6068 5).
+  const query = `to=${url.pathname.replaceAll("&", "%26")}&${url.search.slice(1)}`;
+  const given = [...new URLSearchParams(query.replaceAll("+", "%2B"))];
+  const read = (field) => given.filter(([name]) => name.toLowerCase() === field).map(([, value]) => value);
+  const list = (field) => read(field).flatMap(parseAddresses);
+  const draft = makeDraft({ to: list("to"), cc: list("cc"), subject: read("subject")[0] ?? "" });
+  draft.bcc = [...draft.bcc, ...list("bcc")];
+  const [body] = read("body");
+  if (!body) return draft;
   const text = document.createElement("div");
-  appendLines(text, fields.body.split(/\r?\n/));
-  return { ...draft, html: toHtml(text) + draft.html, text: fields.body + draft.text };
+  appendLines(text, body.split(/\r?\n/));
+  return { ...draft, html: toHtml(text) + draft.html, text: body + draft.text };
 }

@@ -1,17 +1,20 @@
 // The message that is being written.
 
 import { accountId } from "../jmap/connection.js";
+import { listContentIds } from "../content/content-ids.js";
 import { parseHtml, prepareParser, toHtml } from "../content/parse-html.js";
 import { toText } from "../content/simple-html.js";
 import { findIdentity, signatureOf } from "../mail/identities.js";
 import { changed, state } from "../store.js";
 
 const PLAIN = "plain-text";
+const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaana}\p{sc=Nko}]/u;
 
 /**
  * @typedef {object} Attachment
- * @property {string} name
+ * @property {string | null} name
  * @property {string} type
+ * @property {string | null} [charset]
  * @property {number} size
  * @property {string | null} blobId null until it is uploaded
  * @property {string | null} [cid] the Content-ID of a picture within the text
@@ -112,7 +115,11 @@ export function togglePlain(draft) {
     draft.html = toHtml(whole);
     localStorage.removeItem(PLAIN);
   } else {
-    draft.text = toText(parseHtml(`${draft.html}${draft.quotation}`).body);
+    const body = readBody(draft);
+    draft.text = toText(body);
+    // Plain text cannot show pictures, so they become files.
+    draft.attachments = listUsed(draft, body);
+    for (const one of draft.attachments) one.cid = null;
     draft.quotation = "";
     localStorage.setItem(PLAIN, "");
   }
@@ -120,22 +127,44 @@ export function togglePlain(draft) {
   renewEditor(draft);
 }
 
-/** Return the pictures that the text shows, and all other attachments that are uploaded. @param {Draft} draft */
-function listParts(draft, shown) {
-  const cids = new Set([...shown.querySelectorAll("img")].map((one) => one.dataset.cid ?? readCid(one)).filter(Boolean));
-  return draft.attachments
-    .filter((one) => one.blobId && (!one.cid || cids.has(one.cid)))
-    .map(({ blobId, type, name, cid }) => ({
+/** Return the formatted text of a draft as it is sent, in a document that the page does not show. @param {Draft} draft */
+function readBody(draft) {
+  const { body } = parseHtml(draft.html);
+  if (RIGHT_TO_LEFT.test(body.textContent) && body.firstChild.dir !== "rtl") {
+    // The editor finds the direction by itself; the programs of recipients do not.
+    const whole = body.ownerDocument.createElement("div");
+    whole.dir = "rtl";
+    while (body.firstChild) whole.append(body.firstChild);
+    body.append(whole);
+  }
+  for (const cell of body.querySelectorAll("td, th")) cell.style.cssText = "padding: 4px 8px; border: 1px solid #ccc";
+  for (const table of body.querySelectorAll("table")) table.style.cssText = "border-collapse: collapse";
+  body.append(...parseHtml(draft.quotation).body.childNodes);
+  for (const picture of body.querySelectorAll("img[data-cid]")) {
+    picture.setAttribute("src", `cid:${encodeURI(/** @type {HTMLElement} */ (picture).dataset.cid)}`);
+    picture.removeAttribute("data-cid");
+  }
+  return body;
+}
+
+/** Return the attachments without the pictures that were deleted from the text. @param {Draft} draft */
+function listUsed(draft, body) {
+  const cids = listContentIds(toHtml(body));
+  return draft.attachments.filter((one) => !one.cid || !one.blobId || cids.has(one.cid));
+}
+
+/** Return the parts of an Email for those attachments that are uploaded. @param {Attachment[]} attachments */
+function describeParts(attachments) {
+  return attachments
+    .filter((one) => one.blobId)
+    .map(({ blobId, type, name, cid, charset }) => ({
       blobId,
       type,
       name,
       disposition: cid ? "inline" : "attachment",
       ...(cid ? { cid } : {}),
+      ...(charset ? { charset } : {}),
     }));
-}
-
-function readCid(picture) {
-  return /^cid:(.+)/i.exec(picture.getAttribute("src") ?? "")?.[1];
 }
 
 /** Return the Email that a draft is, for Email/set. @param {Draft} draft @param {string} mailboxId */
@@ -149,22 +178,18 @@ export function toEmail(draft, mailboxId) {
     ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length)),
     subject: draft.subject,
     messageId: [draft.messageId],
-    ...(draft.inReplyTo ? { inReplyTo: draft.inReplyTo, references: draft.references } : {}),
+    inReplyTo: draft.inReplyTo,
+    references: draft.references,
     textBody: [{ partId: "text", type: "text/plain" }],
   };
   if (draft.isPlain) {
     return {
       ...email,
       bodyValues: { text: { value: draft.text } },
-      attachments: listParts(draft, document.createElement("div")),
+      attachments: describeParts(draft.attachments),
     };
   }
-  const { body } = parseHtml(`${draft.html}${draft.quotation}`);
-  const attachments = listParts(draft, body);
-  for (const picture of body.querySelectorAll("img[data-cid]")) {
-    picture.setAttribute("src", `cid:${/** @type {HTMLElement} */ (picture).dataset.cid}`);
-    picture.removeAttribute("data-cid");
-  }
+  const body = readBody(draft);
   return {
     ...email,
     htmlBody: [{ partId: "html", type: "text/html" }],
@@ -172,7 +197,7 @@ export function toEmail(draft, mailboxId) {
       text: { value: toText(body) },
       html: { value: `<!DOCTYPE html><html><body>${toHtml(body)}</body></html>` },
     },
-    attachments,
+    attachments: describeParts(listUsed(draft, body)),
   };
 }
 
@@ -180,6 +205,7 @@ const COPY = "draft";
 
 /** Keep a copy in the browser of what the server does not have yet. @param {Draft} draft */
 export function keepCopy(draft) {
+  if (state.access === "leaving") return;
   const kept = { ...draft, attachments: draft.attachments.filter((one) => one.blobId), activity: "", failure: "" };
   try {
     localStorage.setItem(COPY, JSON.stringify({ account: accountId(), draft: kept }));
@@ -195,6 +221,7 @@ export function forgetCopy() {
 /** Open what was written last, if the page was closed before the server had it. */
 export async function restoreCopy() {
   const copy = JSON.parse(localStorage.getItem(COPY) ?? "null");
+  if (copy && copy.account !== accountId()) forgetCopy();
   if (state.draft || copy?.account !== accountId()) return;
   await prepareParser();
   state.draft = makeDraft({ ...copy.draft, isUncertain: true });

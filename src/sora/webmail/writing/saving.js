@@ -15,6 +15,20 @@ let timer = 0;
 /** What is being saved or sent: one after the other. @type {Promise<unknown>} */
 let work = Promise.resolve();
 
+/** Uploads that are underway, by draft. @type {WeakMap<import("./draft.js").Draft, Promise<unknown>>} */
+const underway = new WeakMap();
+
+/** Have closing and sending wait for an upload. @param {Promise<void>} upload */
+export function awaitUpload(draft, upload) {
+  underway.set(draft, Promise.all([underway.get(draft), upload]));
+}
+
+/** Wait until all attachments are uploaded. Returns whether all were. */
+export async function finishUploads(draft) {
+  await underway.get(draft);
+  return draft.attachments.every((one) => one.blobId);
+}
+
 /** Do something with a draft once all that was begun before is done. @template T @param {() => Promise<T>} act */
 export function queueWork(act) {
   const result = work.then(act);
@@ -60,8 +74,8 @@ async function findVersions(draft, mailboxId) {
 }
 
 async function store(draft) {
-  if (draft.version === draft.savedVersion) return true;
-  const { version, emailId } = draft;
+  if (draft.emailId && draft.version === draft.savedVersion) return true;
+  const { version, emailId, isUncertain } = draft;
   draft.activity ||= "saving";
   changed();
   try {
@@ -70,8 +84,9 @@ async function store(draft) {
     const replaced = draft.isUncertain ? await findVersions(draft, drafts.id) : [emailId].filter(Boolean);
     draft.isUncertain = true;
     const [answer] = await call(["Email/set", { create: { draft: email }, destroy: replaced }]);
-    draft.isUncertain = false;
     const refused = answer.notCreated?.draft;
+    // If the server refuses the new version, it keeps the old ones.
+    draft.isUncertain = Boolean(refused) && isUncertain;
     if (refused) throw new MethodError(refused.type, refused.description);
     draft.emailId = answer.created.draft.id;
     draft.savedVersion = version;
@@ -92,6 +107,7 @@ async function store(draft) {
 export async function closeDraft() {
   const { draft } = state;
   if (!draft) return true;
+  await finishUploads(draft);
   if (!isUntouched(draft) && !(await saveDraft(draft))) return false;
   if (state.draft === draft) state.draft = null;
   forgetCopy();

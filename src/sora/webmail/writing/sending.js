@@ -11,10 +11,9 @@ import { t } from "../texts/texts.js";
 import { mediumDate } from "../times.js";
 import { openSavedDraft } from "./answering.js";
 import { forgetCopy, listRecipients } from "./draft.js";
-import { provideRole, queueWork, saveDraft } from "./saving.js";
-import { finishUploads } from "./uploading.js";
+import { finishUploads, provideRole, queueWork, saveDraft } from "./saving.js";
 
-const ADDRESS = /^[^\s@]+@[^\s@]+$/;
+const ADDRESS = /^("[^"]+"|[^\s@"<>,;]+)@[^\s@"<>,;()]+$/;
 
 /** Messages that wait to be sent: the submission and its time, by Email. @type {Map<string, {id: string, sendAt: string}>} */
 let waiting = new Map();
@@ -58,12 +57,23 @@ export async function sendDraft(sendAt = null) {
   changed();
   try {
     if (!(await finishUploads(draft))) draft.failure = t("write.not-uploaded");
-    else if (await saveDraft(draft)) await queueWork(() => submit(draft, sendAt));
+    else await saveAndSubmit(draft, sendAt);
   } catch (error) {
     draft.failure = t("write.not-sent", { reason: describeFailure(error) });
   } finally {
     draft.activity = "";
     changed();
+  }
+}
+
+async function saveAndSubmit(draft, sendAt, isAgain = false) {
+  try {
+    if (await saveDraft(draft)) await queueWork(() => submit(draft, sendAt));
+  } catch (error) {
+    if (isAgain || !error.wrong?.includes("emailId")) throw error;
+    // Another tab or program has removed the saved draft.
+    draft.emailId = null;
+    await saveAndSubmit(draft, sendAt, true);
   }
 }
 
@@ -85,7 +95,7 @@ async function submit(draft, sendAt) {
     },
   ]);
   const refused = answer.notCreated?.sending;
-  if (refused) throw new MethodError(refused.type, refused.description);
+  if (refused) throw new MethodError(refused.type, refused.description, refused.properties);
   if (state.draft === draft) state.draft = null;
   forgetCopy();
   const { id } = answer.created.sending;

@@ -4,10 +4,7 @@ import { capability, uploadUrl } from "../jmap/connection.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { formatSize } from "../times.js";
-import { touchDraft } from "./saving.js";
-
-/** Uploads that are underway, by draft. @type {WeakMap<import("./draft.js").Draft, Set<Promise<void>>>} */
-const underway = new WeakMap();
+import { awaitUpload, touchDraft } from "./saving.js";
 
 /** Send a file to the server. It says how far it is. @returns {Promise<{blobId: string}>} */
 function sendFile(file, attachment) {
@@ -65,10 +62,7 @@ export function attachFiles(draft, files, cid = null) {
         changed();
       },
     );
-    if (!underway.has(draft)) underway.set(draft, new Set());
-    const uploads = underway.get(draft);
-    uploads.add(upload);
-    upload.finally(() => uploads.delete(upload));
+    awaitUpload(draft, upload);
   }
   changed();
 }
@@ -78,10 +72,4 @@ export function removeAttachment(draft, attachment) {
   attachment.stop?.();
   draft.attachments = draft.attachments.filter((one) => one !== attachment);
   touchDraft(draft);
-}
-
-/** Wait until all attachments are uploaded. Returns whether all were. */
-export async function finishUploads(draft) {
-  await Promise.all(underway.get(draft) ?? []);
-  return draft.attachments.every((one) => one.blobId);
 }

@@ -6,6 +6,7 @@ plain text, and everything else is a download.
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
+import re
 from collections.abc import AsyncGenerator
 from http import HTTPStatus
 from typing import Final
@@ -48,6 +49,12 @@ SAFE_TYPES: Final = frozenset(
 """Media types that browsers display and that cannot contain scripts, unlike SVG."""
 FILE_TYPE: Final = "application/octet-stream"
 PLAIN_TEXT_TYPE: Final = "text/plain; charset=utf-8"
+_MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]++/[\w!#$&^.+-]++ *+(?:;[ -+\--~]*+)?", re.ASCII)
+"""One type with its parameters. Of a list with commas, browsers would take the last one."""
+_EXECUTED_TYPE: Final = re.compile(r"[^;]*(?:(?:java|ecma|live|[/-]j)script|html|xsl)|text/css|application/wasm", re.IGNORECASE)
+"""Types that a page of this origin could load as code, whatever the disposition and the policy of the answer say."""
+_CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
+"""Control characters, with those that turn the direction of a name round to disguise its extension."""
 _HEADERS: Final = (
     (b"content-security-policy", b"default-src 'none'; frame-ancestors 'none'; sandbox"),
     (b"cross-origin-resource-policy", b"same-site"),
@@ -168,7 +175,10 @@ async def get_part(user: SignedInCaller, command: OnePart) -> HttpAnswer:
 def make_content_answer(
     user: SignedInCaller, data: bytes, type: str, *, name: str = "", saved: bool = False
 ) -> HttpAnswer:
-    """Return an answer with content of a message, in a sandbox for browsers."""
+    """Return an answer with content of a message, in a sandbox for browsers and with a type that they do not run."""
+    if not _MEDIA_TYPE.fullmatch(type) or _EXECUTED_TYPE.match(type):
+        type = FILE_TYPE
+    name = _CONTROL.sub("_", name)
     disposition = "attachment" if saved else "inline"
     if name:
         plain = "".join(character if character.isascii() and character not in '"\\%' else "_" for character in name)

@@ -16,7 +16,10 @@ from twisted.logger import Logger
 
 from sora.auth.networks import Network
 from sora.auth.sessions import IssuedToken
+from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed, SoraError
+from sora.core.ids import AccountId
+from sora.core.limits import UNSUBSCRIBES_PER_HOUR_MAX
 from sora.front.http.exchange import HttpAnswer, HttpRequestData
 from sora.front.http.jmap.context import CORE, MAIL
 from sora.front.http.jmap.session import API_PATH, UPLOAD_PATH
@@ -43,6 +46,10 @@ COMPRESSED_MAX: Final = 500_000
 """Octets of an answer that is compressed: smaller ones gain little, larger ones would take more than 10 ms."""
 COMPRESSION_LEVEL: Final = 3
 """A list of 50 conversations shrinks to a fifth in half a millisecond; more effort saves little more."""
+BODY_MAX: Final = 65_536
+"""Octets of a request to sign in or to unsubscribe."""
+_COUNTED_ACCOUNTS_MAX: Final = 10_000
+_HOUR: Final = 3_600
 COOKIE: Final = "sora"
 SECURE_COOKIE: Final = "__Host-sora"
 """Browsers accept this name only with TLS, and only from the host itself."""
@@ -61,9 +68,13 @@ class WebmailResponder:
         *,
         unsubscriber: ListUnsubscriber,
         trusted: Sequence[Network] = (),
+        max_unsubscribes: int = UNSUBSCRIBES_PER_HOUR_MAX,
     ) -> None:
         """`trusted` are the networks of web servers whose `X-Forwarded-For` is believed."""
         self._unsubscriber = unsubscriber
+        self._max_unsubscribes = max_unsubscribes
+        self._unsubscribes = BoundedCache[AccountId, tuple[float, int]](_COUNTED_ACCOUNTS_MAX)
+        """When the current hour of an account began, and its requests to lists since then."""
         self._api = api
         self._services = services
         self._files = files
@@ -83,6 +94,8 @@ class WebmailResponder:
         own = {SIGN_IN_PATH: self._answer_sign_in, UNSUBSCRIBE_PATH: self._answer_unsubscribing}.get(path)
         if own is not None:
             try:
+                if request.size > BODY_MAX:
+                    raise RequestProblem(HTTPStatus.REQUEST_ENTITY_TOO_LARGE, f"the body may have {BODY_MAX} octets")
                 return await own(request)
             except CancelledError:
                 raise
@@ -138,16 +151,31 @@ class WebmailResponder:
             "properties": [TARGETS, WISH],
         }
         call = encode_json({"using": [CORE, MAIL], "methodCalls": [["Email/get", arguments, "0"]]})
-        answer = await self._api.answer(attrs.evolve(shown, method="POST", body=call, size=len(call)))
+        headers = {**shown.headers, "content-type": "application/json"}
+        answer = await self._api.answer(attrs.evolve(shown, method="POST", headers=headers, body=call, size=len(call)))
         found = json.loads(answer.body).get("methodResponses", [["", {}, ""]])[0][1].get("list") or [{}]
         url = find_one_click_url(found[0].get(TARGETS), found[0].get(WISH))
         if url is None:
             raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, "the message offers no one-click request")
+        self._count_unsubscribing(holder.account)
         try:
             await self._unsubscriber.unsubscribe(url)
-        except UnsubscribingFailed as error:
-            raise RequestProblem(HTTPStatus.FAILED_DEPENDENCY, str(error)) from None
+        except UnsubscribingFailed:
+            # The reason would tell which names exist in the operator's network.
+            raise RequestProblem(HTTPStatus.FAILED_DEPENDENCY, "the list has not accepted the request") from None
         return HttpAnswer(HTTPStatus.NO_CONTENT)
+
+    def _count_unsubscribing(self, account: AccountId) -> None:
+        """Count a request that the server sends for an account. Raises `RequestProblem` beyond the limit."""
+        now = self._services.now()
+        began, count = self._unsubscribes.get(account) or (now, 0)
+        if now - began >= _HOUR:
+            began, count = now, 0
+        if count >= self._max_unsubscribes:
+            detail = f"an account may leave {self._max_unsubscribes} lists within an hour (max_unsubscribes)"
+            retry = (b"retry-after", b"%d" % (began + _HOUR - now + 1))
+            raise RequestProblem(HTTPStatus.TOO_MANY_REQUESTS, detail, headers=[retry])
+        self._unsubscribes.put(account, (began, count + 1))
 
     # ------------------------------------------------------------ signing in and out
 
@@ -169,7 +197,7 @@ class WebmailResponder:
         return max(0, int(issued.expires_at - self._services.now())) if stays else None
 
     async def _sign_out(self, request: HttpRequestData, visitor: AnonymousCaller) -> HttpAnswer:
-        """End the session, or with `?everywhere` all sessions of the account."""
+        """End the session, or with `?everywhere` and the main password all sessions of the account."""
         sessions = self._services.sessions
         try:
             holder = await sessions.find_holder(read_cookie(request, secure=visitor.secure), peer=visitor.peer)
@@ -177,7 +205,7 @@ class WebmailResponder:
             pass
         else:
             ended = [holder.session]
-            if request.uri.endswith("?everywhere"):
+            if request.uri.endswith("?everywhere") and holder.is_owner:
                 ended += [row.id for row in await sessions.list_sessions(holder.account) if row.id != holder.session]
             for id in ended:
                 await sessions.end_session(holder.account, id)

@@ -1,0 +1,65 @@
+// The text of a message, with what the reader must know of it: withheld pictures, and links that mislead.
+
+import { mailFrame } from "../content/mail-frame.js";
+import { plainText } from "../content/plain-text.js";
+import { html, keyed, nothing } from "../lit.js";
+import { listFiles, listShownParts, partUrl } from "../mail/emails.js";
+import { changed } from "../store.js";
+import { t } from "../texts/texts.js";
+import { isPicture } from "./attachment-viewer.js";
+import { icon } from "./icons.js";
+
+/** Messages whose remote pictures the user wants to see, by their blob ids. @type {Set<string>} */
+const withPictures = new Set();
+/**
+ * What was found when HTML parts were shown, by their blob ids.
+ * @type {Map<string, import("../content/clean-html.js").CleanResult>}
+ */
+const findings = new Map();
+
+function showPart(email, part) {
+  if (isPicture(part)) return html`<img class="picture" src=${partUrl(part)} alt=${part.name ?? ""} loading="lazy">`;
+  const { value, isTruncated } = email.bodyValues?.[part.partId] ?? {};
+  if (value === undefined) return nothing;
+  const rest = isTruncated ? html`<p class="hint">${icon("file")} <span>${t("message.cut")}</span></p>` : nothing;
+  if (part.type !== "text/html") return [plainText(value, part["header:Content-Type:asRaw"] ?? ""), rest];
+  const options = {
+    withPictures: withPictures.has(email.blobId),
+    findPart: (cid) => {
+      const found = listFiles(email).find((one) => one.cid === cid);
+      return found && partUrl(found);
+    },
+  };
+  const onShown = (result) => {
+    findings.set(part.blobId, result);
+    changed();
+  };
+  return [keyed(`${part.blobId} ${options.withPictures}`, mailFrame(value, options, onShown)), rest];
+}
+
+function pictureNotice(email, found) {
+  if (!found.some((one) => one.hasRemotePictures) || withPictures.has(email.blobId)) return nothing;
+  const show = () => {
+    withPictures.add(email.blobId);
+    changed();
+  };
+  return html`<p class="hint" title=${t("message.pictures-reason")}>
+    ${icon("pictures")} <span>${t("message.pictures-withheld")}</span>
+    <button type="button" class="named" @click=${show}>${t("message.show-pictures")}</button>
+  </p>`;
+}
+
+/** Return the warning of links that mislead. It stands outside the frame, where no rule of the message can hide it. */
+function linkNotice(found) {
+  const lines = new Set(found.flatMap((one) => one.misleadingLinks).map((link) => t("message.misleading-link", link)));
+  if (!lines.size) return nothing;
+  return html`<ul class="hint misleading" tabindex="0">${[...lines].map((line) => html`<li>${line}</li>`)}</ul>`;
+}
+
+/** Return the text of a message: HTML in a frame, everything else as text. @param {import("../jmap/types.js").Email} email */
+export function messageContent(email) {
+  const parts = listShownParts(email);
+  const found = parts.map((part) => findings.get(part.blobId)).filter(Boolean);
+  return html`${pictureNotice(email, found)} ${linkNotice(found)}
+    <div class="content">${parts.map((part) => showPart(email, part))}</div>`;
+}
