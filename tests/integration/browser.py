@@ -78,11 +78,22 @@ class Browser:
         if self._context:
             self.ask("Target.disposeBrowserContext", browserContextId=self._context)
         self._context = self.ask("Target.createBrowserContext")["browserContextId"]
+        self.open_tab()
+
+    def open_tab(self) -> str:
+        """Open another tab with the same cookies and use it from now on. Return the former one, for `use_tab`."""
+        former, self._session = self._session, ""
         target = self.ask("Target.createTarget", url="about:blank", browserContextId=self._context)["targetId"]
         self._session = self.ask("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         self.said.clear()
         for part in ("Page", "Runtime", "Log"):
             self.ask(f"{part}.enable")
+        return former
+
+    def use_tab(self, tab: str) -> None:
+        """Return to a tab that `open_tab` has left."""
+        self._session = tab
+        self.ask("Page.bringToFront")
 
     def close(self) -> None:
         """End it, with all its processes."""

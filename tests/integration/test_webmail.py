@@ -111,7 +111,6 @@ class ReadingTests(WebmailTests):
             user.browser.go(user.url + "?again")
             user.click(ANNA)
             user.click("Sign out")
-            # The form may first cover the old page, which is about to be replaced.
             user.wait("document.querySelector('.sign-in') && !document.querySelector('.app')")
             user.wait_for_text("Email address")
             self.assertEqual(user.browser.run("fetch('/.well-known/jmap').then((answer) => answer.status)"), 401)

@@ -24,6 +24,19 @@ END:VALARM
 END:VEVENT
 END:VCALENDAR"""
 
+ZONED = "\n".join(
+    """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:2027%s END:VEVENT BEGIN:VTIMEZONE TZID:Own
+    BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH=10 END:STANDARD
+    BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
+    END:VTIMEZONE END:VCALENDAR""".split()
+)
+PASTED = {
+    "a@x.net\r\nb@x.net c@x.net": [(None, "a@x.net"), (None, "b@x.net"), (None, "c@x.net")],
+    "Ann A\ta@x.net\nb@x.net\tBob": [("Ann A", "a@x.net"), ("Bob", "b@x.net")],
+    '"A, Ann" <a@x.net> Bob <b@x.net>; Carl': [("A, Ann", "a@x.net"), ("Bob", "b@x.net"), (None, "Carl")],
+    'a"@x.net, b@x.net Carl <c@x.net>': [(None, 'a"@x.net'), (None, "b@x.net"), ("Carl", "c@x.net")],
+}
+
 
 class ModuleTests(WebmailTests):
     """What functions return, for texts as other programs write them."""
@@ -48,6 +61,23 @@ class ModuleTests(WebmailTests):
             self.assertEqual((event["method"], event["summary"]), ("CANCEL", "A, b\nc"))
             self.assertEqual((event["organizer"], event["start"]["zone"]), ("Doe: J.", "Odd"))
             self.assertIsNone(call("content/calendar.js", "readEvent", "nothing"))
+            for time, moment in (("0112T090000", "01-12T17"), ("0314T030000", "03-14T10"), ("1031T090000", "10-31T17")):
+                found = call("content/calendar.js", "readEvent", ZONED % time, then=".start.date.toISOString()")
+                self.assertEqual(found, f"2027-{moment}:00:00.000Z")
+
+            for text, people in PASTED.items():
+                found = call("writing/people.js", "parseAddresses", text)
+                self.assertEqual([(one["name"], one["email"]) for one in found], people, text)
+            link = call("writing/answering.js", "writeToLink", "mailto:a+1@x.net?subject=leave+k7%20x&BCC=b@x.net")
+            self.assertEqual(
+                (link["subject"], link["to"][0]["email"], link["bcc"][0]["email"]), ("leave+k7 x", "a+1@x.net", "b@x.net")
+            )
+
+            found = call("mail/search.js", "makeFilter", "from:a plan from:b cc:c -draft before:2027-01-08")
+            main, cc, excluded, before, senders = found["conditions"]
+            self.assertEqual((main, cc, list(before)), ({"text": "plan"}, {"cc": "c"}, ["before"]))
+            self.assertEqual(excluded, {"operator": "NOT", "conditions": [{"text": "draft"}]})
+            self.assertEqual(senders, {"operator": "OR", "conditions": [{"from": "a"}, {"from": "b"}]})
 
             for address, route in (
                 ("#/F1/T2", ("mail", "F1", "T2", "")),

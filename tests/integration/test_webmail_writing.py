@@ -1,5 +1,9 @@
 """Writing mail in the webmail page: answers, attachments, undo, and drafts that outlive the server."""
 
+import json
+from email import message_from_bytes, policy
+from typing import Any
+
 from tests.faults.test_case_relay import Sink
 from tests.integration.test_webmail import ONE, make_message
 from tests.integration.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
@@ -25,6 +29,46 @@ ADD_IDENTITY = f"""(async () => {{
   await loadIdentities();
 }})()"""
 
+SAVE = f"""(async () => {{
+  const [{{ state }}, {{ saveDraft }}] = [await {write_import("store.js")}, await {write_import("writing/saving.js")}];
+  await saveDraft(state.draft);
+  await new Promise(requestAnimationFrame);
+}})()"""
+IS_FORWARDED = f"{write_import('store.js')}.then(({{ state }}) => [...state.emails.values()].some((one) => one.keywords.$forwarded))"
+PHOTOS = """--x
+Content-Type: text/html
+
+<form><input name=childNodes><p>The ceiling</p></form><table background="cid:wall%40a"></table>
+--x
+Content-Type: image/png
+Content-Disposition: inline
+
+between
+--x
+Content-Type: text/plain
+
+From my phone
+--x
+Content-Type: image/png
+Content-Disposition: attachment
+Content-ID: <wall@a>
+
+behind
+--x--""".replace("\n", "\r\n")
+PASTE = """((selector, texts, picture) => {
+  const clipboardData = new DataTransfer();
+  for (const [type, text] of Object.entries(texts)) clipboardData.setData(type, text);
+  if (picture) clipboardData.items.add(new File([picture], "image.png", { type: "image/png" }));
+  const field = document.querySelector(selector);
+  field.focus();
+  field.dispatchEvent(new ClipboardEvent("paste", { clipboardData, cancelable: true }));
+})(...%s)"""
+
+
+def list_pictures(message: Any) -> list[bytes]:
+    """Return the contents of a message's pictures."""
+    return sorted(part.get_content() for part in message.walk() if part.get_content_maintype() == "image")
+
 
 class WritingTests(WebmailTests):
     """Somebody who writes, with a relay on this host."""
@@ -41,6 +85,91 @@ class WritingTests(WebmailTests):
         with self.answers.connect() as client:
             client.select(mailbox, readonly=True)
             return [part[1] for part in client.uid("FETCH", "1:*", "(BODY.PEEK[])")[1] if isinstance(part, tuple)]
+
+    def send(self, user: WebmailUser) -> Any:
+        """Send what is being written, and return it as it is stored."""
+        user.click("Send")
+        user.wait("!document.querySelector('.composer')")
+        return message_from_bytes(self.read_all("Sent")[-1], policy=policy.default)
+
+    async def test_a_forward_has_all_texts_and_pictures_also_as_plain_text_and_after_a_reload(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Leak", PHOTOS, more=f"Content-Type: multipart/mixed; boundary=x\r\n{ONE}"))
+            user.sign_in()
+            user.open_message("Leak")
+            for is_plain in (True, False):
+                user.click("Forward")
+                user.wait("document.activeElement.id === 'write-to'")
+                user.browser.write("zoe@example.net,")
+                if is_plain:
+                    user.click("More ways to send")
+                    user.click("Write plain text")
+                    user.browser.run("localStorage.removeItem('plain-text')")
+                    user.browser.run(SAVE)
+                    user.browser.go(user.url + "?again" + user.browser.run("location.hash"))
+                    user.wait("document.querySelector('textarea.text')")
+                sent = self.send(user)
+                self.assertEqual(list_pictures(sent), [b"behind", b"between"])
+                self.assertRegex(sent.get_body().get_content(), "(?s)The ceiling.*From my phone")
+                user.wait(IS_FORWARDED)
+            user.browser.said.clear()
+
+        await self.visit(visit)
+
+    async def test_pasted_rows_pictures_and_tables_are_sent_in_the_direction_of_the_text(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.click("Write")
+            user.wait("document.activeElement.id === 'write-to'")
+            table = '<table><tr><td colspan="2">שלום</td></tr></table><img src="data:image/png;base64,ZGF0YQ==">'
+            for pasted in (
+                ("#write-to", {"text/plain": "dele@example.net\neva@example.com"}, ""),
+                (".composer .text", {"text/html": table}, ""),
+                (".composer .text", {"text/html": '<img src="https://example.net/a.png">'}, "copied"),
+            ):
+                user.browser.run(PASTE % json.dumps(pasted))
+            sent = self.send(user)
+            self.assertEqual((sent["To"], list_pictures(sent)), ("dele@example.net, eva@example.com", [b"copied", b"data"]))
+            self.assertRegex(sent.get_body().get_content(), '<div dir="rtl">.*<td colspan="2" style="[^"]*border')
+
+        await self.visit(visit)
+
+    async def test_a_message_is_sent_without_typing_and_if_its_saved_draft_is_gone(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("News", more="List-Unsubscribe: <mailto:leave@example.net>\r\n"))
+            user.sign_in()
+            user.open_message("News")
+            user.click("Unsubscribe")
+            self.assertEqual(self.send(user)["To"], "leave@example.net")
+            user.click("Reply")
+            user.wait("document.activeElement.matches('.text')")
+            user.browser.run(SAVE)
+            with self.answers.connect() as client:
+                client.select("Drafts")
+                client.store("1:*", "+FLAGS", "\\Deleted")
+                client.expunge()
+            self.assertEqual(self.send(user)["To"], "Bob <bob@example.net>")
+
+        await self.visit(visit)
+
+    async def test_back_closes_the_editor_on_a_telephone_and_the_draft_continues_behind_its_text(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Thursday?", more=ONE))
+            user.sign_in()
+            user.browser.look(390, 844)
+            user.open_message("Thursday?")
+            user.click("Reply")
+            user.wait("document.activeElement.matches('.text')")
+            user.browser.write("Yes")
+            user.browser.run("history.back()")
+            user.wait("!document.querySelector('.composer')")
+            user.click("Continue writing")
+            user.wait("document.activeElement.matches('.text')")
+            user.browser.write(", at ten.")
+            self.assertIn("Yes, at ten.", self.send(user).get_body().get_content())
+            user.wait(IS_FORWARDED.replace("$forwarded", "$answered"))
+
+        await self.visit(visit)
 
     async def test_an_answer_with_an_attachment_is_taken_back_and_then_sent(self) -> None:
         def visit(user: WebmailUser) -> None:

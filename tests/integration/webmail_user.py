@@ -76,12 +76,12 @@ class WebmailUser:
         self.wait("document.querySelector('.menu')")
 
     def sign_in_again(self) -> None:
-        """Enter the password in the form that covers the page when the sign-in has ended."""
-        self.wait("document.querySelector('.over button:enabled')")
-        self.browser.run("document.querySelector('.over input[name=password]').focus()")
+        """Enter the password in the form that replaces the mail when the sign-in has ended."""
+        self.wait("document.querySelector('.sign-in button:enabled')")
+        self.browser.run("document.querySelector('.sign-in input[name=password]').focus()")
         self.browser.write(PASSWORD)
         self.browser.press("Enter")
-        self.wait("!document.querySelector('.over')")
+        self.wait("!document.querySelector('.sign-in')")
 
     def wait(self, condition: str) -> None:
         """Wait until an expression in the page is true."""

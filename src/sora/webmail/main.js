@@ -1,7 +1,7 @@
 // Starts the page.
 
 import { handleKey } from "./actions/keys.js";
-import { handleMailLink } from "./actions/writing.js";
+import { handleMailLink, reopenDraft } from "./actions/writing.js";
 import { openSession, SignedOut } from "./jmap/connection.js";
 import { render } from "./lit.js";
 import { loadAbsence } from "./mail/absence.js";
@@ -51,7 +51,8 @@ async function begin() {
   followAddress();
   listen();
   await Promise.all([loadIdentities(), loadWaiting(), loadAbsence().catch(() => {})]);
-  restoreCopy();
+  await restoreCopy();
+  reopenDraft().catch(() => {});
 }
 
 async function start() {

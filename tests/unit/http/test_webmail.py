@@ -5,8 +5,10 @@ import json
 import re
 from pathlib import Path
 from typing import Any
+from urllib.parse import quote
 
 from sora.auth.networks import LOOPBACK
+from sora.core.limits import UNSUBSCRIBES_PER_HOUR_MAX
 from sora.front.http.connection_limits import HttpConnectionLimits
 from sora.front.http.exchange import HttpRequestData
 from sora.front.http.user.factory import UserApi, UserApiFactory
@@ -29,7 +31,7 @@ class Lists:
 
     async def unsubscribe(self, url: str) -> None:
         if "broken" in url:
-            raise UnsubscribingFailed("the list's server answered 500")
+            raise UnsubscribingFailed(f"{url} has no address")
         self.left.append(url)
 
 
@@ -154,6 +156,44 @@ class WebmailTests(JmapTestCase):
         self.assertEqual(leave("M999"), 422)
         self.assertEqual(leave(ids[0], sec_fetch_site="cross-site"), 401)
         self.assertEqual(self.lists.left, ["https://list.example.org/5"])
+
+    def test_leaving_lists_has_one_text_for_all_failures_and_a_limit(self) -> None:
+        head = "List-Unsubscribe: <https://broken.%s/>\r\nList-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n"
+        ids = [self.add_message(head % host) for host in ("example", "internal")]
+
+        def leave(id: str, cookie: str) -> Told:
+            return self.ask("POST", "/webmail/unsubscribe", {"emailId": id}, **HERE, cookie=cookie)
+
+        cookie = self.enter()
+        answers = [leave(ids[number % 2], cookie) for number in range(UNSUBSCRIBES_PER_HOUR_MAX)]
+        self.assertEqual({(told.status, told.json["detail"]) for told in answers}, {(424, answers[0].json["detail"])})
+        self.assertEqual(leave(ids[0], self.enter()).status, 429)
+        self.clock.advance(3_600)
+        self.assertEqual(leave(ids[0], self.enter()).status, 424)
+
+    def test_a_large_body_is_refused_before_it_is_parsed(self) -> None:
+        for path in (SESSION, "/webmail/unsubscribe"):
+            self.assertEqual(self.ask("POST", path, {"address": "x" * 70_000}, **HERE).status, 413)
+
+    # ------------------------------------------------------------ downloads
+
+    def download(self, name: str, type: str) -> Told:
+        """Return the answer to the download of an upload."""
+        blob = self.http("POST", f"/jmap/upload/{self.account_id}", b"alert(1)").json["blobId"]
+        return self.http("GET", f"/jmap/download/{self.account_id}/{blob}/{name}?type={quote(type, safe='')}")
+
+    def test_a_download_never_has_a_type_that_browsers_run(self) -> None:
+        scripts = ("text/javascript", "Application/X-EcmaScript; a=b", "text/plain; a=b, text/javascript", "text/jscript")
+        for type in (*scripts, "text/css", "text/html", "application/wasm"):
+            answer = self.download("a", type)
+            self.assertEqual(answer.headers["content-type"], "application/octet-stream", type)
+            self.assertEqual(answer.headers["x-content-type-options"], "nosniff")
+        for type in ("image/png", "text/plain; charset=utf-8", "application/postscript"):
+            self.assertEqual(self.download("a", type).headers["content-type"], type)
+
+    def test_control_characters_in_the_name_of_a_download_are_replaced(self) -> None:
+        disposition = self.download("a%00%0D%0A%7F%C2%85%E2%80%AEb", "text/plain").headers["content-disposition"]
+        self.assertEqual(disposition, "attachment; filename=\"a______b\"; filename*=UTF-8''a______b")
 
     # ------------------------------------------------------------ files
 

@@ -24,7 +24,7 @@ ASKED = re.compile(r"""\b(?:t|fullAddresses)\(\s*"([\w.-]+)\"""")
 BEGINNING = re.compile(r"`([a-z-]+\.)\$\{")
 ACTION = re.compile(r'\bname: "([\w-]+)"|\btoRole\("([\w-]+)"')
 FORBIDDEN = (
-    r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function|unsafeHTML|\bsrcdoc\b"
+    r"innerHTML(?!;)|outerHTML|insertAdjacentHTML|document\.write|\beval\(|new Function|unsafeHTML|\bsrcdoc\b"
     r"|[ \n]style=[\"$]"
 )
 

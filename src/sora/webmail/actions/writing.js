@@ -1,12 +1,13 @@
 // Actions that begin a message.
 
 import { prepareParser } from "../content/parse-html.js";
+import { accountId, call } from "../jmap/connection.js";
 import { chosenThreads } from "../mail/conversations.js";
 import { describeFailure } from "../mail/changes.js";
-import { listThread } from "../mail/emails.js";
+import { listThread, loadThread } from "../mail/emails.js";
 import { listIdentities, loadIdentities } from "../mail/identities.js";
 import { notify } from "../notices.js";
-import { changed, state } from "../store.js";
+import { changed, onChange, state } from "../store.js";
 import { answerEmail, forwardEmail, openSavedDraft, writeToLink } from "../writing/answering.js";
 import { makeDraft } from "../writing/draft.js";
 import { closeDraft } from "../writing/saving.js";
@@ -34,6 +35,24 @@ const isReading = () => chosenThreads().length === 1 && Boolean(lastEmail());
 /** Go on with a saved draft. @param {import("../jmap/types.js").Email} email */
 export function editDraft(email) {
   return write(() => openSavedDraft(email));
+}
+
+const OPEN_DRAFT = "open-draft";
+const draftBeforeReload = sessionStorage.getItem(OPEN_DRAFT)?.split(" ");
+
+onChange(() => {
+  if (state.draft?.emailId) sessionStorage.setItem(OPEN_DRAFT, `${accountId()} ${state.draft.emailId}`);
+  else sessionStorage.removeItem(OPEN_DRAFT);
+});
+
+/** Open the saved draft that this tab showed before it was reloaded. */
+export async function reopenDraft() {
+  const [account, id] = draftBeforeReload?.splice(0) ?? [];
+  if (state.draft || account !== accountId()) return;
+  const [answer] = await call(["Email/get", { ids: [id], properties: ["threadId", "keywords"] }]);
+  if (!answer.list[0]?.keywords.$draft) return;
+  await loadThread(answer.list[0].threadId);
+  if (!state.draft) await editDraft(state.emails.get(id));
 }
 
 /** Write to the address of a `mailto:` link instead of leaving the page. @param {MouseEvent} event */

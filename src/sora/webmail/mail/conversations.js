@@ -4,6 +4,7 @@ import { state } from "../store.js";
 import { listThread, listWholeThread } from "./emails.js";
 import { isOwnAddress } from "./identities.js";
 import { findRole, openMailbox } from "./mailboxes.js";
+import { mainConditions } from "./search.js";
 
 /** Return the id of the Email that stands for the open conversation in the list; undefined: it is not there. */
 export function findOpenRow() {
@@ -26,7 +27,7 @@ export function chosenThreads(email) {
  * it names a mailbox, the other received ones.
  */
 export function emailsHere(threadIds) {
-  const mailboxId = openMailbox()?.id ?? state.list?.filter.inMailbox;
+  const mailboxId = openMailbox()?.id ?? mainConditions(state.list).inMailbox;
   const away = ["drafts", "sent", "trash", "junk"].map((role) => findRole(role)?.id);
   const isHere = (email) =>
     mailboxId

@@ -2,6 +2,7 @@
 
 import { call, downloadUrl, from } from "../jmap/connection.js";
 import { changed, state } from "../store.js";
+import { mainConditions } from "./search.js";
 
 /** What a list shows of each Email. */
 export const LIST_PROPERTIES = [
@@ -85,7 +86,8 @@ export function listWholeThread(threadId) {
 
 /** Return the Emails of a conversation that the page shows: spam and trash only in their own mailboxes (RFC 8621 2). */
 export function listThread(threadId) {
-  const isAway = (id) => id !== state.list?.filter.inMailbox && ["junk", "trash"].includes(state.mailboxes.get(id)?.role);
+  const { inMailbox } = mainConditions(state.list);
+  const isAway = (id) => id !== inMailbox && ["junk", "trash"].includes(state.mailboxes.get(id)?.role);
   const all = listWholeThread(threadId);
   const shown = all.filter((email) => !Object.keys(email.mailboxIds).every(isAway));
   return shown.length ? shown : all;

@@ -2,13 +2,15 @@
 
 import { call } from "../jmap/connection.js";
 import { changed } from "../store.js";
+import { mainConditions } from "./search.js";
 
 const MARKED = /<mark>(.*?)<\/mark>/gs;
 const CHARACTERS = { "&amp;": "&", "&lt;": "<", "&gt;": ">" };
 
 /** Read what was found in some of the Emails of a list. Nothing waits for it: the server has to read whole messages. */
 export async function loadSnippets(list, emailIds) {
-  if (!emailIds.length || !(list.filter.text || list.filter.subject)) return;
+  const { text, subject } = mainConditions(list);
+  if (!emailIds.length || !(text || subject)) return;
   try {
     const [answer] = await call(["SearchSnippet/get", { filter: list.filter, emailIds }]);
     for (const one of answer.list) list.snippets.set(one.emailId, one);

@@ -1,27 +1,32 @@
 // Mail and mailboxes that were deleted for good, and can be brought back for a while.
 
-import { call, changeObjects, from } from "../jmap/connection.js";
+import { call, changeObjects } from "../jmap/connection.js";
 import { html, nothing, repeat } from "../lit.js";
-import { loadMailboxes, mailboxName, mailboxPath } from "../mail/mailboxes.js";
+import { findRole, loadMailboxes, mailboxName, mailboxPath } from "../mail/mailboxes.js";
 import { synchronize } from "../mail/live.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { mediumDate } from "../times.js";
 import { attempt, Source } from "./section.js";
 
-const PAGE = 100; // messages that are shown first, and with each "More"
+const PAGE = 500; // messages that are read first, and with each "More"
 
 let count = PAGE;
+/** Whether drafts are listed. Each automatic save deletes one, so they would bury what the user has deleted. */
+let withDrafts = false;
 /** The ids of the messages that are to be brought back. */
 const selected = new Set();
 
 const source = new Source(async () => {
-  const [query, emails, mailboxes] = await call(
+  const [query, mailboxes] = await call(
     ["DeletedEmail/query", { limit: count, calculateTotal: true }],
-    ["DeletedEmail/get", { "#ids": from(0, "/ids") }],
     ["DeletedMailbox/get", { ids: null }],
   );
-  const byId = new Map(emails.list.map((one) => [one.id, one]));
+  const byId = new Map();
+  for (let at = 0; at < query.ids.length; at += PAGE) {
+    const [emails] = await call(["DeletedEmail/get", { ids: query.ids.slice(at, at + PAGE) }]);
+    for (const one of emails.list) byId.set(one.id, one);
+  }
   const found = query.ids.map((id) => byId.get(id)).filter(Boolean);
   return { emails: found, total: query.total, mailboxes: mailboxes.list };
 });
@@ -79,7 +84,15 @@ function mailboxRow(one) {
   </li>`;
 }
 
-function view({ emails, mailboxes, total }) {
+function view({ emails: all, mailboxes, total }) {
+  const drafts = findRole("drafts") && mailboxPath(findRole("drafts"));
+  const others = all.filter((one) => one.mailboxName !== drafts);
+  const emails = withDrafts ? all : others;
+  const toggleDrafts = (event) => {
+    withDrafts = event.target.checked;
+    selected.clear();
+    changed();
+  };
   const selectAll = (event) => {
     selected.clear();
     if (event.target.checked) for (const one of emails) selected.add(one.id);
@@ -93,6 +106,12 @@ function view({ emails, mailboxes, total }) {
     ${mailboxes.length
       ? html`<h3>${t("menu.title")}</h3><ul class="things">${repeat(mailboxes, (one) => one.id, mailboxRow)}</ul>`
       : nothing}
+    ${others.length < all.length
+      ? html`<label class="choice">
+          <input type="checkbox" .checked=${withDrafts} @change=${toggleDrafts}>
+          ${t("deleted.drafts", { count: all.length - others.length })}
+        </label>`
+      : nothing}
     ${emails.length
       ? html`<div class="above">
             <label class="choice">
@@ -104,7 +123,7 @@ function view({ emails, mailboxes, total }) {
           </div>
           <ul class="things emails">${repeat(emails, (one) => one.id, emailRow)}</ul>`
       : html`<p class="empty">${t("deleted.none")}</p>`}
-    ${total > emails.length
+    ${total > all.length
       ? html`<button type="button" class="named" @click=${showMore}>${t("deleted.more")}</button>`
       : nothing}`;
 }

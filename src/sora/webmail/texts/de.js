@@ -161,6 +161,7 @@ export default {
   "format.link-address": "Adresse der Seite",
 
   "search.filters": "Filter für die Suche",
+  "search.no-mailbox": "Es gibt keinen Ordner „{name}“.",
   "search.mailbox": "In",
   "search.everywhere": "Überall außer Spam und Papierkorb",
   "search.since": "Erster Tag",
@@ -266,6 +267,7 @@ export default {
   "deleted.about": "Was endgültig gelöscht wurde, wird hier noch eine Weile aufbewahrt.",
   "deleted.find": "Endgültig gelöschte E-Mails zurückholen",
   "deleted.from": "Gelöscht aus {mailbox}, {date}",
+  "deleted.drafts": { one: "{count} Fassung eines Entwurfs zeigen", other: "{count} Fassungen von Entwürfen zeigen" },
   "deleted.all": "Alle auswählen",
   "deleted.restore": "Zurückholen",
   "deleted.restored": { one: "{count} Nachricht ist wieder da.", other: "{count} Nachrichten sind wieder da." },

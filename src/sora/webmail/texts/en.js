@@ -162,6 +162,7 @@ export default {
   "format.link-address": "Address of the page",
 
   "search.filters": "Filters for the search",
+  "search.no-mailbox": "There is no mailbox “{name}”.",
   "search.mailbox": "In",
   "search.everywhere": "All except spam and trash",
   "search.since": "First day",
@@ -266,6 +267,7 @@ export default {
   "deleted.about": "What was deleted for good is kept here for a while.",
   "deleted.find": "Bring back mail that was deleted for good",
   "deleted.from": "Deleted from {mailbox}, {date}",
+  "deleted.drafts": { one: "Show {count} version of a draft", other: "Show {count} versions of drafts" },
   "deleted.all": "Select all",
   "deleted.restore": "Bring back",
   "deleted.restored": { one: "{count} message is back.", other: "{count} messages are back." },

@@ -1,8 +1,8 @@
 // The search field: it searches while somebody types, and filters can be clicked together.
 
-import { html, live } from "../lit.js";
+import { html, live, nothing } from "../lit.js";
 import { listMailboxTree, mailboxName, mailboxPath } from "../mail/mailboxes.js";
-import { parseSearch, writeSearch } from "../mail/search.js";
+import { findMailbox, parseSearch, writeSearch } from "../mail/search.js";
 import { go, onRoute } from "../routes.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -86,6 +86,7 @@ export function searchForm() {
     event.preventDefault();
     search();
   };
+  const name = state.route.page === "search" && parseSearch(state.route.query).in;
   return html`<form role="search" @submit=${submit}>
     <label>
       ${icon("search")}<span class="spoken">${t("search.title")}</span>
@@ -93,5 +94,6 @@ export function searchForm() {
         @input=${(event) => type(event.target.value)}>
     </label>
     ${filters()}
-  </form>`;
+  </form>
+  ${name && !findMailbox(name) ? html`<p class="complaint" role="alert">${t("search.no-mailbox", { name })}</p>` : nothing}`;
 }

@@ -1,0 +1,133 @@
+"""Reading in the webmail page: conversations, attached messages, odd HTML, and several tabs and users."""
+
+from tests.integration.serving import ANNA, PASSWORD
+from tests.integration.test_webmail import END_SIGN_IN, ONE, make_message
+from tests.integration.webmail_user import WebmailTests, WebmailUser, write_import
+
+HTML = "Content-Type: text/html; charset=utf-8\r\n"
+REPLY = "References: <one@example.net>\r\n"
+FRAME = "document.querySelector('iframe.mail').contentDocument"
+ALL_THAT_IS_KEPT = "document.documentElement.textContent + JSON.stringify([localStorage, sessionStorage])"
+ODD = """<style>a b, a i { opacity: 0 }</style><body bgcolor="#101018" text="#ffffff">
+<img name="querySelectorAll"><img name="body"><form><input name="childNodes"><input name="attributes"><p>Code</p></form>
+<a href="https://one.example.net/">https://bank.example.org</a>
+<a href="https://two.example.net/"><i>x </i>www.ba&#x200b;nk.example.org</a>
+<a href="https://www.example.com/">example.com</a>
+<table><tr><td nowrap>%s</td></tr></table>""" % ("wide " * 500)
+ATTACHED = "--x\r\n\r\nSee.\r\n--x\r\nContent-Type: message/rfc822\r\n\r\n%s\r\n--x--" % make_message(
+    "Offer", "PGI+OTAwIEVVUjwvYj4=", more=f"{HTML}Content-Transfer-Encoding: base64\r\n"
+).decode()
+
+
+class SeveralTabsTests(WebmailTests):
+    """Nothing of a user stays in a browser."""
+
+    def begin_secret_draft(self, user: WebmailUser) -> None:
+        """Sign in, open a message and begin to answer it."""
+        self.answers.deliver(make_message("secret subject", "secret text"))
+        user.sign_in()
+        user.open_message("secret subject")
+        user.click("Reply")
+        user.wait("document.activeElement.matches('.text')")
+        user.browser.write("secret answer")
+
+    async def test_signing_out_saves_the_draft_and_clears_every_tab(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.begin_secret_draft(user)
+            user.browser.run("window.other = 1")
+            first = user.browser.open_tab()
+            user.browser.go(user.url)
+            user.click(ANNA)
+            user.click("Sign out")
+            user.wait("document.querySelector('.sign-in')")
+            user.browser.use_tab(first)
+            user.wait("!window.other && document.querySelector('.sign-in')")
+            self.assertNotRegex(user.browser.run(ALL_THAT_IS_KEPT), f"secret|{ANNA}")
+            with self.answers.connect() as client:
+                client.select("Drafts")
+                self.assertIn(b"secret answer", client.fetch("*", "(BODY[])")[1][0][1])
+            user.browser.said.clear()
+
+        await self.visit(visit)
+
+    async def test_an_ended_sign_in_hides_the_mail_and_only_the_same_user_gets_it_back(self) -> None:
+        def end_sign_in(user: WebmailUser) -> None:
+            user.browser.run(END_SIGN_IN)
+            user.browser.run(f"{write_import('jmap/connection.js')}.then((jmap) => jmap.openSession()).catch(() => 1)")
+            user.wait("document.querySelector('.sign-in')")
+            self.assertNotIn("secret", user.browser.run("document.documentElement.textContent"))
+
+        def visit(user: WebmailUser) -> None:
+            self.begin_secret_draft(user)
+            end_sign_in(user)
+            user.sign_in_again()
+            user.wait_for_text("secret answer")
+            user.wait_for_subjects("secret subject")
+            end_sign_in(user)
+            user.browser.run("document.querySelector('[name=address]').select()")
+            user.sign_in(OTHER, PASSWORD)
+            user.wait_for_text("No messages here.")
+            user.wait(f"!({ALL_THAT_IS_KEPT}).includes('secret')")
+            user.browser.said.clear()
+
+        await self.create_account(OTHER)
+        await self.visit(visit)
+
+
+class ReadingTests(WebmailTests):
+    """What a reader sees."""
+
+    def append(self, mailbox: str, message: bytes) -> None:
+        """Store a message that was read."""
+        with self.answers.connect() as client:
+            client.append(mailbox, "(\\Seen)", None, message)
+
+    async def test_odd_html_is_readable_and_cannot_hide_the_warning_of_its_links(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Sale", ODD, more=HTML))
+            user.sign_in()
+            user.open_message("Sale")
+            user.wait_for_text("leads to one.example.net")
+            warnings = user.browser.run("[...document.querySelectorAll('.misleading li')].map((one) => one.innerText)")
+            self.assertEqual([text.split()[-1] for text in warnings], ["one.example.net.", "two.example.net."])
+            colours = f"[getComputedStyle({FRAME}.querySelector('p')).color, getComputedStyle({FRAME}.body).backgroundColor]"
+            self.assertEqual(user.browser.run(colours), ["rgb(255, 255, 255)", "rgb(16, 16, 24)"])
+            self.assertEqual(user.browser.run(f"getComputedStyle({FRAME}.documentElement).overflowX"), "auto")
+
+        await self.visit(visit)
+
+    async def test_an_attached_message_and_links_with_brackets_are_shown(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            text = ATTACHED.replace("See.", "(https://example.org/a_(b)), [www.example.org/c[1]].")
+            self.answers.deliver(make_message("Look", text, more="Content-Type: multipart/mixed; boundary=x\r\n"))
+            user.sign_in()
+            user.open_message("Look")
+            links = user.browser.run("[...document.querySelectorAll('.plain a')].map((one) => one.innerText)")
+            self.assertEqual(links, ["https://example.org/a_(b)", "www.example.org/c[1]"])
+            user.browser.run("document.querySelector('.attachments a').click()")
+            user.wait(f"document.querySelector('dialog h2').innerText === 'Offer' && {FRAME}.body.innerText === '900 EUR'")
+
+        await self.visit(visit)
+
+    async def test_a_conversation_leaves_out_spam_unfolds_what_was_searched_and_scrolls_alone(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            self.append("Sent", make_message("Party", f"{'Well. ' * 60}marmalade", more=ONE))
+            for number in range(20):
+                self.append("INBOX", make_message("Party", f"Point {number}", more=REPLY))
+            self.append("Junk", make_message("Party", "New bank", more=REPLY))
+            user.wait("document.querySelector('.row').innerText.includes('21')")
+            user.open_message("Party")
+            user.wait_for_text("Point 19")
+            self.assertNotIn("New bank", user.browser.run("document.body.innerText"))
+            self.assertTrue(user.browser.run("document.documentElement.scrollHeight <= innerHeight"))
+            user.browser.run("location.hash = '#/search/in:nowhere'")
+            user.wait_for_text("There is no mailbox “nowhere”.")
+            user.wait_for_subjects()
+            user.browser.run("location.hash = '#/search/marmalade -bank'")
+            user.open_message("Party")
+            user.wait("document.querySelector('.reader').innerText.includes('marmalade')")
+            user.browser.press("#")
+            user.wait_for_text("Nothing found.")
+
+        await self.visit(visit)
