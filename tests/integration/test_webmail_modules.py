@@ -24,12 +24,10 @@ END:VALARM
 END:VEVENT
 END:VCALENDAR"""
 
-ZONED = "\n".join(
-    """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:2027%s END:VEVENT BEGIN:VTIMEZONE TZID:Own
-    BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH=10 END:STANDARD
-    BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
-    END:VTIMEZONE END:VCALENDAR""".split()
-)
+ZONED = """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:2027%s END:VEVENT BEGIN:VTIMEZONE TZID:Own
+BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH=10 END:STANDARD
+BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
+END:VTIMEZONE END:VCALENDAR""".replace(" ", "\n")
 PASTED = {
     "a@x.net\r\nb@x.net c@x.net": [(None, "a@x.net"), (None, "b@x.net"), (None, "c@x.net")],
     "Ann A\ta@x.net\nb@x.net\tBob": [("Ann A", "a@x.net"), ("Bob", "b@x.net")],
@@ -70,7 +68,8 @@ class ModuleTests(WebmailTests):
                 self.assertEqual([(one["name"], one["email"]) for one in found], people, text)
             link = call("writing/answering.js", "writeToLink", "mailto:a+1@x.net?subject=leave+k7%20x&BCC=b@x.net")
             self.assertEqual(
-                (link["subject"], link["to"][0]["email"], link["bcc"][0]["email"]), ("leave+k7 x", "a+1@x.net", "b@x.net")
+                (link["subject"], link["to"][0]["email"], link["bcc"][0]["email"]),
+                ("leave+k7 x", "a+1@x.net", "b@x.net"),
             )
 
             found = call("mail/search.js", "makeFilter", "from:a plan from:b cc:c -draft before:2027-01-08")

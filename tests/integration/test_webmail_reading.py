@@ -1,9 +1,11 @@
 """Reading in the webmail page: conversations, attached messages, odd HTML, and several tabs and users."""
 
-from tests.integration.serving import ANNA, PASSWORD
+from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH
 from tests.integration.test_webmail import END_SIGN_IN, ONE, make_message
 from tests.integration.webmail_user import WebmailTests, WebmailUser, write_import
 
+OTHER = "ben@example.org"
 HTML = "Content-Type: text/html; charset=utf-8\r\n"
 REPLY = "References: <one@example.net>\r\n"
 FRAME = "document.querySelector('iframe.mail').contentDocument"
@@ -14,9 +16,8 @@ ODD = """<style>a b, a i { opacity: 0 }</style><body bgcolor="#101018" text="#ff
 <a href="https://two.example.net/"><i>x </i>www.ba&#x200b;nk.example.org</a>
 <a href="https://www.example.com/">example.com</a>
 <table><tr><td nowrap>%s</td></tr></table>""" % ("wide " * 500)
-ATTACHED = "--x\r\n\r\nSee.\r\n--x\r\nContent-Type: message/rfc822\r\n\r\n%s\r\n--x--" % make_message(
-    "Offer", "PGI+OTAwIEVVUjwvYj4=", more=f"{HTML}Content-Transfer-Encoding: base64\r\n"
-).decode()
+OFFER = make_message("Offer", "PGI+OTAwIEVVUjwvYj4=", more=f"{HTML}Content-Transfer-Encoding: base64\r\n").decode()
+ATTACHED = f"--x\r\n\r\nSee.\r\n--x\r\nContent-Type: message/rfc822\r\n\r\n{OFFER}\r\n--x--"
 
 
 class SeveralTabsTests(WebmailTests):
@@ -31,10 +32,11 @@ class SeveralTabsTests(WebmailTests):
         user.wait("document.activeElement.matches('.text')")
         user.browser.write("secret answer")
 
-    async def test_signing_out_saves_the_draft_and_clears_every_tab(self) -> None:
+    async def test_signing_out_clears_every_tab_and_the_draft_stays_on_the_server(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.begin_secret_draft(user)
             user.browser.run("window.other = 1")
+            user.wait_for_text("Saved")
             first = user.browser.open_tab()
             user.browser.go(user.url)
             user.click(ANNA)
@@ -70,7 +72,7 @@ class SeveralTabsTests(WebmailTests):
             user.wait(f"!({ALL_THAT_IS_KEPT}).includes('secret')")
             user.browser.said.clear()
 
-        await self.create_account(OTHER)
+        await self.store.accounts.create(OTHER, PASSWORD_HASH, DEFAULT_MAILBOXES)
         await self.visit(visit)
 
 
@@ -90,7 +92,9 @@ class ReadingTests(WebmailTests):
             user.wait_for_text("leads to one.example.net")
             warnings = user.browser.run("[...document.querySelectorAll('.misleading li')].map((one) => one.innerText)")
             self.assertEqual([text.split()[-1] for text in warnings], ["one.example.net.", "two.example.net."])
-            colours = f"[getComputedStyle({FRAME}.querySelector('p')).color, getComputedStyle({FRAME}.body).backgroundColor]"
+            colours = (
+                f"[getComputedStyle({FRAME}.querySelector('p')).color, getComputedStyle({FRAME}.body).backgroundColor]"
+            )
             self.assertEqual(user.browser.run(colours), ["rgb(255, 255, 255)", "rgb(16, 16, 24)"])
             self.assertEqual(user.browser.run(f"getComputedStyle({FRAME}.documentElement).overflowX"), "auto")
 
@@ -105,7 +109,9 @@ class ReadingTests(WebmailTests):
             links = user.browser.run("[...document.querySelectorAll('.plain a')].map((one) => one.innerText)")
             self.assertEqual(links, ["https://example.org/a_(b)", "www.example.org/c[1]"])
             user.browser.run("document.querySelector('.attachments a').click()")
-            user.wait(f"document.querySelector('dialog h2').innerText === 'Offer' && {FRAME}.body.innerText === '900 EUR'")
+            user.wait(
+                f"document.querySelector('dialog h2').innerText === 'Offer' && {FRAME}.body.innerText === '900 EUR'"
+            )
 
         await self.visit(visit)
 

@@ -34,7 +34,6 @@ SAVE = f"""(async () => {{
   await saveDraft(state.draft);
   await new Promise(requestAnimationFrame);
 }})()"""
-IS_FORWARDED = f"{write_import('store.js')}.then(({{ state }}) => [...state.emails.values()].some((one) => one.keywords.$forwarded))"
 PHOTOS = """--x
 Content-Type: text/html
 
@@ -63,6 +62,12 @@ PASTE = """((selector, texts, picture) => {
   field.focus();
   field.dispatchEvent(new ClipboardEvent("paste", { clipboardData, cancelable: true }));
 })(...%s)"""
+
+
+def wait_for_keyword(user: WebmailUser, keyword: str) -> None:
+    """Wait until an Email has a keyword."""
+    user.browser.run(f"{write_import('store.js')}.then(({{ state }}) => void (window.emails = state.emails))")
+    user.wait(f"[...emails.values()].some((email) => email.keywords.{keyword})")
 
 
 def list_pictures(message: Any) -> list[bytes]:
@@ -94,7 +99,9 @@ class WritingTests(WebmailTests):
 
     async def test_a_forward_has_all_texts_and_pictures_also_as_plain_text_and_after_a_reload(self) -> None:
         def visit(user: WebmailUser) -> None:
-            self.answers.deliver(make_message("Leak", PHOTOS, more=f"Content-Type: multipart/mixed; boundary=x\r\n{ONE}"))
+            self.answers.deliver(
+                make_message("Leak", PHOTOS, more=f"Content-Type: multipart/mixed; boundary=x\r\n{ONE}")
+            )
             user.sign_in()
             user.open_message("Leak")
             for is_plain in (True, False):
@@ -111,7 +118,7 @@ class WritingTests(WebmailTests):
                 sent = self.send(user)
                 self.assertEqual(list_pictures(sent), [b"behind", b"between"])
                 self.assertRegex(sent.get_body().get_content(), "(?s)The ceiling.*From my phone")
-                user.wait(IS_FORWARDED)
+                wait_for_keyword(user, "$forwarded")
             user.browser.said.clear()
 
         await self.visit(visit)
@@ -129,7 +136,9 @@ class WritingTests(WebmailTests):
             ):
                 user.browser.run(PASTE % json.dumps(pasted))
             sent = self.send(user)
-            self.assertEqual((sent["To"], list_pictures(sent)), ("dele@example.net, eva@example.com", [b"copied", b"data"]))
+            self.assertEqual(
+                (sent["To"], list_pictures(sent)), ("dele@example.net, eva@example.com", [b"copied", b"data"])
+            )
             self.assertRegex(sent.get_body().get_content(), '<div dir="rtl">.*<td colspan="2" style="[^"]*border')
 
         await self.visit(visit)
@@ -167,7 +176,7 @@ class WritingTests(WebmailTests):
             user.wait("document.activeElement.matches('.text')")
             user.browser.write(", at ten.")
             self.assertIn("Yes, at ten.", self.send(user).get_body().get_content())
-            user.wait(IS_FORWARDED.replace("$forwarded", "$answered"))
+            wait_for_keyword(user, "$answered")
 
         await self.visit(visit)
 

@@ -158,7 +158,12 @@ def make_user_api(servers: MailListeners, server: ServerSection, rules: Throttle
     if server.webmail:
         files = OwnWebmailFiles() if server.webmail is True else WebmailFiles(server.webmail)
         responder = WebmailResponder(
-            responder, services, files, unsubscriber=ListUnsubscriber(reactor), trusted=trusted, max_unsubscribes=server.max_unsubscribes
+            responder,
+            services,
+            files,
+            unsubscriber=ListUnsubscriber(reactor),
+            trusted=trusted,
+            max_unsubscribes=server.max_unsubscribes,
         )
     if server.tls and configuration.list_started_servers(AUTOCONFIG):
         # Mail programs look for settings on port 443 too, which may be the webmail's.

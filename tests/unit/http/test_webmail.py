@@ -8,7 +8,6 @@ from typing import Any
 from urllib.parse import quote
 
 from sora.auth.networks import LOOPBACK
-from sora.core.limits import UNSUBSCRIBES_PER_HOUR_MAX
 from sora.front.http.connection_limits import HttpConnectionLimits
 from sora.front.http.exchange import HttpRequestData
 from sora.front.http.user.factory import UserApi, UserApiFactory
@@ -43,7 +42,12 @@ class WebmailTests(JmapTestCase):
 
     def serve(self, files: WebmailFiles) -> None:
         responder = WebmailResponder(
-            self.factory.request_handler, self.services, files, unsubscriber=self.lists, trusted=LOOPBACK[:1]
+            self.factory.request_handler,
+            self.services,
+            files,
+            unsubscriber=self.lists,
+            max_unsubscribes=4,
+            trusted=LOOPBACK[:1],
         )
         self.factory = UserApiFactory(UserApi(responder, HttpConnectionLimits(LOOPBACK, 50), self.services), self.clock)
 
@@ -165,7 +169,7 @@ class WebmailTests(JmapTestCase):
             return self.ask("POST", "/webmail/unsubscribe", {"emailId": id}, **HERE, cookie=cookie)
 
         cookie = self.enter()
-        answers = [leave(ids[number % 2], cookie) for number in range(UNSUBSCRIBES_PER_HOUR_MAX)]
+        answers = [leave(ids[number % 2], cookie) for number in range(4)]
         self.assertEqual({(told.status, told.json["detail"]) for told in answers}, {(424, answers[0].json["detail"])})
         self.assertEqual(leave(ids[0], self.enter()).status, 429)
         self.clock.advance(3_600)
@@ -183,7 +187,12 @@ class WebmailTests(JmapTestCase):
         return self.http("GET", f"/jmap/download/{self.account_id}/{blob}/{name}?type={quote(type, safe='')}")
 
     def test_a_download_never_has_a_type_that_browsers_run(self) -> None:
-        scripts = ("text/javascript", "Application/X-EcmaScript; a=b", "text/plain; a=b, text/javascript", "text/jscript")
+        scripts = (
+            "text/javascript",
+            "Application/X-EcmaScript; a=b",
+            "text/plain; a=b, text/javascript",
+            "text/jscript",
+        )
         for type in (*scripts, "text/css", "text/html", "application/wasm"):
             answer = self.download("a", type)
             self.assertEqual(answer.headers["content-type"], "application/octet-stream", type)

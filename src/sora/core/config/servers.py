@@ -424,6 +424,12 @@ class ServerSection:
         example=True,
         types=(USER_API,),
     )
+    max_unsubscribes: int = setting(
+        integer(0, 100_000),
+        100,
+        "Mailing lists that an account may leave by one click in the webmail within an hour, in each worker.",
+        types=(USER_API,),
+    )
     max_size_request: int = setting(
         in_range(SIZE, 100_000), limits.JMAP_REQUEST_MAX, "Size of a JMAP request.", types=(USER_API,)
     )

@@ -1,4 +1,4 @@
-// `cid:` URLs, by which HTML names other parts of its message (RFC 2392).
+// The `cid:` URLs by which HTML names other parts of its message (RFC 2392).
 
 const CID_URL = /cid:([^\s"'<>)]+)/gi;
 

@@ -51,7 +51,9 @@ FILE_TYPE: Final = "application/octet-stream"
 PLAIN_TEXT_TYPE: Final = "text/plain; charset=utf-8"
 _MEDIA_TYPE: Final = re.compile(r"[\w!#$&^.+-]++/[\w!#$&^.+-]++ *+(?:;[ -+\--~]*+)?", re.ASCII)
 """One type with its parameters. Of a list with commas, browsers would take the last one."""
-_EXECUTED_TYPE: Final = re.compile(r"[^;]*(?:(?:java|ecma|live|[/-]j)script|html|xsl)|text/css|application/wasm", re.IGNORECASE)
+_EXECUTED_TYPE: Final = re.compile(
+    r"[^;]*(?:(?:java|ecma|live|[/-]j)script|html|xsl)|text/css|application/wasm", re.IGNORECASE
+)
 """Types that a page of this origin could load as code, whatever the disposition and the policy of the answer say."""
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 """Control characters, with those that turn the direction of a name round to disguise its extension."""

@@ -19,7 +19,6 @@ from sora.auth.sessions import IssuedToken
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed, SoraError
 from sora.core.ids import AccountId
-from sora.core.limits import UNSUBSCRIBES_PER_HOUR_MAX
 from sora.front.http.exchange import HttpAnswer, HttpRequestData
 from sora.front.http.jmap.context import CORE, MAIL
 from sora.front.http.jmap.session import API_PATH, UPLOAD_PATH
@@ -67,8 +66,8 @@ class WebmailResponder:
         files: WebmailFiles,
         *,
         unsubscriber: ListUnsubscriber,
+        max_unsubscribes: int,
         trusted: Sequence[Network] = (),
-        max_unsubscribes: int = UNSUBSCRIBES_PER_HOUR_MAX,
     ) -> None:
         """`trusted` are the networks of web servers whose `X-Forwarded-For` is believed."""
         self._unsubscriber = unsubscriber
