@@ -6,7 +6,7 @@ import attrs
 
 from sora.core.errors import LimitReached
 from sora.core.ids import AccountId
-from sora.store.push_subscriptions import PushSubscription, SubscriptionOwner
+from sora.store.push_subscriptions import PushSubscription, SubscriptionOwner, TooManyNewSubscriptions
 from tests.contract.base import StoreContract
 
 SUBSCRIPTION = PushSubscription(
@@ -29,7 +29,9 @@ class PushSubscriptionsContract(StoreContract):
         self.owner = SubscriptionOwner(self.account, None, None)
 
     async def add(self, **changes: object) -> None:
-        await self.store.push_subscriptions.add(self.owner, attrs.evolve(SUBSCRIPTION, **changes), count_max=2)
+        await self.store.push_subscriptions.add(
+            self.owner, attrs.evolve(SUBSCRIPTION, **changes), count_max=2, hourly_max=4
+        )
 
     async def test_a_subscription_is_its_sign_ins_alone(self) -> None:
         store = self.store.push_subscriptions
@@ -50,6 +52,15 @@ class PushSubscriptionsContract(StoreContract):
         with self.assertRaises(LimitReached):
             await self.add(id="W3")
         self.assertEqual(len(await self.store.push_subscriptions.list_subscriptions(self.owner)), 2)
+
+    async def test_deleted_and_expired_subscriptions_count_for_the_hourly_limit(self) -> None:
+        for id in ("W1", "W2", "W3"):
+            await self.add(id=id)
+            await self.store.push_subscriptions.remove(self.account, id)
+        await self.add(id="W4", expires_at=datetime(2000, 1, 1, tzinfo=UTC))
+        with self.assertRaises(TooManyNewSubscriptions):
+            await self.add(id="W5")
+        self.assertEqual(await self.store.push_subscriptions.list_subscriptions(self.owner), [])
 
     async def test_a_client_is_told_after_a_change_and_by_one_process(self) -> None:
         store = self.store.push_subscriptions

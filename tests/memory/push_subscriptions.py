@@ -7,7 +7,7 @@ import attrs
 from sora.core.errors import LimitReached
 from sora.core.events import PUSH_SUBSCRIBED, get_objects_feed_id
 from sora.core.ids import AccountId, MailboxId
-from sora.store.push_subscriptions import DuePush, PushSubscription, SubscriptionOwner
+from sora.store.push_subscriptions import DuePush, PushSubscription, SubscriptionOwner, TooManyNewSubscriptions
 from tests.memory.state import MemoryState, returns_fired_deferred
 
 
@@ -22,11 +22,12 @@ class _StoredSubscription:
 
 
 class MemoryPushSubscriptions:
-    """`PushSubscriptionStore` in memory. The end of a session or password does not end subscriptions here."""
+    """`PushSubscriptionStore` in memory. It knows neither the end of sign-ins nor shared mailboxes."""
 
     def __init__(self, state: MemoryState) -> None:
         self._state = state
         self._rows: dict[str, _StoredSubscription] = {}
+        self._creations: list[tuple[AccountId, float]] = []
 
     def _list_alive(self) -> list[_StoredSubscription]:
         return [row for row in self._rows.values() if row.subscription.expires_at > self._state.now()]
@@ -45,9 +46,13 @@ class MemoryPushSubscriptions:
         self._state.announce((get_objects_feed_id(account), 0), reader=PUSH_SUBSCRIBED)
 
     @returns_fired_deferred
-    def add(self, owner: SubscriptionOwner, subscription: PushSubscription, *, count_max: int) -> None:
+    def add(self, owner: SubscriptionOwner, subscription: PushSubscription, *, count_max: int, hourly_max: int) -> None:
         if sum(row.owner.account == owner.account for row in self._list_alive()) >= count_max:
             raise LimitReached("the account has too many push subscriptions")
+        now = self._state.clock.seconds()
+        if sum(account == owner.account and at > now - 3_600 for account, at in self._creations) >= hourly_max:
+            raise TooManyNewSubscriptions(hourly_max)
+        self._creations.append((owner.account, now))
         self._rows[subscription.id] = _StoredSubscription(owner, subscription, self._state.clock.seconds())
         self._announce(owner.account)
 

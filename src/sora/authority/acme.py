@@ -10,7 +10,6 @@ import re
 import ssl
 from collections.abc import Callable
 from datetime import UTC, datetime
-from email.utils import parsedate_to_datetime
 from functools import wraps
 from pathlib import Path
 from typing import Any, Concatenate, Final, ParamSpec, TypeVar
@@ -29,6 +28,7 @@ from josepy.jwk import JWK
 
 from sora import __version__
 from sora.authority.authority_errors import AuthorityRefused, AuthorityUnavailable
+from sora.web_client import parse_retry_after
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -39,6 +39,8 @@ ASK_MIN, ASK_DEFAULT, ASK_MAX = 60.0, 21_600.0, 86_400.0
 """Minimum, default and maximum of the seconds between two requests for the renewal time (RFC 9773 4.3)."""
 NONCE_ATTEMPTS: Final = 4
 """Attempts for a request if the authority rejects its nonce (RFC 8555 6.5)."""
+ANSWER_MAX: Final = 1_048_576
+"""Maximum octets of an answer; a chain of certificates has some thousands."""
 TEXT_MAX: Final = 400
 """Maximum characters of an authority's error message."""
 _TOKEN: Final = re.compile(r"[A-Za-z0-9_-]{1,200}\Z")
@@ -144,8 +146,16 @@ class AcmeDialogue:
         self._client: ClientV2 | None = None
 
     def _handle_response(self, response: requests.Response, *_: Any, **__: Any) -> None:
+        # The library would read and decompress a body of any size.
+        body = bytearray()
+        for piece in response.iter_content(65_536):
+            body += piece
+            if len(body) > ANSWER_MAX:
+                response.close()
+                raise errors.Error(f"the answer is larger than {ANSWER_MAX} octets")
+        response._content = bytes(body)
         if response.status_code in (429, 503):
-            self.retry_after = _parse_retry_after(response.headers.get("Retry-After"))
+            self.retry_after = parse_retry_after(response.headers.get("Retry-After"))
 
     def _get_client(self) -> ClientV2:
         if self._client is None:
@@ -272,7 +282,7 @@ class AcmeDialogue:
         start, end = (datetime.fromisoformat(window[end_name]).astimezone(UTC) for end_name in ("start", "end"))
         if end <= start:
             raise ValueError("its suggested window ends before it begins")
-        wait = _parse_retry_after(answer.headers.get("Retry-After"))
+        wait = parse_retry_after(answer.headers.get("Retry-After"))
         when = start + (end - start) * random.random()  # noqa: S311  no secret
         return when, min(max(ASK_DEFAULT if wait is None else wait, ASK_MIN), ASK_MAX)
 
@@ -287,7 +297,7 @@ def _parse_order(answer: requests.Response, url: str = "") -> AcmeOrder:
         finalize=str(found["finalize"]),
         certificate=found.get("certificate"),
         error=str(trouble.get("detail", "the authority gives no reason"))[:TEXT_MAX],
-        retry_after=_parse_retry_after(answer.headers.get("Retry-After")),
+        retry_after=parse_retry_after(answer.headers.get("Retry-After")),
     )
 
 
@@ -314,18 +324,6 @@ def _make_certificate_id(pem: bytes) -> str:
     number = certificate.serial_number
     serial = number.to_bytes(number.bit_length() // 8 + 1, "big")
     return ".".join(b64encode(part).decode() for part in (issuer, serial))
-
-
-def _parse_retry_after(retry_after: str | None) -> float | None:
-    """Return the seconds of a Retry-After field, which has seconds or a date; None if it is missing or invalid."""
-    if retry_after is None:
-        return None
-    if retry_after.strip().isdigit():
-        return float(retry_after)
-    try:
-        return max(0.0, (parsedate_to_datetime(retry_after) - datetime.now(UTC)).total_seconds())
-    except (ValueError, TypeError):
-        return None
 
 
 def _describe_error(error: BaseException) -> str:

@@ -6,25 +6,17 @@ from typing import Any, Final
 from urllib.parse import quote_plus
 
 from OpenSSL import SSL
-from treq import collect
-from treq.client import HTTPClient
 from twisted.internet.defer import CancelledError
 from twisted.internet.ssl import Certificate, trustRootFromCertificates
-from twisted.web.client import Agent, BrowserLikePolicyForHTTPS, HTTPConnectionPool, _HTTP11ClientFactory
-from twisted.web.http_headers import Headers
+from twisted.web.client import BrowserLikePolicyForHTTPS
 
 from sora import aio
 from sora.core.errors import IssuerUnavailable
+from sora.web_client import LimitedWebClient
 
 ANSWER_MAX: Final = 1_048_576
 """Maximum octets of one document; the keys of the largest providers take some 20,000."""
 _PEM_END: Final = b"-----END CERTIFICATE-----"
-
-
-class _QuietFactory(_HTTP11ClientFactory):
-    """A connection factory that does not log when connections begin and end."""
-
-    noisy = False
 
 
 class IssuerDocuments:
@@ -37,10 +29,9 @@ class IssuerDocuments:
         """
         self._reactor = reactor
         self._time_max = time_max
-        pool = HTTPConnectionPool(reactor, persistent=False)  # type: ignore[no-untyped-call]
-        pool._factory = _QuietFactory
-        agent = Agent(reactor, contextFactory=_make_policy(ca), connectTimeout=time_max, pool=pool)  # type: ignore[no-untyped-call]
-        self._client = HTTPClient(agent)
+        self._client = LimitedWebClient(
+            reactor, body_max=ANSWER_MAX, persistent=False, contextFactory=_make_policy(ca), connectTimeout=time_max
+        )
         self._unencoded_urls: set[str] = set()
         """URLs of providers that accept client names and secrets only without form encoding."""
 
@@ -87,37 +78,23 @@ class IssuerDocuments:
     async def _request(
         self, url: str, form: Mapping[str, str] | None, user: tuple[str, str] | None, token: str | None
     ) -> tuple[int, dict[str, Any] | None]:
-        headers = Headers({"Accept": ["application/json"], "User-Agent": ["sora"]})
+        headers = {"Accept": "application/json"}
         if token is not None:
-            headers.addRawHeader("Authorization", f"Bearer {token}")
-        body = bytearray()
-
-        def take(data: bytes) -> None:
-            if len(body) + len(data) > ANSWER_MAX:
-                raise IssuerUnavailable(f"{url}: the answer is larger than {ANSWER_MAX} octets")
-            body.extend(data)
-
+            headers["Authorization"] = f"Bearer {token}"
+        method, data = ("GET", None) if form is None else ("POST", dict(form))
         try:
-            answer = await self._client.request(
-                "GET" if form is None else "POST",
-                url,
-                headers=headers,
-                data=None if form is None else dict(form),
-                auth=user,
-                allow_redirects=False,
-                unbuffered=True,
-                reactor=self._reactor,
-            )
-            await collect(answer, take)
-        except (CancelledError, IssuerUnavailable):
+            answer = await self._client.send_request(method, url, headers, data=data, auth=user, allow_redirects=False)
+        except CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  the client's classes are its own, OpenSSL's and service_identity's
             raise IssuerUnavailable(f"{url}: {_describe_error(error)}") from None
+        if answer.is_cut:
+            raise IssuerUnavailable(f"{url}: the answer is larger than {ANSWER_MAX} octets")
         try:
-            found = json.loads(bytes(body))
+            found = json.loads(answer.body)
         except (ValueError, RecursionError):
             found = None
-        return answer.code, found if isinstance(found, dict) else None
+        return answer.status, found if isinstance(found, dict) else None
 
 
 def _describe_error(error: BaseException) -> str:

@@ -25,6 +25,7 @@ from sora.core.events import (
 )
 from sora.core.ids import AccountId, MailboxId
 from sora.jmap.object_ids import ObjectKind, write_id
+from sora.jmap.state_changes import choose_types, find_changed_states, group_states
 from sora.jmap.web_push import PAYLOAD_MAX
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.relay.push_service import PushFailed, PushSubscriptionGone
@@ -43,8 +44,10 @@ GATHER_TIME: Final = 0.25
 """Seconds for which changes are gathered before the database is asked whom they concern."""
 RETRY_PAUSE: Final = 10.0
 RETRY_PAUSE_MAX: Final = 6 * 3_600.0
+RETRY_AFTER_MAX: Final = 86_400.0
+"""The longest pause that a push service can ask for, in seconds."""
 CODE_ATTEMPTS_MAX: Final = 5
-"""Attempts to send a verification code until the subscription is given up."""
+"""Attempts to reach a push service with a verification code until the subscription is given up."""
 
 
 class PushClient(Protocol):
@@ -73,8 +76,8 @@ class WebPushSender(BackgroundWorker):
         self._client = client
         self._read_states = read_states
         self._feed = feed
-        self._accounts: dict[MailboxId, AccountId] = {}
-        """The accounts of the followed mailboxes, and of the ids that stand for the accounts' objects."""
+        self._accounts: dict[MailboxId, set[AccountId]] = {}
+        """The accounts that see the followed mailboxes, and those of the ids that stand for the accounts' objects."""
         self._unsubscribe_by_mailbox: dict[MailboxId, Callable[[], None]] = {}
         self._changed: set[AccountId] = set()
         """Accounts whose clients may have to be told something."""
@@ -101,11 +104,11 @@ class WebPushSender(BackgroundWorker):
         if isinstance(event, FeedLost):
             self._next_full_round = 0.0
         elif event.mailbox in self._accounts:
-            self._changed.add(self._accounts[event.mailbox])
+            self._changed |= self._accounts[event.mailbox]
         else:
             is_subscribed = event.reader == PUSH_SUBSCRIBED
             account = find_objects_account(event.mailbox) if is_subscribed else find_feed_account(event.mailbox)
-            if account is None or not (is_subscribed or account in self._accounts.values()):
+            if account is None or not (is_subscribed or get_objects_feed_id(account) in self._accounts):
                 return
             self._unfollowed.add(account)
             self._changed.add(account)
@@ -151,15 +154,16 @@ class WebPushSender(BackgroundWorker):
         except BaseException:
             self._unfollowed |= accounts
             raise
-        present = {mailbox: account for account, mailbox in found}
-        present |= {get_objects_feed_id(account): account for account, _ in found}
-        for mailbox, account in list(self._accounts.items()):
-            if mailbox not in present and (all_accounts or account in accounts):
-                del self._accounts[mailbox]
-                self._unsubscribe_by_mailbox.pop(mailbox)()
-        for mailbox in present.keys() - self._accounts.keys():
-            self._unsubscribe_by_mailbox[mailbox] = self._feed.subscribe(mailbox, self._on_feed_event)
-        self._accounts |= present
+        for seeing in self._accounts.values():
+            seeing -= seeing if all_accounts else accounts
+        for account, mailbox in found:
+            for feed_id in (mailbox, get_objects_feed_id(account)):
+                if feed_id not in self._accounts:
+                    self._unsubscribe_by_mailbox[feed_id] = self._feed.subscribe(feed_id, self._on_feed_event)
+                self._accounts.setdefault(feed_id, set()).add(account)
+        for mailbox in [mailbox for mailbox, seeing in self._accounts.items() if not seeing]:
+            del self._accounts[mailbox]
+            self._unsubscribe_by_mailbox.pop(mailbox)()
 
     async def _tell_client(self, due: DuePush) -> None:
         """Send what a client does not know; errors do not affect others."""
@@ -177,11 +181,14 @@ class WebPushSender(BackgroundWorker):
             await self._subscriptions.remove(due.account, subscription.id)
             return
         except (PushFailed, SoraError) as error:
-            if due.told is None and due.attempts >= CODE_ATTEMPTS_MAX:
+            failure = error if isinstance(error, PushFailed) else PushFailed(str(error))
+            # An unverified URL gets only one request (RFC 8620 7.2).
+            if due.told is None and (failure.was_received or due.attempts >= CODE_ATTEMPTS_MAX):
                 log.info("a push subscription has ended: {reason}", reason=error)
                 await self._subscriptions.remove(due.account, subscription.id)
                 return
             pause = compute_backoff(due.attempts, RETRY_PAUSE, RETRY_PAUSE_MAX)
+            pause = max(pause, min(failure.retry_after or 0.0, RETRY_AFTER_MAX))
             log.info("a push service took no message, again in {pause:.0f} s: {reason}", pause=pause, reason=error)
             await self._subscriptions.postpone(subscription.id, pause)
         except Exception:  # noqa: BLE001  a job's boundary: one client must not stop the others
@@ -204,14 +211,17 @@ def make_message(due: DuePush, states: dict[str, str]) -> dict[str, Any] | None:
             "pushSubscriptionId": subscription.id,
             "verificationCode": subscription.verification_code,
         }
-    changed = {
-        type: state
-        for type, state in states.items()
-        if told_states.get(type) != state and (subscription.types is None or type in subscription.types)
-    }
+    changed = choose_types(find_changed_states(told_states, states), subscription.types)
     if not changed:
         return None
-    if len(json.dumps(changed)) > PAYLOAD_MAX - 200:
+    if _is_too_long(changed):
         # Any other string has the client ask for the changes, too.
-        changed = {type: hashlib.blake2s(state.encode(), digest_size=8).hexdigest() for type, state in changed.items()}
-    return {"@type": "StateChange", "changed": {write_id(ObjectKind.ACCOUNT, due.account): changed}}
+        changed = {key: hashlib.blake2s(state.encode(), digest_size=8).hexdigest() for key, state in changed.items()}
+    while _is_too_long(changed):
+        # Dozens of shared accounts have changed at once. Notices of new mail, and the user's own account, stay longest.
+        del changed[max(changed, key=lambda key: ("/" in key, not key.endswith("EmailDelivery")))]
+    return {"@type": "StateChange", "changed": group_states(write_id(ObjectKind.ACCOUNT, due.account), changed)}
+
+
+def _is_too_long(changed: dict[str, str]) -> bool:
+    return len(json.dumps(group_states("", changed), separators=(",", ":"))) > PAYLOAD_MAX - 200

@@ -13,7 +13,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.postgres.rows import make_field_parameters, make_value
 from sora.postgres.sql_store import SqlStore
 from sora.postgres.statement import SqlStatement
-from sora.store.push_subscriptions import DuePush, PushSubscription, SubscriptionOwner
+from sora.store.push_subscriptions import DuePush, PushSubscription, SubscriptionOwner, TooManyNewSubscriptions
 
 _COLUMNS: Final = (
     "p.id, p.device_client_id, p.url, p.public_key, p.auth_secret, p.verification_code, p.is_verified, p.types, "
@@ -21,25 +21,37 @@ _COLUMNS: Final = (
 )
 _ALIVE: Final = """p.expires_at > now()
    AND (p.session_id IS NULL OR EXISTS (SELECT FROM sessions AS x WHERE x.id = p.session_id AND x.expires_at > now()))
+   AND NOT EXISTS (SELECT FROM secrets AS s WHERE s.id = p.secret_id AND s.expires_at <= now())
+   AND EXISTS (SELECT FROM accounts AS a WHERE a.id = p.account_id AND a.status = 'active')
 """
 _OWNED: Final = """p.account_id = %(account)s
    AND p.secret_id IS NOT DISTINCT FROM %(credential)s::bigint AND p.session_id IS NOT DISTINCT FROM %(session)s::text
 """
 # Each new subscription deletes those that have expired. The job that sends hears of it.
-_ADD: Final = SqlStatement("""
+# Each subscription of the last hour is a remembered key that begins with `mark`.
+_ADD: Final = SqlStatement(f"""
 WITH expired AS (
-    DELETE FROM push_subscriptions WHERE account_id = %(account)s AND expires_at <= now()
+    DELETE FROM push_subscriptions AS p WHERE account_id = %(account)s AND NOT ({_ALIVE})
+), room AS (
+    SELECT (SELECT count(*) FROM push_subscriptions AS p WHERE account_id = %(account)s AND {_ALIVE})
+           < %(count_max)s AS has_room,
+           (SELECT count(*) FROM remembered
+             WHERE account_id = %(account)s AND substring(key FOR 16) = mark AND until > now())
+           < %(hourly_max)s AS has_turn, mark
+      FROM substring(sha256('push subscriptions') FOR 16) AS mark
 ), added AS (
     INSERT INTO push_subscriptions (id, account_id, secret_id, session_id, device_client_id, url, public_key,
                                     auth_secret, verification_code, types, expires_at)
     SELECT %(id)s::text, %(account)s::bigint, %(credential)s::bigint, %(session)s::text, %(device_client_id)s::text,
            %(url)s::text, %(public_key)s::bytea, %(auth_secret)s::bytea, %(verification_code)s::text,
            %(types)s::text[], %(expires_at)s::timestamptz
-     WHERE (SELECT count(*) FROM push_subscriptions WHERE account_id = %(account)s AND expires_at > now())
-           < %(count_max)s
-    RETURNING id
+      FROM room WHERE has_room AND has_turn
+    RETURNING account_id
+), counted AS (
+    INSERT INTO remembered (account_id, key, until)
+    SELECT account_id, mark || uuid_send(gen_random_uuid()), now() + interval '1 hour' FROM added, room
 )
-SELECT announce_to(%(reader)s, %(feed)s, 0) FROM added
+SELECT has_room, has_turn, (SELECT announce_to(%(reader)s, %(feed)s, 0)::text FROM added) FROM room
 """)
 _LIST: Final = SqlStatement(f"SELECT {_COLUMNS} FROM push_subscriptions AS p WHERE {_OWNED} AND {_ALIVE} ORDER BY p.id")
 _UPDATE: Final = SqlStatement(f"""
@@ -51,17 +63,23 @@ WITH changed AS (
 SELECT announce_to(%(reader)s, %(feed)s, 0) FROM changed
 """)
 _REMOVE: Final = SqlStatement("DELETE FROM push_subscriptions WHERE id = %(id)s AND account_id = %(account)s")
-_FOLLOWED: Final = SqlStatement("""
-SELECT m.account_id, m.id FROM mailboxes AS m
- WHERE m.account_id IN (SELECT account_id FROM push_subscriptions
-                         WHERE expires_at > now()
-                           AND (%(accounts)s::bigint[] IS NULL OR account_id = ANY (%(accounts)s::bigint[])))
+_VISIBLE: Final = """
+SELECT id, highest_modseq FROM mailboxes WHERE account_id = p.account_id
+ UNION ALL
+SELECT b.id, b.highest_modseq FROM list_shared_mailboxes(p.account_id) AS v JOIN mailboxes AS b ON b.id = v.mailbox_id
+"""
+_FOLLOWED: Final = SqlStatement(f"""
+SELECT p.account_id, m.id
+  FROM (SELECT DISTINCT account_id FROM push_subscriptions
+         WHERE expires_at > now()
+           AND (%(accounts)s::bigint[] IS NULL OR account_id = ANY (%(accounts)s::bigint[]))) AS p
+ CROSS JOIN LATERAL ({_VISIBLE}) AS m
 """)
 _CLAIM: Final = SqlStatement(f"""
 WITH due AS (
     SELECT p.id, c.number FROM push_subscriptions AS p
      CROSS JOIN LATERAL (
-           SELECT (coalesce((SELECT sum(highest_modseq) FROM mailboxes WHERE account_id = p.account_id), 0)
+           SELECT (coalesce((SELECT sum(highest_modseq) FROM ({_VISIBLE}) AS m), 0)
                  + coalesce((SELECT sum(state) FROM object_states WHERE account_id = p.account_id), 0))::bigint
                   AS number) AS c
      WHERE (%(accounts)s::bigint[] IS NULL OR p.account_id = ANY (%(accounts)s::bigint[])) AND p.next_at <= now()
@@ -88,10 +106,16 @@ class PostgresPushSubscriptions(SqlStore):
     """`store.push_subscriptions.PushSubscriptionStore` on PostgreSQL."""
 
     @returns_deferred
-    async def add(self, owner: SubscriptionOwner, subscription: PushSubscription, *, count_max: int) -> None:
-        values = {**_make_owner_parameters(owner), **make_field_parameters(subscription), "count_max": count_max}
-        if not await self._database.change(_ADD, values, mailboxes=()):
+    async def add(
+        self, owner: SubscriptionOwner, subscription: PushSubscription, *, count_max: int, hourly_max: int
+    ) -> None:
+        values = {**_make_owner_parameters(owner), **make_field_parameters(subscription)}
+        values |= {"count_max": count_max, "hourly_max": hourly_max}
+        ((has_room, has_turn, _),) = await self._database.change(_ADD, values, mailboxes=())
+        if not has_room:
             raise LimitReached(f"the account has {count_max} push subscriptions already")
+        if not has_turn:
+            raise TooManyNewSubscriptions(hourly_max)
 
     @returns_deferred
     async def list_subscriptions(self, owner: SubscriptionOwner) -> list[PushSubscription]:

@@ -1,5 +1,6 @@
 """Connections to HTTPS services whose URLs come from strangers, and must not lead into our network."""
 
+import socket
 from ipaddress import IPv6Address, IPv6Network, ip_address
 from typing import Any, Final
 
@@ -16,16 +17,27 @@ from sora.jmap.web_push import PushDestinations
 
 CONNECT_TIMEOUT: Final = 20.0
 """Seconds until a connection must be there."""
-_TRANSLATED: Final = IPv6Network("64:ff9b::/96")
-"""IPv4 addresses as IPv6 hosts reach them (RFC 6052)."""
+_GLOBAL_UNICAST: Final = IPv6Network("2000::/3")
+"""All IPv6 addresses of the internet (RFC 4291 2.4). Those that stand for IPv4 addresses are outside, or tunnels."""
 
 
 def is_public(address: str) -> bool:
     """Tell whether an address is on the internet, and does not stand for another address."""
     ip = ip_address(address)
-    if isinstance(ip, IPv6Address) and (ip.sixtofour or ip.teredo or ip.ipv4_mapped or ip in _TRANSLATED):
+    if isinstance(ip, IPv6Address) and (ip not in _GLOBAL_UNICAST or ip.sixtofour or ip.teredo):
         return False
     return ip.is_global and not ip.is_multicast
+
+
+def is_own_address(address: str) -> bool:
+    """Tell whether this host has an address. A firewall in front of the host does not protect such services."""
+    try:
+        with socket.socket(socket.AF_INET6 if ":" in address else socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            # This sends nothing. It chooses the source address, which is the destination only for the host's own.
+            probe.connect((address, 443))
+            return ip_address(probe.getsockname()[0]) == ip_address(address)
+    except OSError:
+        return False
 
 
 @implementer(IStreamClientEndpoint)
@@ -46,7 +58,7 @@ class _CheckedEndpoint:
         addresses = await aio.resolve_host(self._host, self._reactor)
         if not addresses:
             raise DNSLookupError(f"{self._host} has no address")
-        if not self._is_trusted and not all(map(is_public, addresses)):
+        if not self._is_trusted and (not all(map(is_public, addresses)) or any(map(is_own_address, addresses))):
             raise ConnectError(string=f"{self._host} has a private address")  # type: ignore[no-untyped-call]
         for last, address in enumerate(addresses, 1 - len(addresses)):
             try:

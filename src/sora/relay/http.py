@@ -3,16 +3,14 @@
 import base64
 from typing import Any, Final
 
-import treq
 from twisted.internet.defer import CancelledError
 from twisted.internet.error import ConnectError, DNSLookupError
-from twisted.web.client import Agent, HTTPConnectionPool, _HTTP11ClientFactory
-from twisted.web.http_headers import Headers
 from twisted.web.iweb import IAgentEndpointFactory
 
-from sora.aio import returns_deferred, timeout
+from sora.aio import returns_deferred, start, timeout
 from sora.core.config.filters import SpamTrainingSection
 from sora.store.carrier import CarrierAccepted, CarrierPostponed, CarrierRefused, CarrierUnreachable, OutgoingLetter
+from sora.web_client import LimitedWebClient, WebAnswer
 
 _ANSWER_MAX: Final = 4_096
 _TEMPORARY_CODES: Final = frozenset((401, 403, 408, 425, 429))
@@ -24,12 +22,6 @@ _SERVICE_CODES: Final = frozenset((401, 429, 503))
 RELAY_TIMEOUT: Final = 600.0
 """Seconds within which the relay must answer. After a timeout the message is sent again."""
 RELAY_CONNECT_TIMEOUT: Final = 30.0
-
-
-class _QuietPostFactory(_HTTP11ClientFactory):
-    """Logs nothing when a connection begins or ends."""
-
-    noisy = False
 
 
 class MessagePoster:
@@ -49,12 +41,12 @@ class MessagePoster:
         """
         self._reactor = reactor
         self._time_max = time_max
-        self._pool = HTTPConnectionPool(reactor, persistent=True)  # type: ignore[no-untyped-call]
-        self._pool._factory = _QuietPostFactory
-        self._agent = (
-            Agent(reactor, connectTimeout=connect_timeout or time_max, pool=self._pool)  # type: ignore[no-untyped-call]
-            if endpoints is None
-            else Agent.usingEndpointFactory(reactor, endpoints, self._pool)  # type: ignore[no-untyped-call]
+        self._client = LimitedWebClient(
+            reactor,
+            body_max=_ANSWER_MAX,
+            persistent=True,
+            endpoints=endpoints,
+            connectTimeout=connect_timeout or time_max,
         )
 
     async def post(self, url: str, headers: dict[str, str], **body: Any) -> CarrierAccepted:
@@ -62,36 +54,33 @@ class MessagePoster:
 
         Status 4xx refuses it for good, except for temporary reasons; `body`: see treq's `data`, `json`.
         """
-        code, text = await self.exchange(url, headers, **body)
-        shown = " ".join(f"{code} {text}".split())
+        answer = await self.exchange(url, headers, **body)
+        code, shown = answer.status, answer.summary
         if 200 <= code < 300:
             return CarrierAccepted(url, shown)
         if 400 <= code < 500 and code not in _TEMPORARY_CODES:
             raise CarrierRefused(shown, "5.0.0", url)
         raise (CarrierUnreachable if code in _SERVICE_CODES else CarrierPostponed)(shown, "4.3.0", url)
 
-    async def exchange(self, url: str, headers: dict[str, str], **body: Any) -> tuple[int, str]:
-        """Send a request, and return status and text of the answer.
+    async def exchange(self, url: str, headers: dict[str, str], **body: Any) -> WebAnswer:
+        """Send a request, and return the answer with the beginning of its body.
 
         Raises `CarrierUnreachable`, and `CarrierPostponed` if the answer is late or incomplete.
         """
-        sent = Headers({"User-Agent": ["sora"], **{name: [value] for name, value in headers.items()}})
-        asked = treq.post(url, headers=sent, agent=self._agent, **body)
+        asked = start(self._client.send_request("POST", url, headers, **body))
         try:
-            answer = await timeout(asked, self._time_max, self._reactor, TimeoutError)
-            text = (await timeout(answer.text(), self._time_max, self._reactor, TimeoutError))[:_ANSWER_MAX]
+            return await timeout(asked, self._time_max, self._reactor, TimeoutError)
         except CancelledError:
             raise
         except (ConnectError, DNSLookupError) as error:
             raise CarrierUnreachable(f"cannot connect to {url}: {error}", "4.4.1", url) from None
         except Exception as error:  # noqa: BLE001  whatever a request meets is the other side's trouble
             raise CarrierPostponed(str(error) or type(error).__name__, "4.4.1", url) from None
-        return answer.code, text
 
     @returns_deferred
     async def close(self) -> None:
         """Close idle connections."""
-        await self._pool.closeCachedConnections()  # type: ignore[no-untyped-call]
+        await self._client.close()
 
 
 class HttpCarrier(MessagePoster):

@@ -32,13 +32,13 @@ class ListUnsubscriber:
         poster = MessagePoster(self._reactor, TIMEOUT, endpoints=CheckedEndpoints(self._reactor, _DESTINATIONS))
         headers = {"Content-Type": "application/x-www-form-urlencoded"}
         try:
-            code, _ = await poster.exchange(url, headers, data=_ONE_CLICK.encode(), allow_redirects=False)
+            answer = await poster.exchange(url, headers, data=_ONE_CLICK.encode(), allow_redirects=False)
         except (CarrierUnreachable, CarrierPostponed) as error:
             raise UnsubscribingFailed(str(error)) from None
         finally:
             await poster.close()
-        if not 200 <= code < 300:
-            raise UnsubscribingFailed(f"the list's server answered {code}")
+        if not 200 <= answer.status < 300:
+            raise UnsubscribingFailed(f"the list's server answered {answer.status}")
 
 
 def find_one_click_url(targets: Any, wish: Any) -> str | None:

@@ -16,8 +16,6 @@ TIMEOUT: Final = 20.0
 """Seconds that a push service has for an answer."""
 KEPT_SECONDS: Final = 7 * 86_400
 """Seconds for which a push service keeps a message for a client that is offline."""
-_TOPIC: Final = "state"
-"""A push service replaces an undelivered message by a newer one with the same topic (RFC 8030 5.4)."""
 _GONE_CODES: Final = frozenset((404, 410))
 
 
@@ -27,6 +25,12 @@ class PushSubscriptionGone(Exception):
 
 class PushFailed(Exception):
     """A message was not accepted; it may be later."""
+
+    def __init__(self, reason: str, *, was_received: bool = False, retry_after: float | None = None) -> None:
+        """`was_received`: the service has answered. `retry_after`: the seconds for which it wants no other message."""
+        super().__init__(reason)
+        self.was_received = was_received
+        self.retry_after = retry_after
 
 
 class PushServiceClient:
@@ -54,24 +58,25 @@ class PushServiceClient:
         if complaint is not None:
             raise PushFailed(f"its URL {complaint}")
         key, payload = await self._find_key(), json.dumps(message, separators=(",", ":")).encode()
+        # With a Topic, a later message would replace the one about new mail (RFC 8030 5.4).
         headers = {
             "Content-Type": "application/json",
             "TTL": str(KEPT_SECONDS),
             "Urgency": "normal",
-            "Topic": _TOPIC,
             "Authorization": key.make_authorization(subscription.url, contact=self._contact, now=self._now()),
         }
         if subscription.public_key is not None and subscription.auth_secret is not None:
             payload = encrypt_message(payload, subscription.public_key, subscription.auth_secret)
             headers["Content-Encoding"] = "aes128gcm"
         try:
-            code, text = await self._poster.exchange(subscription.url, headers, data=payload, allow_redirects=False)
+            answer = await self._poster.exchange(subscription.url, headers, data=payload, allow_redirects=False)
         except (CarrierUnreachable, CarrierPostponed) as error:
-            raise PushFailed(str(error)) from None
-        if code in _GONE_CODES:
-            raise PushSubscriptionGone(f"{code} {text}"[:200])
-        if not 200 <= code < 300:
-            raise PushFailed(f"{code} {text}"[:200])
+            # The path of the URL is a secret of the client.
+            raise PushFailed(str(error).replace(subscription.url, "the push service")) from None
+        if answer.status in _GONE_CODES:
+            raise PushSubscriptionGone(answer.summary[:200])
+        if not 200 <= answer.status < 300:
+            raise PushFailed(answer.summary[:200], was_received=True, retry_after=answer.retry_after)
 
     def close(self) -> "Deferred[None]":
         """Close idle connections."""

@@ -14,6 +14,7 @@ from sora.jobs.web_push import WebPushSender
 from sora.mail.account_view import AccountViews
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.message_reader import MessageReader
+from sora.mail.sharing import MailboxSharing
 from sora.relay.push_service import PushServiceClient
 from sora.service.storage import OpenStorage
 
@@ -41,19 +42,25 @@ def make_web_push_job(
     if not section.enabled or not configuration.list_started_servers(USER_API):
         return None
     # Only servers with JMAP need these modules.
-    from sora.front.http.jmap.account_states import list_states, write_object_states
+    from sora.front.http.jmap.account_states import list_shared_states, list_states, write_object_states
 
     key = TokenSigningKey(store.accounts)
+    sharing = MailboxSharing(
+        store.grants, configuration.shared_mailboxes if configuration.shared_mailboxes.enabled else None, None
+    )
     views = AccountViews(
         store.mailboxes,
-        MailboxStateCache(store.mailboxes, store.feed),
+        MailboxStateCache(store.mailboxes, store.feed, sharing=sharing),
         MessageReader(store.messages, storage.bodies),
         find_key=key.get_key,
     )
 
     async def read_states(account: AccountId) -> dict[str, str]:
         objects = await store.object_changes.read_states(account)
-        return list_states(await views.read_view(account)) | write_object_states(objects)
+        states = list_states(await views.read_view(account)) | write_object_states(objects)
+        for access in await sharing.list_shared_accounts(account, counted=False):
+            states |= list_shared_states(access, await views.read_view(access.owner, account))
+        return states
 
     client = PushServiceClient(
         reactor,

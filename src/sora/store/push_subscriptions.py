@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
+from sora.core.errors import LimitReached
 from sora.core.ids import AccountId, MailboxId
 
 if TYPE_CHECKING:
@@ -50,16 +51,28 @@ class DuePush:
     told: Mapping[str, str] | None
     """The states that the client knows; None: it was not sent the code yet."""
     change_count: int
-    """Grows with each change of the account."""
+    """Grows with each change of the account, and of mailboxes that are shared with it."""
     attempts: int
     """Attempts since the last success, with this one."""
+
+
+class TooManyNewSubscriptions(LimitReached):
+    """An account has created too many subscriptions, each of which makes the server send a request (RFC 8620 8.6)."""
+
+    def __init__(self, hourly_max: int) -> None:
+        super().__init__(f"the account may create at most {hourly_max} push subscriptions within an hour")
 
 
 class PushSubscriptionStore(Protocol):
     """Subscriptions. Those that have expired, or whose sign-in has ended, are treated as absent."""
 
-    def add(self, owner: SubscriptionOwner, subscription: PushSubscription, *, count_max: int) -> "Deferred[None]":
-        """Create a subscription. Raises `LimitReached` if the account has `count_max` already."""
+    def add(
+        self, owner: SubscriptionOwner, subscription: PushSubscription, *, count_max: int, hourly_max: int
+    ) -> "Deferred[None]":
+        """Create a subscription. Raises `LimitReached` if the account has `count_max` already.
+
+        Raises `TooManyNewSubscriptions` if it has created `hourly_max` within an hour, including deleted ones.
+        """
 
     def list_subscriptions(self, owner: SubscriptionOwner) -> "Deferred[list[PushSubscription]]":
         """Return the subscriptions of a sign-in."""
@@ -71,7 +84,7 @@ class PushSubscriptionStore(Protocol):
         """Delete a subscription with its keys."""
 
     def list_followed(self, accounts: Collection[AccountId] | None) -> "Deferred[list[tuple[AccountId, MailboxId]]]":
-        """Return the mailboxes of accounts with subscriptions; None: of all such accounts."""
+        """Return the own and shared mailboxes of accounts with subscriptions; None: of all such accounts."""
 
     def claim_due(
         self, accounts: Collection[AccountId] | None, *, limit: int, lease: float

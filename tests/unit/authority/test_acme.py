@@ -1,5 +1,7 @@
 """What becomes of an authority's errors: those that pass are tried again soon, refusals are not."""
 
+import gzip
+import io
 import ssl
 from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
@@ -8,13 +10,14 @@ from typing import Any
 
 import requests
 import urllib3
+from acme import errors as acme_errors
 from acme import messages
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
 from twisted.trial import unittest
 from urllib3.exceptions import MaxRetryError
 
-from sora.authority.acme import AcmeAuthority, AcmeDialogue, _parse_retry_after
+from sora.authority.acme import ANSWER_MAX, AcmeAuthority, AcmeDialogue
 from sora.authority.authority_errors import AuthorityRefused, AuthorityUnavailable
 
 URL = "https://authority.example/"
@@ -69,12 +72,13 @@ class ErrorTests(unittest.TestCase):
             with self.subTest(code=code), self.assertRaises(AuthorityRefused):
                 self.begin(code)
 
-
-class RetryAfterTests(unittest.TestCase):
-    """How long an authority wants to be left alone (RFC 9110 10.2.3)."""
-
-    def test_it_gives_seconds_or_a_date(self) -> None:
-        later = format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)
-        self.assertEqual([_parse_retry_after(text) for text in (None, " 120 ", "soon")], [None, 120.0, None])
-        self.assertApproximates(_parse_retry_after(later), 3_600.0, 5.0)
-        self.assertEqual(_parse_retry_after("Thu, 01 Jan 2026 00:00:00 GMT"), 0.0)
+    def test_an_answer_that_grows_beyond_the_limit_when_decompressed_is_refused(self) -> None:
+        for size, is_refused in ((ANSWER_MAX, False), (ANSWER_MAX + 1, True)):
+            response = requests.Response()
+            packed = io.BytesIO(gzip.compress(bytes(size)))
+            response.raw = urllib3.HTTPResponse(packed, {"Content-Encoding": "gzip"}, preload_content=False)
+            if is_refused:
+                self.assertRaises(acme_errors.Error, self.dialogue._handle_response, response)
+            else:
+                self.dialogue._handle_response(response)
+                self.assertEqual(len(response.content), size)

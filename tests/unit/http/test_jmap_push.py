@@ -1,11 +1,14 @@
 """JMAP: a client says where it is told of changes while it is away."""
 
+from types import SimpleNamespace
 from typing import Any
 
 import attrs
 
+from sora.front.http.jmap import push_subscriptions
 from sora.front.http.jmap.context import WebPushServices
 from sora.jmap.web_push import ApplicationServerKey, PushDestinations
+from tests.contract.push_subscriptions import SUBSCRIPTION
 from tests.unit.http.jmap_calling import CORE, JmapTestCase
 from tests.unit.http.mail_calling import ANN
 
@@ -23,7 +26,7 @@ class PushSubscriptionTests(JmapTestCase):
         async def find_key() -> ApplicationServerKey:
             return ApplicationServerKey(b"x" * 32)
 
-        web_push = WebPushServices(self.store.push_subscriptions, PushDestinations(), find_key)
+        web_push = WebPushServices(self.store.push_subscriptions, PushDestinations(), find_key, 5)
         self.jmap = attrs.evolve(self.jmap, web_push=web_push)
         self.make_responder()
 
@@ -55,6 +58,19 @@ class PushSubscriptionTests(JmapTestCase):
         self.assertGreater(answer["updated"][created["id"]]["expires"], created["expires"])
         self.clock.advance(8 * 86_400)
         self.assertEqual(self.call_method("PushSubscription/get")["list"], [])
+
+    def test_creating_and_destroying_subscriptions_meets_a_rate_limit(self) -> None:
+        for _ in range(5):
+            self.call_method("PushSubscription/set", destroy=[self.create()["created"]["k"]["id"]])
+        self.assertEqual(self.create()["notCreated"]["k"]["type"], "rateLimit")
+        self.clock.advance(3_601)
+        self.assertEqual(list(self.create()["created"]), ["k"])
+
+    def test_a_subscription_ends_with_the_token_of_an_identity_provider(self) -> None:
+        for credential, year in ((None, 2030), (7, 2100)):
+            holder = SimpleNamespace(credential=credential, expires_at=1_900_000_000.5)
+            context: Any = SimpleNamespace(user=SimpleNamespace(holder=holder))
+            self.assertEqual(push_subscriptions._limit_to_token(SUBSCRIPTION, context).expires_at.year, year)
 
     def test_what_cannot_be_used_is_named(self) -> None:
         for name, value in (

@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.client import ResponseNeverReceived
 from twisted.web.resource import Resource
 
+from sora import web_client
 from sora.aio import start
 from sora.core.errors import IssuerUnavailable
 from sora.issuer.documents import ANSWER_MAX, IssuerDocuments
@@ -45,7 +46,7 @@ class DocumentsTests(SynchronousTestCase):
         self.provider = Provider()
         self.documents = IssuerDocuments(Clock(), time_max=5.0)
         self.client: Any = StubTreq(self.provider)
-        self.documents._client = self.client
+        self.patch(web_client, "HTTPClient", lambda _: self.client)
 
     def asked(self, **how: Any) -> Any:
         """Return a Deferred of the answer, with all octets that it takes on their way."""

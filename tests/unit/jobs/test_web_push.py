@@ -1,5 +1,6 @@
 """Clients are told by Web Push what they do not know yet: at once, together, and again after a failure."""
 
+import json
 from datetime import UTC, datetime
 from typing import Any
 
@@ -9,6 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.core.ids import AccountId
+from sora.jmap.web_push import PAYLOAD_MAX
 from sora.jobs.web_push import CODE_ATTEMPTS_MAX, GATHER_TIME, PAUSE, WebPushSender
 from sora.relay.push_service import PushFailed, PushSubscriptionGone
 from sora.store.model import NewMailbox
@@ -52,7 +54,7 @@ class WebPushTests(unittest.SynchronousTestCase):
 
     def subscribe(self, *, is_verified: bool = True, **changes: Any) -> None:
         subscription = attrs.evolve(SUBSCRIPTION, types=None, **changes)
-        self.successResultOf(self.store.push_subscriptions.add(self.owner, subscription, count_max=5))
+        self.successResultOf(self.store.push_subscriptions.add(self.owner, subscription, count_max=5, hourly_max=9))
         self.clock.pump((GATHER_TIME, PAUSE))
         if is_verified:
             verified = attrs.evolve(subscription, is_verified=True)
@@ -114,6 +116,40 @@ class WebPushTests(unittest.SynchronousTestCase):
             self.clock.advance(600)
         self.assertEqual(len(self.client.sent), CODE_ATTEMPTS_MAX)
         self.assertEqual(self.successResultOf(self.store.push_subscriptions.list_subscriptions(self.owner)), [])
+
+    def test_a_code_that_the_service_refused_is_not_sent_again(self) -> None:
+        self.client.error = PushFailed("400", was_received=True)
+        self.subscribe(is_verified=False)
+        self.clock.pump([600] * 10)
+        self.assertEqual(len(self.client.sent), 1)
+
+    def test_retry_after_delays_the_next_message(self) -> None:
+        self.subscribe()
+        self.client.error = PushFailed("429", was_received=True, retry_after=3_000)
+        self.change("s2")
+        self.clock.pump([100] * 29)
+        self.assertEqual(len(self.client.sent), 1)
+        self.clock.pump([100] * 2)
+        self.assertEqual(len(self.client.sent), 2)
+
+    def test_deleting_the_newest_email_is_no_delivery(self) -> None:
+        self.states["EmailDelivery"] = "d10"
+        self.subscribe()
+        for number, newest in enumerate(("d9", "d11")):
+            self.states["EmailDelivery"] = newest
+            self.change(f"t{number}")
+            self.clock.advance(PAUSE)
+        told = [message["changed"][f"A{self.account}"].get("EmailDelivery") for message in self.client.sent]
+        self.assertEqual(told, [None, "d11"])
+
+    def test_states_of_shared_accounts_stand_under_their_ids_and_fit_into_a_message(self) -> None:
+        self.subscribe()
+        self.states |= {f"A9{number}/{type}": "d1" for number in range(60) for type in ("Email", "EmailDelivery")}
+        self.change("s2")
+        [message] = self.client.sent
+        self.assertLess(len(json.dumps(message, separators=(",", ":"))), PAYLOAD_MAX)
+        self.assertEqual(sum("EmailDelivery" in states for states in message["changed"].values()), 60)
+        self.assertIn("Email", message["changed"][f"A{self.account}"])
 
     def test_a_slow_push_service_does_not_delay_others(self) -> None:
         self.client.answer = Deferred()

@@ -7,6 +7,7 @@ from twisted.trial import unittest
 
 from sora.relay import list_unsubscriber
 from sora.relay.list_unsubscriber import ListUnsubscriber, UnsubscribingFailed, find_one_click_url
+from sora.web_client import WebAnswer
 
 URL = "https://list.example.org/leave?id=5"
 
@@ -20,9 +21,9 @@ class Poster:
     def __init__(self, *_: Any, **__: Any) -> None:
         """Ignore how connections are made."""
 
-    async def exchange(self, url: str, headers: dict[str, str], **body: Any) -> tuple[int, str]:
+    async def exchange(self, url: str, headers: dict[str, str], **body: Any) -> WebAnswer:
         Poster.sent.append((url, headers, body))
-        return Poster.answer, ""
+        return WebAnswer(Poster.answer)
 
     async def close(self) -> None:
         """Have nothing open."""

@@ -121,6 +121,9 @@ class WebPushSection:
         " public addresses, on port 443.",
         example=["fcm.googleapis.com", "updates.push.services.mozilla.com", "ntfy.internal:8443"],
     )
+    new_subscriptions_per_hour: int = setting(
+        integer(1, 100_000), 100, "Subscriptions that an account may create. Each sends a request to its push service."
+    )
     contact: str | None = setting(
         TEXT,
         None,

@@ -25,8 +25,10 @@ from sora.front.http.jmap.mailboxes import know_mailboxes
 from sora.front.http.jmap.objects import write_state
 from sora.front.http.jmap.quotas import PresentQuotas, read_quotas
 from sora.front.http.jmap.table import OBJECT_TYPES
+from sora.jmap.state_changes import States, choose_types, find_changed_states
 from sora.jmap.states import write_mailbox_state
 from sora.mail.account_view import AccountView
+from sora.mail.sharing import SharedAccount
 
 GATHER_TIME: Final = 0.05
 """Seconds between two readings of the states, so that changes at nearly the same time are reported together."""
@@ -34,8 +36,6 @@ RETRY_TIME: Final = 1.0
 """Seconds until states are read again after a failure."""
 SIGN_IN_CHECK_INTERVAL: Final = 25.0
 """Seconds after which the sign-in of a connection is checked even if it neither asks nor is told anything."""
-States = dict[str, str]
-"""State strings by type. Those of accounts that others share have the id of the account and a slash before the type."""
 _ACCESS: Final = "access"
 """Stands as a type for the user's rights in the accounts of others, which are not reported to clients by themselves."""
 
@@ -59,18 +59,14 @@ def list_states(view: AccountView) -> States:
     return states
 
 
+def list_shared_states(access: SharedAccount, view: AccountView) -> States:
+    """Return the states of an account that another user shares."""
+    return {f"{write_account_id(access)}/{type}": state for type, state in list_states(view).items()}
+
+
 def write_object_states(states: Mapping[str, int]) -> States:
     """Return the state of each type whose changes are logged."""
     return {type.name: str(states.get(type.name, 0)) for type in OBJECT_TYPES}
-
-
-def group_states(account_id: str, states: States) -> dict[str, States]:
-    """Return states by account and type, as a StateChange has them (RFC 8620 7.1)."""
-    grouped: dict[str, States] = {}
-    for key, state in states.items():
-        owner, _, type = key.rpartition("/")
-        grouped.setdefault(owner or account_id, {})[type] = state
-    return grouped
 
 
 class AccountFollower:
@@ -190,7 +186,7 @@ class AccountFollower:
         if self._quotas is not None:
             states["Quota"] = self._quotas.make_later_state(own)
         for access, view in zip(shared, others, strict=True):
-            states |= {f"{write_account_id(access)}/{type}": state for type, state in list_states(view).items()}
+            states |= list_shared_states(access, view)
         states[_ACCESS] = str(
             [(access.owner, row.id, sorted(row.rights)) for access in shared for row in access.mailboxes]
         )
@@ -326,7 +322,7 @@ class StateListener:
         if states is known:
             return {}
         self._known = states
-        changed = {key: state for key, state in states.items() if state != known.get(key)}
+        changed = find_changed_states(known, states)
         if _ACCESS in changed:
             # The next response to the client contains the session's new state.
             changed["Mailbox"] = states["Mailbox"]
@@ -345,8 +341,4 @@ class StateListener:
 
 def _choose_types(states: States, types: frozenset[str] | None) -> States:
     """Return the states of some types; None: of all types."""
-    return {
-        key: state
-        for key, state in states.items()
-        if key != _ACCESS and (types is None or key.rpartition("/")[2] in types)
-    }
+    return choose_types({key: state for key, state in states.items() if key != _ACCESS}, types)

@@ -72,6 +72,7 @@ class WebPushServices:
     subscriptions: PushSubscriptionStore
     destinations: PushDestinations
     find_key: Callable[[], Awaitable[ApplicationServerKey]]
+    new_subscriptions_per_hour: int
 
 
 @attrs.frozen(kw_only=True)

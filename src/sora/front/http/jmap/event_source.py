@@ -9,9 +9,10 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.front.http.exchange import HttpAnswer
-from sora.front.http.jmap.account_states import StateListener, States, group_states
+from sora.front.http.jmap.account_states import StateListener
 from sora.front.http.operation_runner import encode_json
 from sora.front.http.problem import RequestProblem
+from sora.jmap.state_changes import States, group_states
 
 PING_MIN: Final = 10
 PING_MAX: Final = 300

@@ -28,7 +28,7 @@ from sora.jmap.arguments import (
 )
 from sora.jmap.errors import MethodError, SetError, invalid_properties
 from sora.jmap.web_push import decode_base64url, read_client_key
-from sora.store.push_subscriptions import PushSubscription, SubscriptionOwner
+from sora.store.push_subscriptions import PushSubscription, SubscriptionOwner, TooManyNewSubscriptions
 
 LIFETIME_MAX: Final = timedelta(days=7)
 """Seconds for which a subscription is valid unless the client extends it."""
@@ -105,6 +105,14 @@ def _read_keys(value: Any) -> tuple[bytes, bytes]:
 def _choose_expiry(expiry: datetime | None, now: datetime) -> datetime:
     latest = now + LIFETIME_MAX
     return (latest if expiry is None else min(expiry, latest)).replace(microsecond=0)
+
+
+def _limit_to_token(subscription: PushSubscription, context: JmapContext) -> PushSubscription:
+    """Let a subscription end with the token of an identity provider. The store knows only passwords and sessions."""
+    holder = context.user.holder
+    if holder.credential is not None or holder.expires_at >= subscription.expires_at.timestamp():
+        return subscription
+    return attrs.evolve(subscription, expires_at=datetime.fromtimestamp(int(holder.expires_at), UTC))
 
 
 def make_subscription(given: dict[str, Any], web_push: WebPushServices, now: datetime) -> PushSubscription:
@@ -184,12 +192,12 @@ async def set_push_subscriptions(context: JmapContext, command: SetPushSubscript
     )
 
     async def create(given: dict[str, Any]) -> dict[str, Any]:
-        made = make_subscription(given, web_push, now)
-        await store.add(owner, made, count_max=SUBSCRIPTIONS_MAX)
+        made = _limit_to_token(make_subscription(given, web_push, now), context)
+        await store.add(owner, made, count_max=SUBSCRIPTIONS_MAX, hourly_max=web_push.new_subscriptions_per_hour)
         return {"id": made.id, "expires": write_moment(made.expires_at)}
 
     async def update(id: str, patch: dict[str, Any]) -> dict[str, Any] | None:
-        changed = change_subscription(find_subscription(id), patch, now)
+        changed = _limit_to_token(change_subscription(find_subscription(id), patch, now), context)
         await store.update(owner, changed)
         return {"expires": write_moment(changed.expires_at)} if "expires" in patch else None
 
@@ -221,6 +229,8 @@ async def _collect(work: Awaitable[Any], id: str, done: dict[str, Any], failed: 
         done[id] = await work
     except SetError as error:
         failed[id] = error
+    except TooManyNewSubscriptions as error:
+        failed[id] = SetError("rateLimit", str(error))
     except LimitReached as error:
         failed[id] = SetError("overQuota", str(error))
     except SoraError as error:

@@ -16,13 +16,14 @@ from sora import aio
 from sora.core.errors import AuthenticationFailed, SoraError
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.front.http.exchange import HttpRequestData, UpgradedConnection
-from sora.front.http.jmap.account_states import StateListener, group_states
+from sora.front.http.jmap.account_states import StateListener
 from sora.front.http.jmap.context import JmapServices
 from sora.front.http.memory import UNCOUNTED_MAX
 from sora.front.http.operation_runner import encode_json, make_error_answer
 from sora.front.http.problem import RequestProblem
 from sora.jmap.errors import RequestError
 from sora.jmap.requests import JmapRequest, make_size_error
+from sora.jmap.state_changes import group_states
 from sora.jmap.websocket_messages import PushChoice, make_error, make_response_head, parse_message
 from sora.wire.websocket import VERSION, InvalidKey, WebSocketFrames, make_accept_value
 

@@ -1,0 +1,76 @@
+"""Answers of other HTTP servers are read only up to a limit."""
+
+import gzip
+from datetime import UTC, datetime, timedelta
+from email.utils import format_datetime
+from typing import Any
+
+from twisted.internet import reactor
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTCP
+from twisted.internet.protocol import Factory, Protocol
+from twisted.trial.unittest import TestCase
+from twisted.web.client import ResponseFailed
+
+from sora.aio import start
+from sora.web_client import LimitedWebClient, WebAnswer, parse_retry_after
+
+OK = b"HTTP/1.1 200 OK\r\n"
+
+
+class WebClientTests(TestCase):
+    def ask(self, answer: bytes) -> "Deferred[WebAnswer]":
+        """Send a request to a server that writes `answer` and leaves the connection open."""
+        test = self
+        self.request, self.answered, self.closed = b"", Deferred[None](), Deferred[None]()
+
+        class Answering(Protocol):
+            transport: Any
+
+            def dataReceived(self, data: bytes) -> None:
+                test.request += data
+                if test.request.endswith(b"\r\n\r\n"):
+                    self.transport.write(answer)
+                    test.answered.callback(None)
+
+            def connectionLost(self, reason: Any = None) -> None:
+                test.closed.callback(None)
+
+        port = IReactorTCP(reactor).listenTCP(0, Factory.forProtocol(Answering), interface="127.0.0.1")
+        self.addCleanup(port.stopListening)
+        self.addCleanup(lambda: self.closed)
+        client = LimitedWebClient(reactor, body_max=1_000, persistent=False)
+        return start(client.send_request("GET", f"http://127.0.0.1:{port.getHost().port}/", {}))
+
+    async def test_a_short_answer_is_read_whole(self) -> None:
+        answer = await self.ask(b"HTTP/1.1 429 Slow\r\nRetry-After: 7\r\nContent-Length: 5\r\n\r\na\r\n\xffb")
+        self.assertEqual((answer.summary, answer.is_cut, answer.retry_after), ("429 a \ufffdb", False, 7.0))
+
+    async def test_a_compressed_answer_is_neither_requested_nor_decompressed(self) -> None:
+        packed = gzip.compress(bytes(500_000))
+        answer = await self.ask(OK + b"Content-Encoding: gzip\r\nContent-Length: %d\r\n\r\n%b" % (len(packed), packed))
+        self.assertEqual(answer.body, packed)
+        self.assertIn(b"Accept-Encoding: identity\r\n", self.request)
+
+    async def test_a_body_without_an_end_is_cut(self) -> None:
+        answer = await self.ask(OK + b"\r\n" + b"x" * 2_000_000)
+        self.assertEqual((answer.body, answer.is_cut), (b"x" * 1_000, True))
+
+    async def test_a_header_without_an_end_closes_the_connection(self) -> None:
+        await self.assertFailure(self.ask(OK + b"X-Field: value\r\n" * 50_000), ResponseFailed)
+
+    async def test_interim_answers_without_an_end_close_the_connection(self) -> None:
+        await self.assertFailure(self.ask(b"HTTP/1.1 100 Continue\r\n\r\n" * 20_000), ResponseFailed)
+
+    async def test_cancelling_closes_the_connection_of_a_slow_answer(self) -> None:
+        asked = self.ask(OK + b"Content-Length: 9\r\n\r\nx")
+        await self.answered
+        asked.cancel()
+        with self.assertRaises((CancelledError, ResponseFailed)):
+            await asked
+
+    def test_retry_after_has_seconds_or_a_date(self) -> None:
+        texts = ("120", "Sun, 06 Nov 1994 08:49:37 GMT", "soon", "", "²", None)
+        self.assertEqual([parse_retry_after(text) for text in texts], [120.0, 0.0, None, None, None, None])
+        later = format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)
+        self.assertApproximates(parse_retry_after(later), 3_600.0, 600.0)
