@@ -13,6 +13,7 @@ from sora.imap.framer import ImapCommandLine, ImapFramer
 from sora.lmtp.commands import LmtpCommandRefused, parse_command
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.message_reader import MessageReader
+from tests.cpu_time import read_cpu_time
 from tests.dialogs.world import MemoryWorld, TcpWorld
 from tests.integration.database import DatabaseTests
 from tests.property import bytes_kept
@@ -189,9 +190,9 @@ class FrontTests(unittest.TestCase):
             b"ENABLE " + many,
             b"ID (" + b" ".join([b'"a" "b"'] * 31) + b")",
         ):
-            begun = time.process_time()
+            begun = read_cpu_time()
             *_, answer = await client.command(place)
-            self.assertLess(time.process_time() - begun, PATIENCE)
+            self.assertLess(read_cpu_time() - begun, PATIENCE)
             self.assertTrue(answer.startswith(b"NO [LIMIT] "), (place[:60], answer))
             await client.ok(b"NOOP")
         self.assertEqual((await client.ok(b'LIST "" *'))[0].count(b"INBOX"), 1)
@@ -241,10 +242,10 @@ class HostileLineTests(unittest.SynchronousTestCase):
                 b"LHLO %b\1",
                 b"RCPT TO:<a@b> %b\1",
             ):
-                begun = time.process_time()
+                begun = read_cpu_time()
                 with contextlib.suppress(LmtpCommandRefused):
                     parse_command(line % path)
-                self.assertLess(time.process_time() - begun, 0.25, (line, piece))
+                self.assertLess(read_cpu_time() - begun, 0.25, (line, piece))
 
     def test_l6_no_argument_of_imap_is_slow_to_read(self) -> None:
         for piece in (b'\\"', b'"', b"a", b"(", b"{1} ", b"}", b"%*", b"&", b"&A", b"1,", b"1:", b"[", b"BODY["):
@@ -259,9 +260,9 @@ class HostileLineTests(unittest.SynchronousTestCase):
             ):
                 one = ImapFramer()
                 one.authenticated = True
-                begun = time.process_time()
+                begun = read_cpu_time()
                 for event in one.feed(b"a " + start + rest + b"\r\n"):
                     if isinstance(event, ImapCommandLine):
                         with contextlib.suppress(SoraError):
                             parse_imap(event)
-                self.assertLess(time.process_time() - begun, 0.5, (start, piece))
+                self.assertLess(read_cpu_time() - begun, 0.5, (start, piece))

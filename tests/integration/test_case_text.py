@@ -1,9 +1,9 @@
 """L15: text that cannot be decoded, or only at great cost, leaves a message that is read and found all the same."""
 
-import time
 
 from twisted.trial import unittest
 
+from tests.cpu_time import read_cpu_time
 from tests.dialogs.script import Account, Dialog
 from tests.dialogs.world import MemoryWorld
 from tests.property.imap_client import ImapClient
@@ -46,9 +46,9 @@ class TextTests(unittest.TestCase):
         await client.ok(b"SELECT INBOX")
         for uid, (name, (kind, encoding, body)) in enumerate(ODD.items(), 1):
             raw = HEAD % uid + b"Content-Type: %b\r\nContent-Transfer-Encoding: %b\r\n\r\n" % (kind, encoding) + body
-            began = time.process_time()
+            began = read_cpu_time()
             await client.ok(b"APPEND INBOX ~{%d+}\r\n%b" % (len(raw), raw))
-            self.assertLess(time.process_time() - began, BUDGET, name)
+            self.assertLess(read_cpu_time() - began, BUDGET, name)
             found = await client.ok(b'UID SEARCH SUBJECT "needle %d" SUBJECT needle' % uid)
             self.assertIn(b"* SEARCH %d" % uid, found, name)
             self.assertEqual(await world.newest("demo@example.org", "INBOX"), raw, name)

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 from twisted.internet import reactor
+from twisted.trial.unittest import SkipTest
 
 from sora import aio
 from sora.admin.bulk_run import AccountReport, open_bulk_run
@@ -456,4 +457,4 @@ class DirectoryRebuildTests(RebuildTests):
         return objects
 
     async def test_bodies_of_older_versions_go_to_whom_their_headers_name(self) -> None:
-        """Labels are lost by a copy that leaves out attributes: nothing else is other than with S3."""
+        raise SkipTest("the test removes the labels in the S3 server; bodies without labels are read by the same code")

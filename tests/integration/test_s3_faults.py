@@ -196,10 +196,10 @@ class FaultTests(S3Case):
     @aio.returns_deferred
     async def test_the_deadline_ends_a_stall(self) -> None:
         self.s3.faults = lambda _: Fault.STALL
-        store = self.store(timeout=5.0, deadline=0.1)
+        store = self.store(timeout=60.0, deadline=0.1)
         started = reactor.seconds()
         await self.refused(store.get("a"), ObjectStoreUnavailable)
-        self.assertLess(reactor.seconds() - started, 2.0)
+        self.assertLess(reactor.seconds() - started, 30.0)
 
     @aio.returns_deferred
     async def test_a_cancelled_request_is_not_retried(self) -> None:

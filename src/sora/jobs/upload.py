@@ -26,11 +26,14 @@ from sora.observe.storage_metrics import UPLOAD_JOB_SECONDS
 from sora.store.interfaces import CLAIM_OCTETS_MAX, BodyStore, ChangeFeed
 from sora.store.model import ClaimedUpload
 from sora.store.objects import ObjectStore
+from sora.store.uploads import FailedUploadStore
 
 log = Logger()
 
 RECORD_DELAY: Final = 0.1
 """Seconds for which finished uploads are collected for one query, while others are still running."""
+RELEASE_INTERVAL: Final = 60.0
+"""Seconds until failed uploads are made due again: a body that always fails must not be tried after each success."""
 BACKLOG_INTERVAL: Final = 30.0
 """Seconds between two measurements of what waits to be uploaded."""
 
@@ -40,7 +43,7 @@ class Uploader(BackgroundWorker):
 
     With a `packer` small bodies are uploaded together. With a `feed` a round starts when no change was announced for
     `wake_delay`, so that a burst of deliveries is not slowed down by its own uploads, and after `wake_interval` at the
-    latest.
+    latest. With `failed_uploads`, the first success after failures makes all failed uploads due.
     """
 
     def __init__(
@@ -52,6 +55,7 @@ class Uploader(BackgroundWorker):
         settings: UploaderSection,
         feed: ChangeFeed | None = None,
         packer: BodyPacker | None = None,
+        failed_uploads: FailedUploadStore | None = None,
         stop_limit: float = 10.0,
     ) -> None:
         super().__init__("upload", clock=clock, interval=settings.wake_interval)
@@ -69,6 +73,9 @@ class Uploader(BackgroundWorker):
         self._uploaded: list[BodyId] = []
         self._has_more = False
         self._refusals = 0
+        self._failed_uploads = failed_uploads
+        self._has_recovered = False
+        self._release_next = 0.0
         self._pause_timer: IDelayedCall | None = None
 
     # ------------------------------------------------------------ when
@@ -115,6 +122,7 @@ class Uploader(BackgroundWorker):
             # All uploads have failed: after a pause a single one tests whether the object store works again.
             self._refusals = self._concurrency - 1
             raise ObjectStoreUnavailable("the object store accepts no uploads")
+        await self._release_failed_uploads()
         free = 1 if self._is_probing else self._concurrency - len(self._running_uploads)
         octets = self._settings.memory - self._running_octets
         again = False
@@ -129,6 +137,13 @@ class Uploader(BackgroundWorker):
             self._backlog_next = self._clock.seconds() + BACKLOG_INTERVAL
             await self._measure_backlog()
         return again
+
+    async def _release_failed_uploads(self) -> None:
+        """Let bodies that failed during an outage skip the rest of their pauses."""
+        if self._has_recovered and self._failed_uploads is not None and self._clock.seconds() >= self._release_next:
+            await self._failed_uploads.retry(None)
+            self._has_recovered = False
+            self._release_next = self._clock.seconds() + RELEASE_INTERVAL
 
     @property
     def _is_probing(self) -> bool:
@@ -217,7 +232,9 @@ class Uploader(BackgroundWorker):
         self._count_uploaded(len(whole), started)
 
     def _count_uploaded(self, bodies: int, started: float) -> None:
-        self._refusals = 0
+        if self._refusals:
+            self._refusals, self._has_recovered = 0, True
+            self.wake_at(self._clock.seconds())
         metrics.UPLOAD_DONE.inc(bodies)
         took = self._clock.seconds() - started
         metrics.UPLOAD_SECONDS.observe(took)

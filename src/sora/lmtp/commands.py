@@ -283,6 +283,9 @@ def format_error_reply(error: BaseException) -> bytes:
     """Return the reply for an error; only the text of a `SoraError` is shown."""
     code, enhanced = find_codes(error)
     text = str(error) if isinstance(error, errors.SoraError) else ""
+    if isinstance(error, errors.ObjectStoreUnavailable):
+        # The reason can name internal hosts, and Postfix may pass the reply on to the sender.
+        text = "the object store is unavailable, try again later"
     return reply(code, enhanced, text or "internal error, try again later")
 
 

@@ -180,9 +180,9 @@ class S3HttpClient:
             except _ConnectionStale:
                 pass
         try:
-            connection = await self._find_endpoint(origin).connect(
-                Factory.forProtocol(lambda: _S3Connection(self, origin))
-            )
+            factory = Factory.forProtocol(lambda: _S3Connection(self, origin))
+            factory.noisy = False
+            connection = await self._find_endpoint(origin).connect(factory)
         except CancelledError:
             raise
         except Exception as error:

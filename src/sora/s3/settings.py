@@ -42,7 +42,7 @@ class S3Settings:
     breaker_pause: float = 5.0
     """Until the circuit breaker allows a trial request; doubled, up to `breaker_pause_max`, each time that request
     fails."""
-    breaker_pause_max: float = 60.0
+    breaker_pause_max: float = 10.0
 
     def find_complaints(self) -> list[str]:
         """Return all errors in these settings; empty if there are none."""

@@ -163,6 +163,7 @@ def _make_uploader(configuration: Configuration, storage: OpenStorage, reactor: 
         settings=section,
         feed=storage.store.feed,
         packer=BodyPacker(storage.store.bodies, storage.objects) if storage.has_packs else None,
+        failed_uploads=storage.store.uploads,
         stop_limit=configuration.process.shutdown_timeout,
     )
 

@@ -3,8 +3,6 @@
 import gzip
 import io
 import ssl
-from datetime import UTC, datetime, timedelta
-from email.utils import format_datetime
 from types import SimpleNamespace
 from typing import Any
 

@@ -80,11 +80,11 @@ class LoadDriverTests(unittest.SynchronousTestCase):
 
     def test_the_latency_does_not_include_a_pause_before_the_first_step(self) -> None:
         noop = make_command("NOOP")
-        noop.pause = 0.05
+        noop.pause = 0.5
         connection = self.connect((noop.request, [noop.final_prefix + b"OK\r\n"]))
         result = LoadDriver().run([(connection, [[noop]])], seconds=5)
-        self.assertGreaterEqual(result.seconds, 0.05)
-        self.assertLess(result.latencies[0], 0.05)
+        self.assertGreaterEqual(result.seconds, 0.5)
+        self.assertLessEqual(result.latencies[0], result.seconds - 0.49)
 
     def test_scripts_that_pause_at_the_end_are_abandoned(self) -> None:
         connection = ScriptedConnection(("127.0.0.1", 1), reconnects=True)

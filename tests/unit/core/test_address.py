@@ -1,11 +1,10 @@
 """Addresses: one account has one name, and what is written around it never matters."""
 
-from time import process_time
-
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.address import ADDRESS_MAX, _parse_recipient_cached, parse_account_address, parse_recipient
 from sora.core.errors import AddressInvalid
+from tests.cpu_time import read_cpu_time
 
 
 class SpellingTests(SynchronousTestCase):
@@ -96,10 +95,10 @@ class CostTests(SynchronousTestCase):
             "@" * 4_000,
             "ü" * 4_000,
         ):
-            began = process_time()
+            began = read_cpu_time()
             for one in (text + "@b.c", "a@" + text, text):
                 try:
                     parse_account_address(one)
                 except AddressInvalid:
                     continue
-            self.assertLess(process_time() - began, 0.1, text[:10])
+            self.assertLess(read_cpu_time() - began, 0.1, text[:10])

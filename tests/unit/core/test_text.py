@@ -1,10 +1,10 @@
 """How texts are compared."""
 
-import time
 
 from twisted.trial import unittest
 
 from sora.core.text import squeeze_spaces
+from tests.cpu_time import read_cpu_time
 
 
 class SpacedTests(unittest.SynchronousTestCase):
@@ -21,7 +21,7 @@ class SpacedTests(unittest.SynchronousTestCase):
             self.assertEqual(squeeze_spaces(expected), expected)
 
     def test_a_megabyte_of_runs_costs_little(self) -> None:
-        begin = time.process_time()
+        begin = read_cpu_time()
         for text in (" " * 1_000_000 + "x", " \t" * 500_000, "a \t" * 300_000, "\t a" * 300_000):
             squeeze_spaces(text)
-        self.assertLess(time.process_time() - begin, 2.0)
+        self.assertLess(read_cpu_time() - begin, 2.0)

@@ -1,6 +1,5 @@
 """LIST, LSUB and XLIST answered from names."""
 
-import time
 
 from twisted.trial import unittest
 
@@ -15,6 +14,7 @@ from sora.imap.listing import (
     answer_list,
     make_matcher,
 )
+from tests.cpu_time import read_cpu_time
 
 NAMES = [
     ListableName("INBOX", subscribed=True),
@@ -62,12 +62,12 @@ class Matching(unittest.SynchronousTestCase):
         self.assertFalse(make_matcher("sent")("SENT"))
 
     def test_l5_no_pattern_is_slow(self) -> None:
-        started = time.process_time()
+        started = read_cpu_time()
         for pattern in ("*%" * 512, "*a" * 512, "%a*" * 341, "*" * 1024):
             match = make_matcher(pattern)
             for _ in range(20):
                 match("a" * 1000)
-        self.assertLess(time.process_time() - started, 1.0)
+        self.assertLess(read_cpu_time() - started, 1.0)
 
 
 class Listings(unittest.SynchronousTestCase):
@@ -128,6 +128,6 @@ class Listings(unittest.SynchronousTestCase):
 
     def test_ten_thousand_names_are_listed_quickly(self) -> None:
         names = [ListableName(f"folder {n}/sub") for n in range(10_000)]
-        started = time.process_time()
+        started = read_cpu_time()
         answer_list(listing.ListMailboxesCommand(ListKind.LIST, "", patterns=("%",)), names, ())
-        self.assertLess(time.process_time() - started, 0.5)
+        self.assertLess(read_cpu_time() - started, 0.5)

@@ -32,6 +32,7 @@ class FakeBodies:
         self.messages: dict[BodyId, list[CatalogueLocation]] = {}
         self.record_error: Exception | None = None
         self.measured = 0
+        self.releases = 0
 
     def stage(self, number: int, data: bytes, *, hash: bytes | None = None, attempts: int = 0) -> None:
         digest = blake3(data).digest() if hash is None else hash
@@ -63,6 +64,10 @@ class FakeBodies:
     def record_upload_failure(self, bodies: Sequence[BodyId], reason: str, retry_after: float) -> "Deferred[None]":
         self.log += [("failed", body, reason, retry_after) for body in bodies]
         return succeed(None)
+
+    def retry(self, bodies: None) -> "Deferred[int]":
+        self.releases += 1
+        return succeed(0)
 
     def read_upload_backlog(self) -> "Deferred[tuple[int, int, float]]":
         self.measured += 1
@@ -130,6 +135,7 @@ class UploaderTests(unittest.SynchronousTestCase):
             clock=self.clock,
             feed=self.feed,
             settings=UploaderSection(concurrency=4, memory=1000),
+            failed_uploads=self.bodies,
         )
 
     def tearDown(self) -> None:
@@ -140,6 +146,20 @@ class UploaderTests(unittest.SynchronousTestCase):
 
     def settle(self) -> None:
         self.clock.pump([0] * 5)
+
+    def test_the_first_success_after_failures_makes_failed_uploads_due_once_a_minute(self) -> None:
+        self.uploader.startService()
+        releases = []
+        for number, error in enumerate((None, ObjectStoreUnavailable("away"), None) * 2):
+            self.bodies.stage(number, b"x")
+            self.uploader.wake()
+            self.settle()
+            self.objects.finish(f"key/{number}", error)
+            self.settle()
+            releases.append(self.bodies.releases)
+        self.assertEqual(releases, [0, 0, 1, 1, 1, 1])
+        self.clock.pump([30] * 4)
+        self.assertEqual(self.bodies.releases, 2)
 
     def test_d8_a_body_is_recorded_as_uploaded_only_once_it_is_there(self) -> None:
         self.bodies.stage(1, b"one")

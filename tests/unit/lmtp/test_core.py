@@ -290,6 +290,10 @@ class CodeTests(SynchronousTestCase):
     def test_a_bug_is_451_and_shows_nothing_of_itself(self) -> None:
         self.assertEqual(format_error_reply(ValueError("secret")), b"451 4.3.0 internal error, try again later\r\n")
 
+    def test_a_failure_of_the_object_store_does_not_show_its_address(self) -> None:
+        shown = format_error_reply(errors.ObjectStoreUnavailable("no connection to s3.internal:9000"))
+        self.assertEqual(shown, b"451 4.3.0 the object store is unavailable, try again later\r\n")
+
     def test_a_reply_is_always_one_ascii_line(self) -> None:
         """T7: nothing in a text can start a reply of its own."""
         line = reply(550, "5.1.1", "a\r\n250 ok\0ä" + "x" * 1000)

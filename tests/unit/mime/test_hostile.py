@@ -1,6 +1,5 @@
 """Mail made to be expensive costs little, and its answers stay bounded and grammatical (L7, L8)."""
 
-import time
 import tracemalloc
 
 from twisted.trial import unittest
@@ -11,6 +10,7 @@ from sora.mime.describe import make_description
 from sora.mime.description import BodyDescription
 from sora.mime.parse import parse_message
 from sora.mime.structure import STRUCTURE_MAX
+from tests.cpu_time import read_cpu_time
 from tests.unit.mime.grammar import check_body, check_envelope
 
 MIXED = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n"
@@ -29,9 +29,9 @@ class Hostile(unittest.SynchronousTestCase):
     """Each within two seconds."""
 
     def describe(self, raw: bytes) -> BodyDescription:
-        begin = time.process_time()
+        begin = read_cpu_time()
         described = make_description(raw)
-        self.assertLess(time.process_time() - begin, SECONDS_MAX)
+        self.assertLess(read_cpu_time() - begin, SECONDS_MAX)
         check_envelope(described.envelope)
         check_body(described.structure, extended=True)
         check_body(described.plain_structure, extended=False)
