@@ -149,6 +149,7 @@ def make_user_api(servers: MailListeners, server: ServerSection, rules: Throttle
             store.push_subscriptions,
             make_destinations(configuration),
             partial(read_application_key, servers.token_key),
+            configuration.web_push.new_subscriptions_per_hour,
         )
         if configuration.web_push.enabled
         else None,
