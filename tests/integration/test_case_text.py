@@ -1,6 +1,5 @@
 """L15: text that cannot be decoded, or only at great cost, leaves a message that is read and found all the same."""
 
-
 from twisted.trial import unittest
 
 from tests.cpu_time import read_cpu_time

@@ -1,6 +1,5 @@
 """How texts are compared."""
 
-
 from twisted.trial import unittest
 
 from sora.core.text import squeeze_spaces

@@ -1,6 +1,5 @@
 """LIST, LSUB and XLIST answered from names."""
 
-
 from twisted.trial import unittest
 
 from sora.imap import listing
