@@ -34,7 +34,7 @@ SKIPPED: Final = {
     "sora-admin affinity": "needs proxies",
     "sora-admin cluster": "needs a cluster",
     "sora-admin dns": "asks a server that the page configures",
-    "sora-admin restore --from /srv/backup\n": "needs a server that was stopped",
+    "sora-admin restore --new-host": "needs an empty host",
     "sora-admin check\n": "deletes an earlier version",
     "useradd": "quickstart has done the same",
     "openssl rand -hex 32 | install": "quickstart has made the key",

@@ -209,6 +209,10 @@ class BackupTests(BackupCase):
         await restored.stop()
         with self.assertRaisesRegex(BackupFailed, "has 1 accounts: --replace"):
             await self.restore(repository, backup, name)
+        closers: Closers = []
+        run = RestoreRun(self.configure(name), await choose_backup(repository, None), reactor, lambda *_: None)
+        self.assertIn("stays", (await run.restore_everything(closers, replace=False, may_survive=True)).warnings[0])
+        await close_all(closers)
         broken = attrs.evolve(backup, dump=(*backup.dump, "00" * 32))
         with self.assertRaisesRegex(BackupFailed, "is missing"):
             await self.restore(repository, broken, name, replace=True)

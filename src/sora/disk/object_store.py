@@ -26,7 +26,7 @@ from sora.core.errors import ObjectStoreUnavailable, SoraError, StorageFull
 from sora.disk.file_threads import FileThreads
 from sora.disk.file_writing import inherit_owner, make_folders, sync_path
 from sora.disk.labels import DirectoryLabels
-from sora.disk.root_access import FileOwner
+from sora.disk.root_access import FileOwner, hand_over_tree
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -284,6 +284,13 @@ class DirectoryObjectStore:
             # Folders sort as "name/", which is how their keys continue.
             below = sorted((_decode_entry(text, entry) for entry in _list_folder(path)), reverse=True)
             stack.extend((name, path / file, folder) for name, file, folder in below)
+
+
+def hand_over_store(folder: int, owner: FileOwner) -> None:
+    """Give the files of the store in an open folder to an account. Other data in the folder keeps its owner."""
+    for name in (_OBJECTS, _TEMPORARY):
+        with suppress(FileNotFoundError):
+            hand_over_tree(name, folder, owner)
 
 
 def _may_hold(folder: str, prefix: str, after: str) -> bool:

@@ -113,6 +113,21 @@ def write_file_safely(path: Path, data: bytes, mode: int, owner: FileOwner | Non
             raise OSError(error.errno, error.strerror, str(path)) from None
 
 
+def hand_over_tree(name: str, within: int, owner: FileOwner) -> None:
+    """Give a folder and everything below it to an account, except links and files with several names."""
+    for _, _, files, folder in os.fwalk(name, dir_fd=within):
+        for entry in (*files, "."):
+            status = os.lstat(entry, dir_fd=folder)
+            if status.st_uid == owner.uid or not (stat.S_ISREG(status.st_mode) or entry == "."):
+                continue
+            descriptor = os.open(entry, os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC, dir_fd=folder)
+            try:
+                if entry == "." or os.fstat(descriptor).st_nlink == 1:
+                    os.fchown(descriptor, *owner)
+            finally:
+                os.close(descriptor)
+
+
 def refuse_foreign_links(*folders: Path) -> None:
     """Raise `OSError` if we are root, and one of the folders has a link that belongs to another account."""
     if os.geteuid() != 0:

@@ -84,5 +84,16 @@ class RootAccessTests(unittest.TestCase):
                 await call()
         self.assert_untouched()
 
+    def test_backups_are_handed_over_without_what_links_name(self) -> None:
+        write_file_safely(self.theirs / "objects/a+/copied", b"", 0o600)
+        write_file_safely(self.theirs / "other", b"", 0o600)
+        self.make_link("objects/link", self.secret)
+        self.make_link("arriving", self.closed)
+        os.link(self.secret, self.theirs / "objects/second-name")
+        self.patch(host, "find_owner", lambda *_: OTHER)
+        host.give_backups_to_server(self.theirs)
+        paths = (self.theirs / "objects/a+/copied", self.theirs / "objects/a+", self.theirs / "other", self.secret)
+        self.assertEqual([path.stat().st_uid for path in (*paths, self.closed)], [OTHER.uid, OTHER.uid, 0, 0, 0])
+
     def test_copy_that_its_owner_cannot_reach_is_read_as_root(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))

@@ -84,7 +84,7 @@ async def _make_backup(
     """Make a backup, and return what the command prints as JSON, and `warnings`."""
     from sora import aio
     from sora.admin.backup.create import BackupRun, BackupSource, hold_lease
-    from sora.admin.backup.database_dump import read_history
+    from sora.admin.backup.database_dump import pin_primary, read_history
     from sora.admin.backup.host_files import collect_host_files
     from sora.admin.backup.place import explain_emptied_place, open_mail_objects, open_place, prepare_place
     from sora.admin.backup.restore import report_damages
@@ -98,7 +98,8 @@ async def _make_backup(
     storage = await open_for_administration(configuration, reactor)
     closers.append(storage.close)
     await record_command(storage.store)
-    history = await aio.run_in_thread(reactor, reactor.getThreadPool(), read_history, storage.database)
+    database = await pin_primary(storage.database, reactor)
+    history = await aio.run_in_thread(reactor, reactor.getThreadPool(), read_history, database)
     had_backups = not new_place and place in {known.rstrip("/") for known in history.places}
     prepare_place(configuration, place, must_exist=had_backups)
     repository = open_place(configuration, place, reactor, closers)
@@ -107,7 +108,7 @@ async def _make_backup(
     objects = open_mail_objects(configuration, reactor, closers)
     files = collect_host_files(configuration, config) if repository.is_encrypted and config is not None else None
     source = BackupSource(
-        database=storage.database,
+        database=database,
         objects=objects,
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         files=files.encode() if files is not None else None,
@@ -123,7 +124,7 @@ async def _make_backup(
                 f"no space is left in {place}: enlarge it, or delete backups with a shorter --keep"
             ) from None
     made = outcome.backup
-    missing = await report_damages(outcome.lost, storage.database, reactor) + (files.problems if files else [])
+    missing = await report_damages(outcome.lost, database, reactor) + (files.problems if files else [])
     if not missing and not outcome.only_in_backup:
         await storage.store.backups.record(BackupRecord(made.moment, place, made.size))
     return {
@@ -134,7 +135,7 @@ async def _make_backup(
         "octets_written": repository.written,
         "backups_deleted": outcome.deleted,
         "missing": missing,
-        "missing_on_server": await report_damages(outcome.only_in_backup, storage.database, reactor),
+        "missing_on_server": await report_damages(outcome.only_in_backup, database, reactor),
         "warnings": outcome.warnings + (files.warnings if files else []),
     }
 

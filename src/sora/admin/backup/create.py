@@ -127,6 +127,7 @@ class BackupRun:
 
     async def _make_backup(self) -> BackupOutcome:
         listing = await self._repository.list_backups()
+        await self._repository.repair_descriptions(listing.backups)
         names = {backup.name for backup in listing.backups} | {backup.name for backup in listing.unreadable}
         known: set[str] = set()
         for _ in range(_ATTEMPTS):

@@ -13,6 +13,7 @@ from psycopg2 import sql
 from sora.admin.backup.dump_format import ROWS_END, DumpedSequence, format_rows_start, format_sequence
 from sora.admin.backup.repository import BackupFailed, read_chunk
 from sora.postgres import hosts
+from sora.postgres.opening import ConnectionOpener
 from sora.postgres.settings import DatabaseSettings
 
 # Values must have the same text on every server, and unchanged tables the same order of rows.
@@ -86,12 +87,29 @@ class AffectedMessage:
     uid: int
 
 
+@attrs.frozen(kw_only=True)
+class PinnedDatabase(DatabaseSettings):
+    """The settings of a database, with the address of its primary."""
+
+    address: hosts.DatabaseAddress
+
+
+async def pin_primary(settings: DatabaseSettings, reactor: Any) -> PinnedDatabase:
+    """Find the primary as the server does, so that no former one is dumped or loaded. Raises `DatabaseUnavailable`."""
+    connection = await ConnectionOpener(settings, reactor).start()
+    connection.close()
+    values = {field.name: getattr(settings, field.name) for field in attrs.fields(DatabaseSettings)}
+    return PinnedDatabase(**values, address=connection.address)
+
+
 def connect_to_database(settings: DatabaseSettings) -> Any:
-    """Return a blocking connection without time limits. Raises `BackupFailed`."""
+    """Return a blocking connection without time limits. Raises `BackupFailed`.
+
+    Settings with several hosts must come from `pin_primary`.
+    """
     values = hosts.make_connection_parameters(settings)
-    values |= {"host": ",".join(settings.endpoints), "connect_timeout": max(round(settings.connect_timeout), 2)}
-    if len(settings.endpoints) > 1:
-        values["target_session_attrs"] = "read-write"
+    host, ip = settings.address if isinstance(settings, PinnedDatabase) else (settings.endpoints[0], None)
+    values |= {"host": host, "hostaddr": ip, "connect_timeout": max(round(settings.connect_timeout), 2)}
     try:
         connection = psycopg2.connect(**values)
         connection.cursor().execute(_SESSION)

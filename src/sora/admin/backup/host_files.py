@@ -25,7 +25,7 @@ from sora.disk.root_access import read_file_safely
 
 SETTINGS_FOLDER: Final = Path("/etc/sora")
 POSTFIX_FILES: Final = (Path("/etc/postfix/main.cf"), Path("/etc/postfix/master.cf"))
-RSPAMD_SETTINGS: Final = Path("/etc/rspamd/local.d")
+RSPAMD_SETTINGS: Final = (Path("/etc/rspamd/local.d"), Path("/etc/rspamd/override.d"))
 FILE_MAX: Final = 16_777_216
 """The largest file of a host in octets."""
 _FILE_REFERENCE: Final = "file:"
@@ -141,7 +141,7 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
             if entry.name not in ("environment", "restored"):
                 found.add_path(entry, is_needed=False)
     if is_beside_postfix(configuration):
-        for path in (*POSTFIX_FILES, RSPAMD_SETTINGS):
+        for path in (*POSTFIX_FILES, *RSPAMD_SETTINGS):
             found.add_path(path, is_needed=False)
         found.add_path(spam_filter.KEY_FOLDER, is_needed=True)
     return found

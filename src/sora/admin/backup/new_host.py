@@ -69,6 +69,7 @@ class NewHost:
         yield f"accounts and mail: into {where}"
         if self.domains:
             yield f"Postfix, Rspamd and the nightly backup: as quickstart sets them up, for {', '.join(self.domains)}"
+            yield f"    your own changes to these are not applied: compare the files in {SETTINGS_FOLDER}/restored"
 
     def install_files(self) -> Configuration:
         """Create the server's account, write the files, and return the configuration. Raises `OSError`."""

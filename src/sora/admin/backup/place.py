@@ -13,8 +13,8 @@ from sora.core.config.model import Configuration
 from sora.core.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
 from sora.disk.file_writing import inherit_owner
-from sora.disk.object_store import DirectoryObjectStore
-from sora.disk.root_access import find_directory_owner
+from sora.disk.object_store import DirectoryObjectStore, hand_over_store
+from sora.disk.root_access import find_directory_owner, open_folder_safely
 from sora.service.storage import OBJECTS_DIRECTORY, Closers, make_s3_settings, open_stored_objects
 from sora.store.objects import ObjectStore
 
@@ -71,6 +71,10 @@ def open_place(configuration: Configuration, place: str, reactor: Any, closers: 
             os.listdir(place)
         except OSError as error:
             raise ConfigurationInvalid([f"{place}: {error.strerror}"]) from None
+        if (owner := find_directory_owner(Path(place))) is not None:
+            # Root may have copied backups into the directory. If this fails, reading them reports the reason.
+            with suppress(OSError), open_folder_safely(Path(place)) as folder:
+                hand_over_store(folder, owner)
         return BackupRepository(_open_directory(Path(place), reactor, closers), reactor, key=key)
     # The S3 client takes as long to import as everything else.
     from sora.s3.client import S3ObjectStore

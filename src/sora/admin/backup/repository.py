@@ -271,6 +271,12 @@ class BackupRepository:
         for prefix in ("", _SPARE):
             await self._store.put(prefix + _BACKUPS + backup.name, data)
 
+    async def repair_descriptions(self, backups: Iterable[Backup]) -> None:
+        """Write those descriptions again that were read from their second copies."""
+        for backup in backups:
+            if self.damaged_files.pop(_BACKUPS + backup.name, None) is not None:
+                await self.add_backup(backup)
+
     async def find_damaged_copies(self, backup: Backup) -> None:
         """Read both copies of a backup's description and chunks, and add damaged ones to `damaged_files`."""
         # The first backups have no second copies.

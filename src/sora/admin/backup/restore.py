@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult
-from sora.admin.backup.database_dump import DatabaseFacts, find_messages, read_facts
+from sora.admin.backup.database_dump import DatabaseFacts, find_messages, pin_primary, read_facts, read_history
 from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
 from sora.admin.backup.place import open_mail_objects
 from sora.admin.backup.repository import BackupFailed, BackupRepository, list_all_objects
@@ -143,24 +143,30 @@ class RestoreRun:
         self._reactor = reactor
         self._show = show
 
-    async def restore_everything(self, closers: Closers, *, replace: bool) -> RestoreResult:
+    async def restore_everything(self, closers: Closers, *, replace: bool, may_survive: bool = False) -> RestoreResult:
         """Restore the database, and the objects that are missing or damaged. No server may be running.
 
-        `replace` allows replacing a database that has accounts. Raises `BackupFailed`; the database is then unchanged.
+        `replace` allows replacing a database that has accounts. `may_survive`: otherwise keep such a database if it is
+        the one that was backed up. Raises `BackupFailed`; the database is then unchanged.
         """
         configuration = self._configuration
         configuration.require_references("database")
         if configuration.database is None or configuration.s3 is None:
             make_state_directory(configuration.embedded)
         try:
-            database = await find_or_start_database(configuration, self._reactor, closers, serving=True)
+            settings = await find_or_start_database(configuration, self._reactor, closers, serving=True)
         except StateInUse as error:
             raise StateInUse([f"{error}: stop the server first, with `systemctl stop sora`"]) from None
-        self._check_target(await self._wait_until_unused(database), replace=replace)
+        database = await pin_primary(settings, self._reactor)
+        facts = await self._wait_until_unused(database)
+        if may_survive and facts.accounts and not replace and await self._is_original(database):
+            kept = "the database of the backup still exists, and stays as it is"
+            return RestoreResult((await self.restore_bodies(closers)).losses, [kept])
+        self._check_target(facts, replace=replace)
         mark_state(configuration)
         damages = await self._verify_objects(open_mail_objects(configuration, self._reactor, closers))
         warnings = await load_backup(self._source, database, self._reactor, self._show)
-        await check_and_migrate(configuration, database, self._reactor)
+        await check_and_migrate(configuration, settings, self._reactor)
         losses = await report_damages(damages, database, self._reactor)
         copies = [
             f"{key} {reason}; the restore did without it" for key, reason in self._repository.damaged_files.items()
@@ -171,6 +177,10 @@ class RestoreRun:
         """Copy back the objects that are missing or damaged in the object store. The server may be running."""
         damages = await self._verify_objects(open_mail_objects(self._configuration, self._reactor, closers))
         return RestoreResult([*self._chosen.skipped, *map(str, damages)], self._chosen.warnings)
+
+    async def _is_original(self, database: DatabaseSettings) -> bool:
+        history = await aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), read_history, database)
+        return history.database == self._source.inventory.database
 
     def _check_target(self, facts: DatabaseFacts, *, replace: bool) -> None:
         if facts.connections:

@@ -321,7 +321,8 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
         if asks and not click.confirm(f"Restore backup {chosen.source.backup.name}?", default=True):
             raise BackupFailed("nothing was changed")
         run = backups.make_run(chosen, planned.install_files())
-        return chosen.source.backup, await run.restore_everything(backups.closers, replace=replace), planned
+        result = await run.restore_everything(backups.closers, replace=replace, may_survive=True)
+        return chosen.source.backup, result, planned
 
     try:
         backup, result, planned = request.run(work)
@@ -329,7 +330,7 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
             planned.start_services()
         except BaseException:
             _print_losses(result)
-            print_note("the mail is restored; when the following is corrected, `sora-admin quickstart` does the rest")
+            print_note("the mail is restored; when the following is corrected, run the command again without --replace")
             raise
     except SoraError as error:
         exit_with_error(error)

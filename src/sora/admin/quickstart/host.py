@@ -16,6 +16,7 @@ from typing import Final
 
 from sora.admin.quickstart.unit import ACCOUNT
 from sora.core.errors import SoraError
+from sora.disk.object_store import hand_over_store
 from sora.disk.root_access import FileOwner, open_folder_safely, write_file_safely
 
 PROGRAM_TIME_MAX: Final = 120
@@ -27,8 +28,6 @@ START_FAILURE_TEXT: Final = "cannot start: "
 """The text in front of each reason for a failed start in the server's log."""
 SYSTEMD_FOLDER: Final = Path("/run/systemd/system")
 """This folder exists if systemd is running (sd_booted(3))."""
-_BACKUP_FOLDERS: Final = ("objects", "arriving")
-"""The folders that `DirectoryObjectStore` makes in a directory of backups."""
 
 
 class HostCommandFailed(SoraError):
@@ -130,15 +129,9 @@ def give_backups_to_server(place: Path) -> None:
     """Create the directory of backups for the server's account, or hand an existing one over to it."""
     owner = find_owner(ACCOUNT, ACCOUNT)
     with open_folder_safely(place, create=True) as top:
-        if os.fstat(top).st_uid == owner.uid:
-            return
-        os.chmod(".", 0o700, dir_fd=top)
-        # The directory may be a whole disk with other data. It changes its owner last, when root has finished in it.
-        for part in set(os.listdir(place)) & set(_BACKUP_FOLDERS):
-            for _, _, names, folder in os.fwalk(part, dir_fd=top, topdown=False):
-                for name in (*names, "."):
-                    os.chown(name, *owner, dir_fd=folder, follow_symlinks=False)
+        hand_over_store(top, owner)
         os.chown(".", *owner, dir_fd=top)
+        os.chmod(".", 0o700, dir_fd=top)
 
 
 def find_group(user: str) -> str:

@@ -72,6 +72,13 @@ class CreateTests(MemoryBackupCase):
             repairs += self.place.objects[f"objects/{key}"] != damaged
         self.assertEqual(repairs, 1)
 
+    def test_damaged_description_of_an_earlier_backup_is_repaired(self) -> None:
+        name = self.back_up(0).backup.name
+        flip_octet(self.place, f"backups/{name}", -5)
+        self.back_up(1)
+        del self.place.objects[f"spare-backups/{name}"]
+        self.assertEqual(self.list_days(), [0, 1])
+
     def test_pack_is_joined_from_two_damaged_versions(self) -> None:
         pack = self.add_pack(b"a" * 70_000, b"b" * 70_000, b"c" * 70_000)
         whole = self.objects.objects[pack][0]

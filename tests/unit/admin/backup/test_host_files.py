@@ -22,7 +22,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.folder = Path(self.mktemp()).absolute()
         (self.folder / "dkim").mkdir(parents=True)
         self.patch(spam_filter, "KEY_FOLDER", self.folder / "dkim")
-        self.patch(host_files, "RSPAMD_SETTINGS", self.folder / "none")
+        self.patch(host_files, "RSPAMD_SETTINGS", ())
         for module in (host_files, new_host):
             self.patch(module, "POSTFIX_FILES", (self.folder / "main.cf",))
 
