@@ -20,7 +20,7 @@ from sora.admin.backup.create import BackupRun, BackupSource
 from sora.admin.backup.database_dump import DumpReader
 from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
-from sora.admin.backup.restore import ChosenBackup, RestoreResult, RestoreRun, choose_backup
+from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from sora.core.config.load import parse_configuration
 from sora.core.config.model import Configuration
 from sora.core.config.storage import UploaderSection
@@ -127,7 +127,7 @@ class BackupCase(DatabaseTests):
 
     async def run_restore(
         self, chosen: ChosenBackup, name: str, *, replace: bool = False
-    ) -> tuple[RestoreResult, RestoreRun]:
+    ) -> tuple[BackupRestoreResult, RestoreRun]:
         """Restore a backup into a database."""
         run = RestoreRun(self.configure(name), chosen, reactor, lambda *_: None)
         closers: Closers = []

@@ -9,14 +9,14 @@ from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 
 
 @attrs.frozen
-class ExpiryResult:
+class BackupExpiry:
     """The number of deleted backups, and why data was kept that may be unused."""
 
     backups: int
     warnings: list[str]
 
 
-async def expire_backups(repository: BackupRepository, now: datetime, keep: float) -> ExpiryResult:
+async def expire_backups(repository: BackupRepository, now: datetime, keep: float) -> BackupExpiry:
     """Delete backups that are older than `keep` seconds.
 
     The newest backup stays, and so does the newest one that is complete and whose database can be read. Backups with
@@ -41,10 +41,10 @@ async def expire_backups(repository: BackupRepository, now: datetime, keep: floa
             raise BackupFailed(unknown[0].reason)
         objects = await _list_needed_objects(repository, kept)
     except BackupFailed as error:
-        return ExpiryResult(len(old), [f"unused data stays until a damaged backup has expired: {error}"])
+        return BackupExpiry(len(old), [f"unused data stays until a damaged backup has expired: {error}"])
     chunks = {name for backup in kept for name in backup.chunks}
     await repository.remove_unused(chunks, objects, only_own=len(damaged) < len(listing.unreadable))
-    return ExpiryResult(len(old), [])
+    return BackupExpiry(len(old), [])
 
 
 async def _can_read_dump(repository: BackupRepository, backup: Backup) -> bool:

@@ -61,7 +61,7 @@ class ChosenBackup:
 
 
 @attrs.frozen
-class RestoreResult:
+class BackupRestoreResult:
     """What a restore could not bring back, one line for each loss, and warnings."""
 
     losses: list[str]
@@ -143,7 +143,9 @@ class RestoreRun:
         self._reactor = reactor
         self._show = show
 
-    async def restore_everything(self, closers: Closers, *, replace: bool, may_survive: bool = False) -> RestoreResult:
+    async def restore_everything(
+        self, closers: Closers, *, replace: bool, may_survive: bool = False
+    ) -> BackupRestoreResult:
         """Restore the database, and the objects that are missing or damaged. No server may be running.
 
         `replace` allows replacing a database that has accounts. `may_survive`: otherwise keep such a database if it is
@@ -161,7 +163,7 @@ class RestoreRun:
         facts = await self._wait_until_unused(database)
         if may_survive and facts.accounts and not replace and await self._is_original(database):
             kept = "the database of the backup still exists, and stays as it is"
-            return RestoreResult((await self.restore_bodies(closers)).losses, [kept])
+            return BackupRestoreResult((await self.restore_bodies(closers)).losses, [kept])
         self._check_target(facts, replace=replace)
         mark_state(configuration)
         damages = await self._verify_objects(open_mail_objects(configuration, self._reactor, closers))
@@ -171,12 +173,12 @@ class RestoreRun:
         copies = [
             f"{key} {reason}; the restore did without it" for key, reason in self._repository.damaged_files.items()
         ]
-        return RestoreResult([*self._chosen.skipped, *losses], [*self._chosen.warnings, *copies, *warnings])
+        return BackupRestoreResult([*self._chosen.skipped, *losses], [*self._chosen.warnings, *copies, *warnings])
 
-    async def restore_bodies(self, closers: Closers) -> RestoreResult:
+    async def restore_bodies(self, closers: Closers) -> BackupRestoreResult:
         """Copy back the objects that are missing or damaged in the object store. The server may be running."""
         damages = await self._verify_objects(open_mail_objects(self._configuration, self._reactor, closers))
-        return RestoreResult([*self._chosen.skipped, *map(str, damages)], self._chosen.warnings)
+        return BackupRestoreResult([*self._chosen.skipped, *map(str, damages)], self._chosen.warnings)
 
     async def _is_original(self, database: DatabaseSettings) -> bool:
         history = await aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), read_history, database)

@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     from sora.admin.backup.host_files import HostFiles
     from sora.admin.backup.new_host import NewHost
     from sora.admin.backup.repository import Backup, BackupListing, BackupRepository
-    from sora.admin.backup.restore import ChosenBackup, RestoreResult, RestoreRun
+    from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun
     from sora.core.config.model import Configuration
     from sora.service.storage import Closers
 
@@ -259,7 +259,7 @@ def _restore_accounts(request: _RestoreRequest, emails: tuple[str, ...]) -> None
 
 
 def _restore_bodies(request: _RestoreRequest) -> None:
-    async def work(backups: _OpenBackups) -> "tuple[Backup, RestoreResult]":
+    async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
         chosen = await backups.choose()
         return chosen.source.backup, await backups.make_run(chosen).restore_bodies(backups.closers)
 
@@ -268,7 +268,7 @@ def _restore_bodies(request: _RestoreRequest) -> None:
 
 
 def _restore_everything(request: _RestoreRequest, *, replace: bool) -> None:
-    async def work(backups: _OpenBackups) -> "tuple[Backup, RestoreResult]":
+    async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
         chosen = await backups.choose()
         return chosen.source.backup, await backups.make_run(chosen).restore_everything(backups.closers, replace=replace)
 
@@ -308,7 +308,7 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
     # Services and their accounts must be able to enter the folders that are made.
     os.umask(0o022)
 
-    async def work(backups: _OpenBackups) -> "tuple[Backup, RestoreResult, NewHost]":
+    async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
         from sora.admin.backup.new_host import plan_new_host
         from sora.admin.backup.repository import BackupFailed
 
@@ -345,13 +345,13 @@ def _print_warnings(warnings: list[str]) -> None:
         print_note(f"warning: {warning}")
 
 
-def _print_losses(result: "RestoreResult") -> None:
+def _print_losses(result: "BackupRestoreResult") -> None:
     for loss in result.losses:
         print_note(f"lost: {loss}")
 
 
 def _report_restore(
-    request: _RestoreRequest, backup: "Backup", result: "RestoreResult", text: str, next_step: str = ""
+    request: _RestoreRequest, backup: "Backup", result: "BackupRestoreResult", text: str, next_step: str = ""
 ) -> None:
     _print_warnings(result.warnings)
     if request.as_json:
