@@ -44,7 +44,11 @@ class JmapBudgetTestCase(CountedTests):
         self.jmap = JmapServices(
             user=services,
             views=AccountViews(
-                store.mailboxes, services.live, services.reader, find_key=services.sessions.get_signing_key
+                store.mailboxes,
+                services.live,
+                services.reader,
+                store.thread_links,
+                find_key=services.sessions.get_signing_key,
             ),
             departures=store.departures,
             object_changes=store.object_changes,

@@ -46,6 +46,7 @@ from tests.contract.sessions import SessionsContract
 from tests.contract.sharing import SharingContract
 from tests.contract.submissions import SubmissionsContract
 from tests.contract.text_index import TextIndexContract
+from tests.contract.thread_links import ThreadLinksContract
 from tests.contract.uploads import UploadsContract
 from tests.contract.vacations import VacationsContract
 from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
@@ -146,6 +147,10 @@ class MemoryUploadedBlobsTests(Memory, UploadedBlobsContract, unittest.TestCase)
 
 class MemoryDeparturesTests(Memory, DeparturesContract, unittest.TestCase):
     """Messages that have left their mailboxes."""
+
+
+class MemoryThreadLinksTests(Memory, ThreadLinksContract, unittest.TestCase):
+    """The links between messages."""
 
 
 class MemoryObjectChangesTests(Memory, ObjectChangesContract, unittest.TestCase):

@@ -45,6 +45,7 @@ from tests.contract.sessions import SessionsContract
 from tests.contract.sharing import SharingContract
 from tests.contract.submissions import SubmissionsContract
 from tests.contract.text_index import TextIndexContract
+from tests.contract.thread_links import ThreadLinksContract
 from tests.contract.uploads import UploadsContract
 from tests.contract.vacations import VacationsContract
 from tests.integration.database import migrated, server
@@ -153,6 +154,10 @@ class PostgresUploadedBlobsTests(Postgres, UploadedBlobsContract, unittest.TestC
 
 class PostgresDeparturesTests(Postgres, DeparturesContract, unittest.TestCase):
     """Messages that have left their mailboxes."""
+
+
+class PostgresThreadLinksTests(Postgres, ThreadLinksContract, unittest.TestCase):
+    """The links between messages."""
 
 
 class PostgresObjectChangesTests(Postgres, ObjectChangesContract, unittest.TestCase):

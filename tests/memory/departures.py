@@ -28,8 +28,9 @@ class MemoryDepartures:
                 id,
                 [message.uid for message in stones],
                 [message.email for message in stones],
-                [message.body.described.thread for message in stones],
+                [message.thread for message in stones],
                 mailbox.history_reach.covers_expunges(modseq),
+                [(uid, thread) for at, uid, thread in mailbox.thread_moves if at > modseq and former is None],
             )
         return departed
 

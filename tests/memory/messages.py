@@ -414,7 +414,7 @@ def _make_columns(messages: Sequence[StoredMessage], want: FetchWant) -> ListedM
     if want & FetchWant.EMAIL:
         listed.emails = [message.email for message in messages]
     if want & FetchWant.THREAD:
-        listed.threads = [message.body.described.thread for message in messages]
+        listed.threads = [message.thread for message in messages]
     if want & FetchWant.PREVIEW:
         listed.previews = [message.body.described.preview.encode("utf-8", "replace") for message in messages]
     if want & FetchWant.HEADER:
@@ -433,7 +433,7 @@ def _make_fetch_row(message: StoredMessage, want: FetchWant) -> FetchRow:
     if want & FetchWant.EMAIL:
         row.email = message.email
     if want & FetchWant.THREAD:
-        row.thread = described.thread
+        row.thread = message.thread
     if want & FetchWant.SIZE:
         row.size = message.size
     if want & FetchWant.ENVELOPE:

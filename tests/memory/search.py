@@ -69,7 +69,7 @@ def _make_facts(message: StoredMessage, recent_from: int) -> MessageFacts:
         internal_date=message.internal_date,
         save_date=message.save_date,
         email_id=message.email,
-        thread_id=message.body.described.thread,
+        thread_id=message.thread,
         text=message.body.described,
         trace=message.trace,
     )

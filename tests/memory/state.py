@@ -22,7 +22,7 @@ from sora.core import limits
 from sora.core.errors import LimitReached, NoSuchAccount, NoSuchMailbox
 from sora.core.events import FeedLost, MailboxChanged, get_objects_feed_id
 from sora.core.flags import DELETED, SEEN
-from sora.core.ids import UID_MAX, AccountId, BodyId, EmailId, MailboxId, ModSeq
+from sora.core.ids import UID_MAX, AccountId, BodyId, EmailId, MailboxId, ModSeq, ThreadId
 from sora.core.quota import NO_LIMITS, QuotaLimits
 from sora.mime.description import BodyDescription
 from sora.store.accounts import AccountStatus, StoredCredentialHash
@@ -84,6 +84,12 @@ class StoredMessage:
     body: StoredBody
     trace: bytes
     email: EmailId
+    linked_thread: int | None = None
+
+    @property
+    def thread(self) -> ThreadId:
+        """The thread that linking gave the message, or else that of its first reference."""
+        return ThreadId(self.linked_thread or self.body.described.thread)
 
     @property
     def size(self) -> int:
@@ -145,6 +151,8 @@ class StoredMailbox:
     messages: dict[int, StoredMessage] = attrs.Factory(dict)
     vanished: list[tuple[int, int]] = attrs.Factory(list)
     """MODSEQ and UID of expunged messages, in the order of their expunge."""
+    thread_moves: list[tuple[int, int, int]] = attrs.Factory(list)
+    """MODSEQ, UID and former thread of messages that got another thread."""
     history_reach: HistoryReach = attrs.Factory(HistoryReach)
     foreign_unique_ids: dict[int, str] = attrs.Factory(dict)
     """POP3 unique ids from another server, by UID."""

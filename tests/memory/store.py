@@ -77,6 +77,7 @@ from tests.memory.sharing import MemoryGrants
 from tests.memory.state import Listener, MemoryState, returns_fired_deferred
 from tests.memory.submissions import MemorySubmissions
 from tests.memory.text_index import MemoryTextIndexes
+from tests.memory.thread_links import MemoryThreadLinks
 from tests.memory.uploads import MemoryUploads
 from tests.memory.vacations import MemoryVacations
 
@@ -133,6 +134,7 @@ class MemoryStore:
         self.grants: GrantStore = MemoryGrants(self.state)
         self.annotations: AnnotationStore = MemoryAnnotations(self.state)
         self.text_indexes: TextIndexStore = MemoryTextIndexes(self.state)
+        self.thread_links = MemoryThreadLinks(self.state)
         self.departures: Departures = MemoryDepartures(self.state)
         self.object_changes: ObjectChangeLog = MemoryObjectChanges(self.state)
         self.identities: IdentityStore = MemoryIdentities(self.state)

@@ -109,6 +109,8 @@ class ChangeFinder:
                 # unknown.
                 if uid <= last_uid and (box is None or box.version.index(uid) < 0):
                     were_there.add(number)
+            if kind is ChangedKind.THREAD:
+                were_there.update(thread for uid, thread in left.former_threads if uid <= last_uid)
         created, updated, destroyed = found_changes
         by_thread = kind is ChangedKind.THREAD
         await self._spend_work(len(touched) + len(were_there))

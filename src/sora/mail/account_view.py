@@ -23,10 +23,12 @@ from sora.core.ids import AccountId, MailboxId
 from sora.mail.email_columns import EmailColumns, make_no_columns
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.message_reader import MessageReader
+from sora.mail.thread_linking import ThreadLinker
 from sora.mailbox.version import HIDDEN_UIDS_MAX, MailboxPosition, MailboxVersion
 from sora.store.grants import MailboxShare
 from sora.store.interfaces import MailboxStore
 from sora.store.model import FetchWant, MailboxByName, MailboxRow
+from sora.store.thread_links import RETHREADING_STEP, ThreadLinkStore
 
 VIEWS_SIZE_MAX: Final = 128 * 1_048_576
 """Octets of mailbox views that a process keeps."""
@@ -41,6 +43,7 @@ _DIRECT_LOOKUPS_MAX: Final = 20_000
 """Searches in single mailboxes after which a view makes an index of its small mailboxes."""
 _INDEXED_MAX: Final = 100_000
 """Messages in such an index."""
+_LINKED_ACCOUNTS_MAX: Final = 10_000
 _ATTEMPTS: Final = 3
 _WANTED: Final = FetchWant.EMAIL | FetchWant.THREAD | FetchWant.INTERNAL_DATE | FetchWant.SIZE
 
@@ -291,6 +294,7 @@ class AccountViews:
         mailboxes: MailboxStore,
         live: MailboxStateCache,
         reader: MessageReader,
+        thread_links: ThreadLinkStore,
         *,
         find_key: Callable[[], Awaitable[bytes]],
         size_max: int = VIEWS_SIZE_MAX,
@@ -303,6 +307,10 @@ class AccountViews:
         self._mailboxes = mailboxes
         self._live = live
         self._reader = reader
+        self._thread_links = thread_links
+        self._linker = ThreadLinker(thread_links)
+        self._last_linked = BoundedCache[_ViewKey, int](_LINKED_ACCOUNTS_MAX, lambda _: 1)
+        """The newest Email of each view when its messages were last linked."""
         self._views = BoundedCache[tuple[MailboxId, AccountId], MailboxView](
             size_max, lambda view: view.size, keeps_newest=True
         )
@@ -332,7 +340,7 @@ class AccountViews:
             return await next_one.wait()
         self._reading_accounts.add(key)
         try:
-            return await self._read_consistent_view(key)
+            return await self._read_linked_view(key)
         finally:
             self._reading_accounts.discard(key)
             waiting = self._queued.pop(key, None)
@@ -345,9 +353,27 @@ class AccountViews:
         `read_view` lacks a change of another process while its notification is on its way. A client may know of the
         change already, because its connections can lead to several processes.
         """
+        await self._catch_up(account, user)
+        return await self.read_view(account, user)
+
+    async def _catch_up(self, account: AccountId, user: AccountId) -> None:
         listing = await self._mailboxes.read_latest_listing(account)
         await run_for_each(listing.mailboxes, lambda row: self._live.catch_up(row, user), concurrency=_TOGETHER)
-        return await self.read_view(account, user)
+
+    async def _read_linked_view(self, key: _ViewKey) -> AccountView:
+        """Return a view in which new messages have the threads of their conversations."""
+        view = await self._read_consistent_view(key)
+        # A copied or moved message keeps its thread, so only a new Email needs linking at once.
+        newest = max((box.columns.last_email for box in view.mailboxes.values()), default=0)
+        if newest <= (self._last_linked.get(key) or 0):
+            return view
+        is_complete, has_moved = await self._linker.link_messages(key[0])
+        if is_complete:
+            self._last_linked.put(key, newest)
+        if not has_moved:
+            return view
+        await self._catch_up(*key)
+        return await self._read_consistent_view(key)
 
     async def _read_consistent_view(self, key: _ViewKey) -> AccountView:
         account = key[0]
@@ -433,7 +459,7 @@ class AccountViews:
             return known
         reading = self._reading[row.id] = SharedResult()
         try:
-            columns = await self._follow_columns(row, version.uids)
+            columns = await self._follow_columns(row, version)
         finally:
             del self._reading[row.id]
             reading.fire(None)
@@ -457,20 +483,23 @@ class AccountViews:
         finally:
             opened.close()
 
-    async def _follow_columns(self, row: MailboxRow, uids: "array[int]") -> EmailColumns:
-        """Return the columns of the messages `uids`, reading only those that the last view lacks."""
+    async def _follow_columns(self, row: MailboxRow, version: MailboxVersion) -> EmailColumns:
+        """Return the columns of a version's messages, reading only what the last view lacks."""
+        uids = version.uids
         if not uids:
             return make_no_columns()
-        known = self._columns.get((row.id, row.uid_validity))
-        if known is not None and known.uids == uids:
-            return known
-        columns = make_no_columns() if known is None else known.without_departed(uids)
+        known = self._columns.get((row.id, row.uid_validity)) or make_no_columns()
+        columns = known if known.uids == uids else known.without_departed(uids)
         if columns.uids != uids[: len(columns.uids)]:
             # Another caller has stored the columns of a later version.
             columns = make_no_columns()
+        may_have_moved = version.modseq >= known.modseq + RETHREADING_STEP
+        if may_have_moved and max(version.modseqs[: len(columns.uids)], default=0) > known.modseq:
+            columns = columns.with_threads(await self._thread_links.list_rethreaded(row.id, known.modseq))
         missing = uids[len(columns.uids) :]
         if missing:
             columns = columns.extended(await self._read_columns(row.id, missing))
+        columns.modseq = max(columns.modseq, version.modseq)
         self._columns[row.id, row.uid_validity] = columns
         return columns
 

@@ -1,7 +1,8 @@
-"""The immutable data of a mailbox's messages, as columns that many views share."""
+"""The data of a mailbox's messages that flags do not change, as columns that many views share."""
 
 from array import array
 from bisect import bisect_left, bisect_right
+from collections.abc import Mapping
 from itertools import compress
 from typing import Final
 
@@ -40,6 +41,7 @@ class EmailColumns:
         "_total_size",
         "arrived",
         "emails",
+        "modseq",
         "sizes",
         "threads",
         "uids",
@@ -63,6 +65,8 @@ class EmailColumns:
         self.arrived = arrived
         """Seconds since 1970."""
         self.sizes = sizes
+        self.modseq = 0
+        """`threads` has all changes up to this modseq."""
         self._email_index: _ColumnIndex | None = None if before is None else before._email_index
         self._thread_index: _ColumnIndex | None = None if before is None else before._thread_index
         self._newest: list[int] | None = None
@@ -120,6 +124,18 @@ class EmailColumns:
         is_kept = bytes(map(set(uids).__contains__, self.uids))
         columns = (self.uids, self.emails, self.threads, self.arrived, self.sizes)
         return EmailColumns(*(array(column.typecode, compress(column, is_kept)) for column in columns), before=self)
+
+    def with_threads(self, threads: Mapping[int, int]) -> "EmailColumns":
+        """Return the columns with other threads for some UIDs."""
+        if not threads:
+            return self
+        column = array("q", self.threads)
+        for uid, thread in threads.items():
+            if (position := find_position(self.uids, uid)) >= 0:
+                column[position] = thread
+        changed = EmailColumns(self.uids, self.emails, column, self.arrived, self.sizes, before=self)
+        changed._thread_index = None
+        return changed
 
     def extended(self, others: "EmailColumns") -> "EmailColumns":
         """Return these columns followed by those of later messages."""

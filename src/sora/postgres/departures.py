@@ -21,14 +21,19 @@ WITH asked AS (
     SELECT a.mailbox, a.since, a.since >= f.forgotten_modseq
       FROM asked AS a JOIN former_mailboxes AS f ON f.id = a.mailbox WHERE f.account_id = %(account)s
 )
-SELECT box.mailbox, box.complete, left_it.uids, left_it.emails, left_it.threads
+SELECT box.mailbox, box.complete, left_it.uids, left_it.emails, left_it.threads,
+       ARRAY(SELECT ARRAY[v.uid, v.former_thread] FROM thread_moves AS v
+              WHERE v.mailbox_id = box.mailbox AND v.modseq > box.since)
   FROM box CROSS JOIN LATERAL (
        SELECT coalesce(array_agg(one.uid), '{}') AS uids, coalesce(array_agg(one.email), '{}') AS emails,
               coalesce(array_agg(one.thread), '{}') AS threads
          FROM (SELECT t.uid, t.email_id AS email, t.thread_id AS thread
                  FROM tombstones AS t WHERE t.mailbox_id = box.mailbox AND t.modseq > box.since
                 UNION ALL
-               SELECT k.uid, k.email, (SELECT b.thread FROM bodies AS b WHERE b.id = k.body)
+               SELECT k.uid, k.email,
+                      (SELECT coalesce(l.thread_id, b.thread) FROM bodies AS b
+                         LEFT JOIN thread_links AS l ON l.account_id = %(account)s AND l.key = b.thread
+                        WHERE b.id = k.body)
                  FROM burials AS x CROSS JOIN LATERAL unnest(x.uids, x.email_ids, x.bodies) AS k (uid, email, body)
                 WHERE x.mailbox_id = box.mailbox AND x.modseq > box.since) AS one) AS left_it
 """)
@@ -52,8 +57,8 @@ class PostgresDepartures(SqlStore):
     ) -> dict[MailboxId, DepartedMessages]:
         asked = {"account": account, "mailboxes": format_integers(since), "sinces": format_integers(since.values())}
         return {
-            MailboxId(mailbox): DepartedMessages(MailboxId(mailbox), uids, emails, threads, is_complete)
-            for mailbox, is_complete, uids, emails, threads in await self._database.fetch(_LIST, asked)
+            MailboxId(mailbox): DepartedMessages(MailboxId(mailbox), uids, emails, threads, is_complete, former)
+            for mailbox, is_complete, uids, emails, threads, former in await self._database.fetch(_LIST, asked)
         }
 
     @returns_deferred

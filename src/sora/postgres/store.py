@@ -43,6 +43,7 @@ from sora.postgres.settings import DatabaseSettings
 from sora.postgres.sql_store import StoragePolicy
 from sora.postgres.submissions import PostgresSubmissions
 from sora.postgres.text_index import PostgresTextIndexes
+from sora.postgres.thread_links import PostgresThreadLinks
 from sora.postgres.uploads import PostgresUploads
 from sora.postgres.vacations import PostgresVacations
 from sora.postgres.warm_up import warm_up_connections
@@ -97,6 +98,7 @@ class PostgresStore(MailStore):
         self.quotas = PostgresQuotas(*parts)
         self.annotations = PostgresAnnotations(*parts)
         self.text_indexes = PostgresTextIndexes(*parts)
+        self.thread_links = PostgresThreadLinks(*parts)
         self.departures = PostgresDepartures(*parts)
         self.object_changes = PostgresObjectChanges(*parts)
         self.identities = PostgresIdentities(*parts)

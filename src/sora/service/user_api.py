@@ -119,7 +119,11 @@ def make_user_api(servers: MailListeners, server: ServerSection, rules: Throttle
     jmap = JmapServices(
         user=services,
         views=AccountViews(
-            store.mailboxes, servers.open_mailboxes, services.reader, find_key=servers.token_key.get_key
+            store.mailboxes,
+            servers.open_mailboxes,
+            services.reader,
+            store.thread_links,
+            find_key=servers.token_key.get_key,
         ),
         departures=store.departures,
         object_changes=store.object_changes,

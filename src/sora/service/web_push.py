@@ -52,6 +52,7 @@ def make_web_push_job(
         store.mailboxes,
         MailboxStateCache(store.mailboxes, store.feed, sharing=sharing),
         MessageReader(store.messages, storage.bodies),
+        store.thread_links,
         find_key=key.get_key,
     )
 

@@ -21,6 +21,8 @@ class DepartedMessages:
     threads: Sequence[int]
     is_complete: bool
     """Whether all messages that left the mailbox after the modseq are still remembered."""
+    former_threads: Sequence[Sequence[int]] = ()
+    """The UID and the former thread of each message that has left a thread for another one."""
 
 
 @value

@@ -71,6 +71,7 @@ from sora.store.search_columns import ColumnName, FieldColumn, NumberValues
 from sora.store.sessions import SessionStore
 from sora.store.submissions import SubmissionStore
 from sora.store.text_index import TextIndexStore
+from sora.store.thread_links import ThreadLinkStore
 from sora.store.threads import ThreadRows
 
 if TYPE_CHECKING:
@@ -451,6 +452,7 @@ class MailStore(Protocol):
     annotations: AnnotationStore
     text_indexes: TextIndexStore
     departures: Departures
+    thread_links: ThreadLinkStore
     object_changes: ObjectChangeLog
     identities: IdentityStore
     push_subscriptions: PushSubscriptionStore

@@ -27,7 +27,9 @@ class AccountViewTests(unittest.SynchronousTestCase):
         self.account = self.successResultOf(self.store.accounts.create("ann@example.org", None, boxes))
         self.live = MailboxStateCache(self.store.mailboxes, self.store.feed)
         reader = MessageReader(self.store.messages, UncachedBodyReader(self.store.bodies, MemoryObjects(clock)))
-        self.views = AccountViews(self.store.mailboxes, self.live, reader, find_key=lambda: succeed(b"key"))
+        self.views = AccountViews(
+            self.store.mailboxes, self.live, reader, self.store.thread_links, find_key=lambda: succeed(b"key")
+        )
         self.ids = {name: self.successResultOf(self.store.mailboxes.find(self.account, name)).id for name in ("a", "b")}
 
     def take(self) -> dict[str, tuple[list[int], list[int]]]:

@@ -78,6 +78,7 @@ CLIENT_EVENTS: Final[dict[str, tuple[LogEvent, ...]]] = {
         warn("command-timeout", "a command took too long and was given up: {tag}", "The limit is `command_timeout`."),
         bug("connection-broke", "an accepted connection cannot be started"),
         bug("conversation-broke", "the connection handler failed"),
+        bug("linking-broke", "the conversations of an account could not be linked"),
         bug("command-broke", "a command broke: {name}"),
     ),
     "Mail that comes": (

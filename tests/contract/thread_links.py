@@ -1,0 +1,85 @@
+"""The contract of `ThreadLinkStore`, as `ThreadLinker` uses it."""
+
+import itertools
+
+import attrs
+
+from sora.core.ids import MailboxId, ModSeq
+from sora.mail.thread_linking import ThreadLinker, list_keys, plan_links
+from sora.mime.describe import make_description
+from sora.store.model import FetchWant, NewMessage
+from sora.store.thread_links import RETHREADING_STEP
+from tests.contract.base import StoreContract
+from tests.contract.mail import new_body, new_message
+
+
+def make_parsed_message(mailbox: MailboxId, raw: bytes) -> NewMessage:
+    """Return a message to insert, with the description that the real parser makes."""
+    return new_message(mailbox, body=attrs.evolve(new_body(raw), description=make_description(raw)))
+
+
+class ThreadLinksContract(StoreContract):
+    """Messages that share a message id get one thread."""
+
+    async def add_message(self, own: str, fields: str = "", mailbox: MailboxId | None = None) -> None:
+        raw = f"Message-ID: <{own}@example.net>\r\n{fields}Subject: Plan\r\n\r\nText\r\n".encode()
+        await self.store.messages.insert([make_parsed_message(mailbox or self.inbox, raw)])
+
+    async def add_reply(self, own: str, parent: str, mailbox: MailboxId | None = None) -> None:
+        await self.add_message(own, f"In-Reply-To: <{parent}@example.net>\r\n", mailbox)
+
+    async def link(self) -> bool:
+        is_complete, has_moved = await ThreadLinker(self.store.thread_links).link_messages(self.account)
+        self.assertTrue(is_complete)
+        return has_moved
+
+    async def read_threads(self, mailbox: MailboxId | None = None) -> list[int]:
+        rows = await self.store.messages.fetch(mailbox or self.inbox, list(range(1, 100)), FetchWant.THREAD)
+        return [row.thread for row in rows]
+
+    async def test_a_chain_of_replies_is_one_thread_in_any_order_of_arrival(self) -> None:
+        for turn, order in enumerate(itertools.permutations((1, 2, 3))):
+            for number in order:
+                await self.add_reply(f"{turn}.{number}", f"{turn}.{number - 1}")
+                await self.link()
+        threads = await self.read_threads()
+        self.assertEqual([len(set(threads[first : first + 3])) for first in range(0, 18, 3)], [1] * 6)
+        self.assertEqual(len(set(threads)), 6)
+
+    async def test_in_reply_to_links_although_references_names_other_messages(self) -> None:
+        await self.add_message("a")
+        await self.add_message("b", "References: <x@example.net>\r\nIn-Reply-To: <a@example.net>\r\n")
+        await self.link()
+        self.assertEqual(len(set(await self.read_threads())), 1)
+
+    async def test_messages_with_complete_references_keep_their_thread_and_modseq(self) -> None:
+        await self.add_message("a")
+        await self.link()
+        await self.add_message("c", "References: <a@example.net> <b@example.net>\r\n")
+        await self.add_message("other")
+        threads, modseq = await self.read_threads(), (await self.read_row()).highest_modseq
+        self.assertFalse(await self.link())
+        self.assertEqual((await self.read_threads(), (await self.read_row()).highest_modseq), (threads, modseq))
+
+    async def test_a_merge_across_mailboxes_is_reported_with_the_former_thread(self) -> None:
+        await self.add_message("a", mailbox=self.work)
+        await self.add_reply("c", "b")
+        await self.link()
+        [former], [winner] = await self.read_threads(), await self.read_threads(self.work)
+        since = (await self.read_row()).highest_modseq
+        await self.add_reply("b", "a", self.work)
+        self.assertTrue(await self.link())
+        self.assertEqual(await self.store.thread_links.list_rethreaded(self.inbox, since), {1: winner})
+        self.assertEqual(await self.store.thread_links.list_rethreaded(self.inbox, since + RETHREADING_STEP), {})
+        departed = await self.store.departures.list_departed(self.account, {self.inbox: ModSeq(since)})
+        self.assertEqual([tuple(move) for move in departed[self.inbox].former_threads], [(1, former)])
+        self.assertEqual((await self.read_row()).highest_modseq, since + RETHREADING_STEP)
+
+    async def test_a_page_that_another_process_has_linked_is_not_saved_again(self) -> None:
+        for own in ("a", "b"):
+            await self.add_message(own)
+            page = await self.store.thread_links.list_unlinked(self.account, limit=9)
+            await self.link()
+            plan = plan_links(page.messages, [list_keys(message) for message in page.messages], {})
+            self.assertIsNone(await self.store.thread_links.save_links(self.account, page, plan))
+        self.assertEqual((await self.store.thread_links.list_unlinked(self.account, limit=9)).messages, [])
