@@ -110,7 +110,7 @@ class CostlyAccount(JmapTestCase):
             write_email_state([*(KnownRange(last, {}) for last in range(count)), KnownRange(ID_MAX, {})])
             for count in (99, 20_000)
         ]
-        states.append(write_mailbox_state(dict.fromkeys(range(1, 35_000), KnownMailbox(nowhere, 0))))
+        states.append(write_mailbox_state(dict.fromkeys(range(1, 20_000), KnownMailbox(nowhere, 0))))
         objects: list[dict[str, Any]] = [
             {"data": [{"blobId": self.blob}] * 50},
             {"mailboxIds": {self.inbox: True}, "attachments": [{"blobId": self.blob}] * 50},
@@ -118,11 +118,9 @@ class CostlyAccount(JmapTestCase):
             {"name": "x", "parentId": boxes[-1]},
         ]
         creations = [{f"k{number}": value for number in many} for value in objects]
-        creations.append(
-            {"k": {"mailboxIds": {self.inbox: True}, "keywords": {f"k{n}": True for n in range(_VALUES_MAX)}}}
-        )
+        creations.append({"k": {"mailboxIds": {self.inbox: True}, "keywords": {f"k{n}": True for n in range(19_000)}}})
         patches = [
-            {email["id"]: {f"keywords/k{number}": True for number in range(24_000)}},
+            {email["id"]: {f"keywords/k{number}": True for number in range(19_000)}},
             {email["id"]: {f"{'a/' * 60}{number}": 1 for number in range(70_000)}},
             *({id: {"name": "x"} for id in chosen} for chosen in (ids[0], boxes)),
         ]

@@ -7,7 +7,6 @@ nodes, because each change is announced and drops the account from the cache.
 
 import math
 import secrets
-from collections import OrderedDict
 from collections.abc import Callable
 from hmac import digest
 from typing import Any, Final
@@ -17,6 +16,7 @@ import jwt
 
 from sora.auth.login import SignedIn
 from sora.auth.usable_credentials import find_usable
+from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed
 from sora.core.ids import AccountId
 from sora.store.accounts import AccountStatus, CredentialKind, SignInStore
@@ -27,8 +27,8 @@ SESSIONS_MAX: Final = 100
 """Maximum number of sessions of an account; the oldest ones end first."""
 CLIENT_NAME_MAX: Final = 200
 """Maximum stored length of a client's name, in characters."""
-CACHED_ACCOUNTS_MAX: Final = 10_000
-"""Number of accounts whose sessions are cached."""
+CACHED_SESSIONS_MAX: Final = 20_000
+"""Number of sessions that are cached."""
 CACHE_TTL: Final = 60.0
 """Seconds until a cached session is looked up again."""
 TOKEN_MAX: Final = 4_096
@@ -114,7 +114,7 @@ class TokenSessions:
         self._token_lifetime = token_lifetime
         self._age_max = age_max
         self._protocol = protocol
-        self._cached_rows: OrderedDict[AccountId, dict[str, tuple[float, SessionRow]]] = OrderedDict()
+        self._cached_rows = BoundedCache[AccountId, dict[str, tuple[float, SessionRow]]](CACHED_SESSIONS_MAX, len)
         self._change_count = 0
 
     async def create_session(self, user: SignedIn, *, client: str, peer: str, is_long: bool = False) -> IssuedToken:
@@ -202,9 +202,9 @@ class TokenSessions:
         """Drop the cached sessions of an account that has changed; None: of all accounts."""
         self._change_count += 1
         if account is None:
-            self._cached_rows.clear()
+            self._cached_rows.drop_where(lambda _: True)
         else:
-            self._cached_rows.pop(account, None)
+            self._cached_rows.drop(account)
 
     # ------------------------------------------------------------ inside
 
@@ -241,7 +241,7 @@ class TokenSessions:
         return AccountId(account), id, expires_at
 
     async def _find_row(self, account: AccountId, id: str) -> SessionRow | None:
-        until, row = self._cached_rows.get(account, {}).get(id, (0.0, None))
+        until, row = (self._cached_rows.get(account) or {}).get(id, (0.0, None))
         if row is not None and self._now() < until:
             return row
         changes = self._change_count
@@ -249,8 +249,5 @@ class TokenSessions:
         # A change that was announced during the query may not be in its result.
         if found is not None and changes == self._change_count and self._is_feed_current():
             until = min(self._now() + CACHE_TTL, found.expires_at.timestamp())
-            self._cached_rows.setdefault(account, {})[id] = until, found
-            self._cached_rows.move_to_end(account)
-            if len(self._cached_rows) > CACHED_ACCOUNTS_MAX:
-                self._cached_rows.popitem(last=False)
+            self._cached_rows.put(account, {**(self._cached_rows.get(account) or {}), id: (until, found)})
         return found

@@ -14,9 +14,10 @@ from typing import Any, Final, TypeVar, cast
 
 import attrs
 
-from sora.core.limits import JMAP_JSON_DEPTH_MAX, JMAP_PATCH_SIZE_MAX
+from sora.core.limits import JMAP_JSON_DEPTH_MAX, JMAP_OBJECT_VALUES_MAX, JMAP_PATCH_SIZE_MAX
 from sora.jmap.errors import invalid_arguments
 from sora.jmap.object_ids import is_id
+from sora.jmap.requests import measure_members
 
 T = TypeVar("T")
 ValueReader = Callable[[Any], T]
@@ -140,13 +141,21 @@ def read_objects(value: Any) -> dict[str, dict[str, Any]]:
     """Read a map from ids to objects."""
     if not all(is_id(id) and isinstance(member, dict) for id, member in read_object(value).items()):
         raise ValueError("is not a map from ids to objects")
+    _check_object_sizes(value)
     return dict(value)
+
+
+def _check_object_sizes(objects: Mapping[str, Any]) -> None:
+    for id, member in objects.items():
+        if measure_members(member, JMAP_OBJECT_VALUES_MAX) > JMAP_OBJECT_VALUES_MAX:
+            raise ValueError(f"{id} has more than {JMAP_OBJECT_VALUES_MAX} values")
 
 
 def read_patches(value: Any) -> dict[str, dict[str, Any]]:
     """Read a map from ids, or creation ids with a number sign, to patches."""
     if not all(is_id(id.removeprefix("#")) and isinstance(member, dict) for id, member in read_object(value).items()):
         raise ValueError("is not a map from ids to objects")
+    _check_object_sizes(value)
     # Each path is compared with all its beginnings.
     size = sum(min(path.count("/") + 1, JMAP_JSON_DEPTH_MAX) ** 2 for patch in value.values() for path in patch)
     if size > JMAP_PATCH_SIZE_MAX:

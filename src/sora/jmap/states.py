@@ -15,7 +15,7 @@ from typing import Final
 import attrs
 
 from sora.core.compact_numbers import decode_numbers, encode_numbers
-from sora.core.limits import JMAP_STATE_MAX, JMAP_STATE_RANGES_MAX
+from sora.core.limits import JMAP_STATE_MAX, JMAP_STATE_RANGES_MAX, MAILBOXES_MAX
 from sora.mailbox.version import HIDDEN_UIDS_MAX, ID_MAX, KnownRange, MailboxPosition, Positions
 
 _SIGNATURE_LENGTH: Final = 24
@@ -104,7 +104,8 @@ def write_mailbox_state(known: Mapping[int, KnownMailbox]) -> str:
 def read_mailbox_state(text: str) -> dict[int, KnownMailbox] | None:
     """Return what a state string of the type Mailbox says; None for a string that sora did not write."""
     numbers = _decode(text)
-    if numbers is None or len(numbers) % 4:
+    # While a client reads changes piece by piece, its state has deleted mailboxes beside the present ones.
+    if numbers is None or len(numbers) % 4 or len(numbers) // 4 > 2 * MAILBOXES_MAX:
         return None
     count = len(numbers) // 4
     positions = _read_positions(numbers[: 3 * count])

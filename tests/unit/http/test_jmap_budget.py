@@ -3,15 +3,15 @@
 from typing import Any
 
 import attrs
-from twisted.internet.defer import DeferredLock, fail
+from twisted.internet.defer import fail
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.limits import JMAP_STATE_RANGES_MAX, TURN_TIME_MAX, UPLOADED_BLOB_SIZE_MIN
-from sora.front.http.jmap import emails
-from sora.front.http.jmap.budget import RequestBudget
+from sora.front.http.jmap import budget, emails
+from sora.front.http.jmap.budget import SMALL_READING_MAX, AccountTurns, RequestBudget
 from sora.front.http.jmap.kept_queries import KeptQueries
 from sora.jmap.limits import JmapLimits
 from sora.jmap.states import write_email_state
@@ -101,6 +101,13 @@ class SpendingTests(BudgetTestCase):
             self.repeat(3, "Email/get", ids=[id], properties=["textBody"]), ["ok", "ok", "requestTooLarge"]
         )
 
+    def test_a_request_that_has_read_much_leaves_its_place_to_the_next_one(self) -> None:
+        blob = self.upload_blob(LARGE)
+        self.patch(budget, "SMALL_READING_MAX", 1)
+        self.addCleanup(WebSocketClient(self).leave)
+        for _ in range(3):
+            self.assertEqual(self.repeat(2, "Blob/get", ids=[blob], properties=["size"]), ["ok", "ok"])
+
     def test_objects_beyond_the_limit_for_storing_are_refused_one_by_one(self) -> None:
         blob = self.upload_blob(LARGE)
         self.set_limits(max_size_stored=700_000)
@@ -146,6 +153,7 @@ class SpendingTests(BudgetTestCase):
             ("Email/parse", {"blobIds": [], "bodyProperties": fields}, "requestTooLarge"),
             ("Email/changes", {"sinceState": write_email_state(ranges)}, "cannotCalculateChanges"),
             ("Mailbox/query", {"filter": {"name": "x" * 70_000}}, "unsupportedFilter"),
+            ("Email/set", {"create": {"k": {"to": [{}] * 20_000}}}, "invalidArguments"),
             ("Mailbox/set", {"update": {"F1": patch}}, "invalidArguments"),
         ]
         for name, arguments, error in calls:
@@ -204,7 +212,7 @@ class PauseTests(unittest.SynchronousTestCase):
     """Requests that work for long."""
 
     def test_requests_of_one_account_pause_and_continue_in_different_turns(self) -> None:
-        clock, turns = Clock(), DeferredLock()
+        clock, turns = Clock(), AccountTurns()
         first, second = (RequestBudget(JmapLimits(), clock, turns, lambda *_: None) for _ in range(2))
         self.successResultOf(aio.start(first.pause()))
         clock.advance(2 * TURN_TIME_MAX)
@@ -212,3 +220,12 @@ class PauseTests(unittest.SynchronousTestCase):
         self.assertEqual(([pause.called for pause in pauses], len(clock.getDelayedCalls())), ([False, False], 1))
         clock.advance(0)
         self.assertEqual([pause.called for pause in pauses], [True, True])
+
+    def test_a_third_request_that_reads_much_waits_for_one_of_two_others(self) -> None:
+        clock, turns = Clock(), AccountTurns()
+        budgets = [RequestBudget(JmapLimits(), clock, turns, lambda *_: None) for _ in range(4)]
+        readings = [aio.start(one.spend_reading(SMALL_READING_MAX + 1)) for one in budgets[:3]]
+        self.successResultOf(aio.start(budgets[3].spend_reading(SMALL_READING_MAX)))
+        self.assertEqual([reading.called for reading in readings], [True, True, False])
+        budgets[0].close()
+        self.successResultOf(readings[2])

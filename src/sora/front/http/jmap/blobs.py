@@ -41,7 +41,7 @@ async def read_blob(context: JmapContext, blob_id: str) -> bytes | None:
         data = await _read_message(context, source)
     for depth, number in enumerate(source.parts):
         if data is not None:
-            context.budget.reading.spend(len(data) if depth else 0)
+            await context.budget.spend_reading(len(data) if depth else 0)
             data = await context.services.user.run_parsing(cut_part, data, number)
     return data
 
@@ -50,7 +50,7 @@ async def _read_upload(context: JmapContext, id: str) -> bytes | None:
     blob = await context.services.blobs.find_blob(context.user.account, id)
     if blob is None:
         return None
-    context.budget.reading.spend(blob.size)
+    await context.budget.spend_reading(blob.size)
     context.services.user.sending_memory.require(context.user.account, blob.size)
     return await context.services.blobs.read_blob(blob)
 
@@ -61,7 +61,7 @@ async def _read_script(context: JmapContext, hash: bytes) -> bytes | None:
     if hash not in names:
         return None
     data = await scripts.get_script(context.user.account, names[hash])
-    context.budget.reading.spend(len(data))
+    await context.budget.spend_reading(len(data))
     return data
 
 
@@ -89,7 +89,7 @@ async def read_copy(context: JmapContext, copy: EmailCopy, body: BodyId | None =
 
 async def read_body(context: JmapContext, ref: BodyRef) -> bytes:
     """Return the octets of a stored message without its trace header. Raises an error if they cannot be read now."""
-    context.budget.reading.spend(ref.size)
+    await context.budget.spend_reading(ref.size)
     context.services.user.sending_memory.require(context.user.account, ref.size)
     found = (await context.services.bodies.read_bodies([ref])).get(ref.id)
     if isinstance(found, Exception):

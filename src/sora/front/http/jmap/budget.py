@@ -6,7 +6,8 @@ Each cost is counted before it arises. Long work pauses, so that other connectio
 from collections.abc import AsyncIterator, Callable, Iterable
 from typing import Final, TypeVar
 
-from twisted.internet.defer import DeferredLock
+import attrs
+from twisted.internet.defer import DeferredLock, DeferredSemaphore
 from twisted.internet.interfaces import IReactorTime
 
 from sora import aio
@@ -17,6 +18,10 @@ from sora.jmap.limits import JmapLimits
 T = TypeVar("T")
 SMALL_ANSWER_MAX: Final = 1_000_000
 """Octets of an answer that always has room in memory."""
+SMALL_READING_MAX: Final = 8_000_000
+"""Octets that a request reads without waiting for other requests."""
+LARGE_READERS_MAX: Final = 2
+"""Requests of an account that read more than that at the same time."""
 
 
 class BudgetUsedUp(LimitReached):
@@ -65,27 +70,54 @@ class AnswerAllowance(Allowance):
             self._held = used
 
 
+@attrs.frozen
+class AccountTurns:
+    """The queues that the running requests of one account share."""
+
+    working: DeferredLock = attrs.Factory(DeferredLock)
+    """Only one paused request continues in each turn of the reactor."""
+    reading: DeferredSemaphore = attrs.Factory(lambda: DeferredSemaphore(LARGE_READERS_MAX))
+    """Only a few requests have large messages or blobs in memory."""
+
+
 class RequestBudget:
     """The limits of one request, and its pauses."""
 
     def __init__(
-        self, limits: JmapLimits, clock: IReactorTime, turns: DeferredLock, hold_memory: Callable[[int, int], None]
+        self, limits: JmapLimits, clock: IReactorTime, turns: AccountTurns, hold_memory: Callable[[int, int], None]
     ) -> None:
-        """All requests of an account share `turns`: only one of them continues in each turn of the reactor."""
-        self.reading = Allowance(limits.max_size_read, "read {} octets of messages and blobs", "max_size_read")
+        """`hold_memory` is as for `AnswerAllowance`. The budget must be closed when the request ends."""
+        self._reading = Allowance(limits.max_size_read, "read {} octets of messages and blobs", "max_size_read")
         self.storing = Allowance(limits.max_size_stored, "store {} octets", "max_size_stored")
         self.answer = AnswerAllowance(limits.max_size_response, hold_memory)
         self._work = Allowance(limits.max_steps_in_request, "take {} steps", "max_steps_in_request")
         self._clock = clock
         self._turns = turns
+        self._read_octets = 0
+        self._is_large_reader = False
         self._resumed_at = clock.seconds()
 
     async def pause(self) -> None:
         """Let other connections continue if this request has not done so for some milliseconds."""
         if self._clock.seconds() - self._resumed_at > TURN_TIME_MAX:
-            async with self._turns:
+            async with self._turns.working:
                 await aio.sleep(self._clock, 0)
             self._resumed_at = self._clock.seconds()
+
+    async def spend_reading(self, octets: int) -> None:
+        """Count octets that are read next; for many, wait until there is room. Raises `BudgetUsedUp`."""
+        self._reading.spend(octets)
+        self._read_octets += octets
+        if self._read_octets > SMALL_READING_MAX and not self._is_large_reader:
+            await self._turns.reading.acquire()
+            self._is_large_reader = True
+        await self.pause()
+
+    def close(self) -> None:
+        """Let the account's next large reader continue."""
+        if self._is_large_reader:
+            self._is_large_reader = False
+            self._turns.reading.release()
 
     async def spend_work(self, steps: int) -> None:
         """Count work that follows, and pause. A step is about one look at one message. Raises `BudgetUsedUp`."""

@@ -50,6 +50,7 @@ async def _find_changes(
     context: JmapContext, state: str, kind: ChangedKind, count_max: int | None = None
 ) -> AccountChanges:
     """Return the changes since a state. Raises `MethodError`."""
+    await context.budget.spend_work(10 * len(state))
     known = read_email_state(state, (await context.get_view()).state_key)
     if known is None:
         raise cannot_calculate()
@@ -92,12 +93,19 @@ async def get_thread_changes(context: JmapContext, command: GetChanges) -> dict[
     return await _answer_changes(context, command, changes, ObjectKind.THREAD)
 
 
-async def get_mailbox_changes(context: JmapContext, command: GetChanges) -> dict[str, Any]:
-    """Answer Mailbox/changes."""
-    known = read_mailbox_state(command.since_state)
+async def _read_known_mailboxes(context: JmapContext, state: str) -> dict[int, KnownMailbox]:
+    """Return the mailboxes in a state. Raises `MethodError`."""
+    await context.budget.spend_work(10 * len(state))
+    known = read_mailbox_state(state)
     if known is None:
         raise cannot_calculate()
-    await context.budget.spend_work(100 * len(known))
+    await context.budget.pause()
+    return known
+
+
+async def get_mailbox_changes(context: JmapContext, command: GetChanges) -> dict[str, Any]:
+    """Answer Mailbox/changes."""
+    known = await _read_known_mailboxes(context, command.since_state)
     view = await context.get_view_since({id: mailbox.position for id, mailbox in known.items()})
     present = know_mailboxes(view)
     changed = sorted(id for id in known.keys() | present.keys() if known.get(id) != present.get(id))
@@ -197,9 +205,7 @@ class GetMailboxQueryChanges(GetQueryChanges):
 
 async def get_mailbox_query_changes(context: JmapContext, command: GetMailboxQueryChanges) -> dict[str, Any]:
     """Answer Mailbox/queryChanges. One changed name can move many mailboxes, so all are reported then."""
-    known = read_mailbox_state(command.since_query_state)
-    if known is None:
-        raise cannot_calculate()
+    known = await _read_known_mailboxes(context, command.since_query_state)
     view = await context.get_view()
     ids, present = await find_mailboxes(context, view, command), know_mailboxes(view)
     removed: list[str] = []

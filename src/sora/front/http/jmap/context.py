@@ -6,13 +6,12 @@ from typing import Any, Final
 from weakref import WeakValueDictionary
 
 import attrs
-from twisted.internet.defer import DeferredLock
 
 from sora.auth.tickets import ConnectionTickets
 from sora.core.ids import AccountId, MailboxId
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.core.rights import WRITE_RIGHTS
-from sora.front.http.jmap.budget import RequestBudget
+from sora.front.http.jmap.budget import AccountTurns, RequestBudget
 from sora.front.http.jmap.kept_queries import KeptQueries
 from sora.front.http.user.caller import SignedInCaller, UserServices
 from sora.jmap.errors import MethodError, SetError
@@ -96,14 +95,14 @@ class JmapServices:
     sending: SendingLimits = attrs.field(factory=SendingLimits)
     web_push: WebPushServices | None = None
     """None: Web Push is off."""
-    _turns: WeakValueDictionary[AccountId, DeferredLock] = attrs.field(factory=WeakValueDictionary, init=False)
+    _turns: WeakValueDictionary[AccountId, AccountTurns] = attrs.field(factory=WeakValueDictionary, init=False)
 
     def make_budget(self, account: AccountId) -> RequestBudget:
         """Return the budget for a new request of an account."""
         return RequestBudget(
             self.limits,
             self.user.clock,
-            self._turns.setdefault(account, DeferredLock()),
+            self._turns.setdefault(account, AccountTurns()),
             partial(self.user.sending_memory.hold, account),
         )
 
@@ -201,6 +200,7 @@ class JmapContext:
         """Return all messages of the account: the same moment for all methods until one of them changes something."""
         if self._view is None:
             self._is_latest = False
+            await self.budget.pause()
             self._view = await self.services.views.read_view(self.account, self.user.account)
         return self._view
 

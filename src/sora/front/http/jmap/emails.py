@@ -181,7 +181,7 @@ class _MailboxDetails:
     async def _show_header(self, block: bytes) -> dict[str, Any]:
         """Return the requested header fields. Long headers are parsed in the background."""
         budget, selection = self._context.budget, self._selection
-        budget.reading.spend(len(block))
+        await budget.spend_reading(len(block))
         if len(block) * self._passes > _SHOWN_MAX:
             return dict(await self._context.show_content(show_header, block, selection, passes=self._passes))
         kept = _shown_headers.get((block, selection))
@@ -222,13 +222,16 @@ async def read_messages(
     """Yield messages as IMAP shows them. Raises an error if a message exists but cannot be read now."""
     if not uids:
         return
+    mailbox_view = (await context.get_view()).mailboxes.get(mailbox)
+    if mailbox_view is not None:
+        places = map(mailbox_view.version.index, uids)
+        await context.budget.spend_reading(sum(mailbox_view.columns.sizes[place] for place in places if place >= 0))
     async for page in context.services.user.reader.read_pages(mailbox, uids, FetchWant.BODY_REF):
         async for message in context.budget.iterate(page):
             if isinstance(message.data, Exception):
                 raise message.data
             if message.data is None:
                 raise BodyUnavailable("the message cannot be read now")
-            context.budget.reading.spend(len(message.data))
             yield message.row.uid, (message.row.trace or b"") + message.data
 
 

@@ -137,13 +137,15 @@ class JmapResponder:
         user = await self._sign_in(request, ticket)
         if path == WEBSOCKET_PATH:
             return self._open_websocket(request, user, has_ticket=bool(ticket))
-        return await self._run_in_turn(user, self._answer_user(request, user, path, query))
+        context = JmapContext(user=user, services=self._services)
+        return await self._run_in_turn(context, self._answer_user(request, context, path, query))
 
-    async def _run_in_turn(self, user: SignedInCaller, work: Coroutine[Any, Any, T]) -> T:
+    async def _run_in_turn(self, context: JmapContext, work: Coroutine[Any, Any, T]) -> T:
         """Run a request once the account has fewer simultaneous requests than its limit.
 
         Every request passes here, by HTTP or WebSocket. Raises `AuthenticationFailed` if its sign-in has ended.
         """
+        user = context.user
         slot = self._slots.setdefault(user.account, DeferredSemaphore(self._services.limits.max_concurrent_requests))
         try:
             await slot.acquire()
@@ -155,6 +157,7 @@ class JmapResponder:
             return await aio.timeout(aio.start(work), OPERATION_TIMEOUT, user.services.clock, _make_timeout)
         finally:
             work.close()
+            context.budget.close()
             slot.release()
             if slot.tokens == slot.limit:
                 self._slots.pop(user.account, None)
@@ -166,7 +169,7 @@ class JmapResponder:
 
         async def run_request(asked: JmapRequest, head: Mapping[str, Any]) -> deque[bytes]:
             own_context = JmapContext(user=user, services=self._services)
-            return await self._run_in_turn(user, self._run_calls(asked, request, own_context, head))
+            return await self._run_in_turn(own_context, self._run_calls(asked, request, own_context, head))
 
         listener = self._make_listener(context)
         listener.check_limits()
@@ -176,8 +179,7 @@ class JmapResponder:
     def _make_listener(self, context: JmapContext) -> StateListener:
         return StateListener(self._followers, context)
 
-    async def _answer_user(self, request: HttpRequestData, user: SignedInCaller, path: str, query: str) -> HttpAnswer:
-        context = JmapContext(user=user, services=self._services)
+    async def _answer_user(self, request: HttpRequestData, context: JmapContext, path: str, query: str) -> HttpAnswer:
         if path == SESSION_PATH and request.method in ("GET", "HEAD"):
             return HttpAnswer(HTTPStatus.OK, encode_json(await self._show_session(request, context)))
         if path == API_PATH and request.method == "POST":
@@ -186,7 +188,7 @@ class JmapResponder:
             last_id = request.headers.get("last-event-id", "")
             return answer_events(self._make_listener(context), context.account_id, query, last_id)
         if path == TICKET_PATH and request.method == "POST":
-            return await self._answer_ticket(user)
+            return await self._answer_ticket(context.user)
         if path.startswith(UPLOAD_PATH) and request.method == "POST":
             return await self._answer_upload(request, context, path)
         if path.startswith(DOWNLOAD_PATH) and request.method in ("GET", "HEAD"):
