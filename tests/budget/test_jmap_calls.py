@@ -54,7 +54,6 @@ class JmapBudgetTestCase(CountedTests):
             object_changes=store.object_changes,
             identities=store.identities,
             submissions=store.submissions,
-            outbox=store.outbox,
             quotas=QuotaUseCases(store.quotas, store.accounts),
             bodies=UncachedBodyReader(store.bodies, objects),
             blobs=BlobKeeper(store.blobs, store.bodies, objects),

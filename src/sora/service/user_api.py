@@ -129,7 +129,6 @@ def make_user_api(servers: MailListeners, server: ServerSection, rules: Throttle
         object_changes=store.object_changes,
         identities=store.identities,
         submissions=store.submissions,
-        outbox=store.outbox,
         quotas=QuotaUseCases(store.quotas, store.accounts, admins=configuration.quota.admins),
         bodies=servers.storage.bodies,
         blobs=BlobKeeper(

@@ -52,7 +52,6 @@ class JmapTestCase(UserApiTestCase):
             object_changes=store.object_changes,
             identities=store.identities,
             submissions=store.submissions,
-            outbox=store.outbox,
             quotas=QuotaUseCases(store.quotas, store.accounts, admins=self.quota_admins),
             bodies=UncachedBodyReader(store.bodies, objects),
             blobs=BlobKeeper(store.blobs, store.bodies, objects, staging_max=1_000),

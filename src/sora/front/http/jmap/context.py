@@ -32,7 +32,6 @@ from sora.store.departures import Departures
 from sora.store.identities import IdentityStore
 from sora.store.interfaces import BodyReader
 from sora.store.object_changes import ObjectChangeLog
-from sora.store.outbox import OutgoingQueue
 from sora.store.push_subscriptions import PushSubscriptionStore
 from sora.store.submissions import SubmissionStore
 
@@ -85,7 +84,6 @@ class JmapServices:
     identities: IdentityStore
     submissions: SubmissionStore
     quotas: QuotaUseCases
-    outbox: OutgoingQueue
     bodies: BodyReader
     blobs: BlobKeeper
     background: BackgroundRunner
