@@ -32,7 +32,7 @@ def inherit_owner(made: Path | int, above: Path | str) -> None:
     """
     if os.geteuid() == 0:
         owner = os.stat(above)
-        os.chown(made, owner.st_uid, owner.st_gid)
+        (os.fchown if isinstance(made, int) else os.lchown)(made, owner.st_uid, owner.st_gid)  # type: ignore[arg-type]
 
 
 def make_folders(folder: Path) -> list[Path]:

@@ -129,13 +129,15 @@ def hand_over_tree(name: str, within: int, owner: FileOwner) -> None:
 
 
 def refuse_foreign_links(*folders: Path) -> None:
-    """Raise `OSError` if we are root, and one of the folders has a link that belongs to another account."""
+    """Raise `OSError` if we are root, and a link of another account in a folder leads to anything not its own."""
     if os.geteuid() != 0:
         return
     for folder in folders:
         with suppress(FileNotFoundError, NotADirectoryError), os.scandir(folder) as entries:
             for entry in entries:
-                if entry.is_symlink() and not _is_trusted(entry.stat(follow_symlinks=False)):
+                if not entry.is_symlink() or _is_trusted(link := entry.stat(follow_symlinks=False)):
+                    continue
+                if not os.path.exists(entry.path) or entry.stat().st_uid != link.st_uid:
                     raise _refuse_link(entry.path)
 
 

@@ -20,6 +20,7 @@ from sora.core.errors import ConfigurationInvalid
 from sora.disk.cache import SegmentCache
 from sora.disk.file_writing import make_folders
 from sora.disk.object_store import DirectoryObjectStore
+from sora.disk.root_access import find_directory_owner
 from sora.mail.body_reader import CachedBodyReader
 from sora.postgres.change_page import ChangePage
 from sora.postgres.forwarded_feed import ForwardedFeed
@@ -175,7 +176,7 @@ async def _open_objects_and_cache(
     configuration: Configuration, store: PostgresStore, reactor: Any, closers: Closers
 ) -> OpenStorage:
     mark_state(configuration)
-    objects = open_objects(configuration, reactor, closers)
+    objects = open_objects(configuration, reactor, closers, serving=True)
     cache = None
     if configuration.local_cache.enabled:
         cache = SegmentCache(
@@ -262,8 +263,13 @@ def make_reader_settings(configuration: Configuration) -> DatabaseSettings | Non
     return attrs.evolve(make_database_settings(reading), writable=False) if reading is not None else None
 
 
-def open_stored_objects(configuration: Configuration, reactor: Any, closers: Closers) -> ObjectStore:
-    """Open the object store without decoding: packs are single objects, and encrypted objects stay encrypted."""
+def open_stored_objects(
+    configuration: Configuration, reactor: Any, closers: Closers, *, serving: bool = False
+) -> ObjectStore:
+    """Open the object store without decoding: packs are single objects, and encrypted objects stay encrypted.
+
+    Unless it is `serving`, root uses the rights of a directory's owner, who may have put links into it.
+    """
     inner: DirectoryObjectStore | S3ObjectStore
     if configuration.s3 is not None:
         settings = make_s3_settings(configuration.s3)
@@ -273,14 +279,14 @@ def open_stored_objects(configuration: Configuration, reactor: Any, closers: Clo
         inner = _open_s3(settings, reactor)
     else:
         path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
-        inner = DirectoryObjectStore(path, reactor=reactor)
+        inner = DirectoryObjectStore(path, reactor=reactor, owner=None if serving else find_directory_owner(path))
     closers.append(inner.close)
     return inner
 
 
-def open_objects(configuration: Configuration, reactor: Any, closers: Closers) -> PackStore:
+def open_objects(configuration: Configuration, reactor: Any, closers: Closers, *, serving: bool = False) -> PackStore:
     """Open the object store, with decryption if keys are configured."""
-    return read_bodies_in(open_stored_objects(configuration, reactor, closers), configuration, reactor)
+    return read_bodies_in(open_stored_objects(configuration, reactor, closers, serving=serving), configuration, reactor)
 
 
 def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Any) -> PackStore:

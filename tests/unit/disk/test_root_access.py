@@ -63,6 +63,7 @@ class RootAccessTests(unittest.TestCase):
         self.assertEqual(read_file_safely(self.top / "file", 99)[0], b"secret")
 
     def test_state_directory_that_leads_elsewhere_is_refused(self) -> None:
+        self.make_link("objects", self.theirs)
         refuse_foreign_entries(self.theirs)
         write_file_safely(self.theirs / "postgres.location", bytes(self.closed), 0o644, OTHER)
         self.assertRaises(ConfigurationInvalid, refuse_foreign_entries, self.theirs)
@@ -70,6 +71,9 @@ class RootAccessTests(unittest.TestCase):
         link = self.make_link("postgres.lock", self.closed / "new")
         self.assertRaises(OSError, refuse_foreign_entries, self.theirs)
         self.assertRaises(OSError, open_lock_file, link)
+        link.unlink()
+        self.make_link("postgres", self.closed)
+        self.assertRaises(OSError, refuse_foreign_entries, self.theirs)
         self.assert_untouched()
 
     async def test_object_store_has_only_the_rights_of_its_owner(self) -> None:

@@ -35,23 +35,10 @@ def normalize_place(text: str) -> str:
     return os.path.abspath(os.path.expanduser(text))
 
 
-def find_mail_directory(configuration: Configuration) -> Path:
-    """Return the directory of the bodies, which is used without `[s3]`."""
-    return configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
-
-
 def open_mail_objects(configuration: Configuration, reactor: Any, closers: Closers) -> ObjectStore:
-    """Open the server's object store without decoding. Root uses the rights of a directory's owner."""
+    """Open the server's object store without decoding. Raises `ConfigurationInvalid` if secrets are missing."""
     configuration.require_references("s3", "storage")
-    if configuration.s3 is not None:
-        return open_stored_objects(configuration, reactor, closers)
-    return _open_directory(find_mail_directory(configuration), reactor, closers)
-
-
-def _open_directory(path: Path, reactor: Any, closers: Closers) -> ObjectStore:
-    directory = DirectoryObjectStore(path, reactor=reactor, owner=find_directory_owner(path))
-    closers.append(directory.close)
-    return directory
+    return open_stored_objects(configuration, reactor, closers)
 
 
 def _split_bucket(place: str) -> tuple[str, str]:
@@ -75,7 +62,9 @@ def open_place(configuration: Configuration, place: str, reactor: Any, closers: 
             # Root may have copied backups into the directory. If this fails, reading them reports the reason.
             with suppress(OSError), open_folder_safely(Path(place)) as folder:
                 hand_over_store(folder, owner)
-        return BackupRepository(_open_directory(Path(place), reactor, closers), reactor, key=key)
+        directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner)
+        closers.append(directory.close)
+        return BackupRepository(directory, reactor, key=key)
     # The S3 client takes as long to import as everything else.
     from sora.s3.client import S3ObjectStore
 
@@ -128,7 +117,8 @@ def explain_emptied_place(place: str) -> BackupFailed:
 def _overlaps_mail(configuration: Configuration, place: str) -> bool:
     mail = configuration.s3
     if not place.startswith(BUCKET_SCHEME):
-        ours, theirs = Path(place).resolve(), find_mail_directory(configuration).resolve()
+        ours = Path(place).resolve()
+        theirs = (configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY).resolve()
         # A repository keeps its files in the folder `objects`, as the state directory does.
         return mail is None and (ours.is_relative_to(theirs) or theirs.is_relative_to(ours / OBJECTS_DIRECTORY))
     if mail is None or (configuration.backup.s3 or mail).url != mail.url:
