@@ -23,6 +23,8 @@ from sora.core.ids import MailboxId
 from sora.postgres.audit_trail import PostgresAuditTrail
 from sora.postgres.database_client import DatabaseClient
 from sora.postgres.message_insertion import MessageInserter
+from sora.postgres.primary_watch import PrimaryWatch
+from sora.postgres.settings import DatabaseSettings
 from sora.postgres.sql_store import StoragePolicy
 from sora.store.model import FetchWant, MailboxByName, NewMessage
 from tests.contract.mail import new_message
@@ -249,6 +251,7 @@ class CallTests(unittest.SynchronousTestCase):
     def test_messages_for_postgresql(self) -> None:
         answer = [('[[1, "inserted", 7, 1, 2, 1, null, null, null, 7]]', "")]
         pool: Any = SimpleNamespace(reactor=self.world.clock, query=lambda statement, params: succeed(answer))
+        pool.primary_watch = PrimaryWatch(DatabaseSettings(), self.world.clock)
         database = DatabaseClient(pool)
         arrivals = MessageInserter(database, StoragePolicy(), PostgresAuditTrail(database))
         message = new_message(MailboxId(7), trace=b"Received: x\r\n")

@@ -99,7 +99,7 @@ class MemoryMailboxes:
         if owner is None:
             return MailboxListing((), ())
         stored = [owner.mailboxes[name] for name in sorted(owner.mailboxes)]
-        rows = [attrs.evolve(self._state.make_row(mailbox), sort_order=mailbox.sort_order) for mailbox in stored]
+        rows = [self._state.make_row(mailbox, sort_order=mailbox.sort_order) for mailbox in stored]
         return MailboxListing(tuple(rows), tuple(sorted(owner.subscriptions)))
 
     @returns_fired_deferred

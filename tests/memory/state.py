@@ -399,7 +399,9 @@ class MemoryState:
             raise NoSuchMailbox("no such mailbox")
         return owner.mailboxes[name]
 
-    def make_row(self, mailbox: StoredMailbox, reader: AccountId | None = None) -> MailboxRow:
+    def make_row(
+        self, mailbox: StoredMailbox, reader: AccountId | None = None, *, sort_order: int | None = None
+    ) -> MailboxRow:
         """Return the row of a mailbox with its counts, as a reader sees it; None is the owner."""
         messages = [mailbox.show_to_reader(message, reader) for message in mailbox.messages.values()]
         deleted = [m.size for m in messages if m.flags & DELETED]
@@ -419,6 +421,7 @@ class MemoryState:
             keywords=tuple(mailbox.keywords.values()),
             subscribed=mailbox.name in self.accounts.get(mailbox.account, self.deleted_mail_owner).subscriptions,
             has_foreign_unique_ids=bool(mailbox.foreign_unique_ids),
+            sort_order=sort_order,
         )
 
     def make_tombstones(

@@ -15,15 +15,17 @@ import attrs
 
 from sora.core import address as addresses
 from sora.core.errors import AddressInvalid
+from sora.core.limits import ENVELOPE_FIELD_MAX
 from sora.core.value import value
 from sora.mail.script_facts import is_marked_as_spam
 from sora.mime import compose, references
+from sora.mime.addresses import parse_addresses
 from sora.mime.compose import write_alternative_entity
 from sora.mime.disposition import DispositionReport, write_disposition_notification
 from sora.mime.text import html_to_lines
 from sora.sieve import actions
 from sora.sieve.actions import NotifyAction, VacationAction
-from sora.sieve.message import ScriptMessage, decode_field_text, make_field, read_field_name
+from sora.sieve.message import ScriptMessage, decode_field_text, format_address, make_field, read_field_name
 from sora.sieve.replies import Mailto
 from sora.sieve.run import ScriptResult
 from sora.store.outbox import NewOutgoing, OutgoingMessage, OutgoingReason
@@ -144,13 +146,15 @@ def _first_value(message: ScriptMessage, name: str) -> str:
 
 
 def _write_common_fields(
-    *, sender: str, to: str, subject: str, submitted: str, now: datetime, host: str
+    *, sender: str, to: str, subject: str, submitted: str, now: datetime, host: str, to_name: str = ""
 ) -> list[bytes]:
     """Return the header fields that all automatic messages have."""
     return [
         compose.write_text_field("Auto-Submitted", submitted),
         compose.write_address_field("From", sender),
-        compose.write_address_field("To", to),
+        compose.write_group_field("To", [(None, [(to_name, to)])])
+        if to_name
+        else compose.write_address_field("To", to),
         compose.write_text_field("Subject", " ".join(subject[: 2 * _SUBJECT_MAX].split())[:_SUBJECT_MAX]),
         compose.write_text_field("Date", format_datetime(now)),
         compose.write_text_field("Message-ID", f"<{secrets.token_hex(16)}@{host}>"),
@@ -176,6 +180,15 @@ def _read_message_ids(message: ScriptMessage, name: str) -> Iterator[str]:
                 yield f"<{id}>"
 
 
+def _find_author_name(message: ScriptMessage, address: str) -> str:
+    """Return the name that From or Sender gives an address; empty if they have none."""
+    for field in (*message.get_raw_values("from")[:1], *message.get_raw_values("sender")[:1]):
+        for author in parse_addresses(field[:ENVELOPE_FIELD_MAX])[:1]:
+            if author[0] and format_address(author).lower() == address.lower():
+                return " ".join(decode_field_text(author[0]).split())[:_SUBJECT_MAX]
+    return ""
+
+
 def write_vacation_reply(
     wish: VacationAction, message: ScriptMessage, *, sender: str, to: str, now: datetime, host: str
 ) -> bytes:
@@ -183,7 +196,13 @@ def write_vacation_reply(
     about = _first_value(message, "subject")
     subject = wish.subject or (f"Auto: {about}" if about else "Automated reply")
     fields = _write_common_fields(
-        sender=sender, to=to, subject=subject, submitted="auto-replied (vacation)", now=now, host=host
+        sender=sender,
+        to=to,
+        subject=subject,
+        submitted="auto-replied (vacation)",
+        now=now,
+        host=host,
+        to_name=_find_author_name(message, to),
     )
     fields.append(b"X-Auto-Response-Suppress: All\r\n")
     fields += _write_thread_fields(message)

@@ -17,6 +17,7 @@ Parameters = tuple[tuple[bytes, bytes], ...]
 
 _KNOWN: Final = rb"(?i:boundary|charset|delsp|filename|format|name|size|type)(?:\*\d{0,4}\*?)?\s*+="
 _END: Final = rb"(?=\s*+(?:;|\(|\Z|%b))" % _KNOWN
+_CHARSET_AND_LANGUAGE: Final = re.compile(rb"([^']*+)'[^'\s%]*+'")
 _UNESCAPED_MAX: Final = 2_000
 """Maximum octets of a quoted value with unescaped quotes in it; file names are shorter."""
 _PARAMETER: Final = re.compile(
@@ -150,9 +151,10 @@ def find_encoded_parameters(parameters: Parameters) -> dict[bytes, tuple[bytes, 
             continue
         name, number = match[1], int(match[2] or 0)
         if match[3]:
-            if number == 0:
-                *charset, value = value.split(b"'", 2)
-                charsets.setdefault(name, charset[0] if charset else b"")
+            # Charset and language end with the second apostrophe. Otherwise apostrophes belong to the value.
+            if number == 0 and (prefix := _CHARSET_AND_LANGUAGE.match(value)):
+                charsets.setdefault(name, prefix[1])
+                value = value[prefix.end() :]
             value = unquote_to_bytes(value)
         pieces.setdefault(name, {}).setdefault(number, value)
     return {
@@ -229,6 +231,10 @@ _parse_cached_declaration: Final = lru_cache(1_000)(lambda block: parse_declarat
 
 
 def _parse_type(found: ContentDeclaration, value: bytes) -> None:
+    if value.lstrip().startswith(b"=?"):
+        # Some programs encode the whole field. Containers stay text, so that stored part numbers stay right.
+        decoded = decode.decode_words(value).strip().encode("utf-8", "replace")
+        value = value if decoded.lower().startswith((b"multipart", b"message")) or b"\n" in decoded else decoded
     head, params = split_parameters(value)
     if b"\n" in head:
         head = headers.unfold_value(head) if b"=" in head else headers.remove_folds(head)

@@ -58,6 +58,8 @@ class MimePart:
     is_message: bool = False
     """Whether the next part in the list is the message that this one contains."""
     children: int = 0
+    declared: tuple[bytes, bytes, Parameters] | None = None
+    """Type, subtype and parameters of a contained message that is not parsed, and has another type for IMAP."""
 
     @property
     def octets(self) -> int:
@@ -343,6 +345,8 @@ class _MimeScanner:
 
 def _make_opaque(part: MimePart) -> None:
     """Turn a part that is not parsed further into `application/octet-stream` (RFC 3501 7.4.2)."""
+    if not part.is_multipart:
+        part.declared = part.type, part.subtype, part.params
     part.is_multipart = part.is_message = False
     part.type, part.subtype, part.params = b"application", b"octet-stream", ()
 

@@ -71,7 +71,8 @@ def list_leaf_parts(parsed: ParsedMessage) -> list[MimePart]:
 
 def find_file_name(part: MimePart) -> str:
     """Return a part's file name, without a path and unprintable characters; empty if the part has none."""
-    for params, key in ((part.disposition_params, b"filename"), (part.params, b"name")):
+    type_params = part.params if part.declared is None else part.declared[2]
+    for params, key in ((part.disposition_params, b"filename"), (type_params, b"name")):
         value = parameters.find_parameter(params, key)
         if not value:
             continue
@@ -89,7 +90,8 @@ def find_file_name(part: MimePart) -> str:
 
 def get_media_type(part: MimePart) -> str:
     """Return the media type that the sender declares, lower-cased."""
-    return f"{part.type.decode('latin-1')}/{part.subtype.decode('latin-1')}".lower()
+    type, subtype, _ = part.declared or (part.type, part.subtype, ())
+    return f"{type.decode('latin-1')}/{subtype.decode('latin-1')}".lower()
 
 
 def is_attachment(part: MimePart) -> bool:

@@ -133,16 +133,21 @@ def read_part_texts(raw: bytes, part: MimePart, *, octets_max: int = 4 * TEXT_MA
         raw[part.body_start : min(part.end, part.body_start + octets_max)], part.encoding
     )
     given = {name.lower(): value for name, value in parameters.decode_parameters(part.params)}
-    charset = given.get(b"charset")
     subtype = part.subtype.lower()
-    if subtype == b"html":
-        if charset is None and (named := _CHARSET.search(body, 0, _CHARSET_WITHIN)) is not None:
-            charset = named[1]
-        return html_to_text(decode.decode_text(body, charset))
-    text = decode.decode_text(body, charset)
+    text = decode.decode_text(body, find_part_charset(part, body))
+    if subtype == b"html" or (subtype == b"xhtml+xml" and part.type.lower() == b"application"):
+        return html_to_text(text)
     if subtype == b"plain" and given.get(b"format", b"").lower() == b"flowed":
         text = join_flowed_lines(text, delsp=given.get(b"delsp", b"").lower() == b"yes")
     return text, ""
+
+
+def find_part_charset(part: MimePart, body: bytes) -> bytes | None:
+    """Return the charset that a part's header names, or else the one that its HTML names. `body` is decoded."""
+    charset = {name.lower(): value for name, value in parameters.decode_parameters(part.params)}.get(b"charset")
+    if charset is None and part.subtype.lower() == b"html" and (named := _CHARSET.search(body, 0, _CHARSET_WITHIN)):
+        return named[1]
+    return charset
 
 
 def is_text(part: MimePart) -> bool:

@@ -9,7 +9,7 @@ from collections.abc import Iterator, Sequence
 from email.utils import format_datetime
 from typing import Final
 
-from sora.mime import compose, decode, parameters, text
+from sora.mime import compose, decode, text
 from sora.mime.parse import MimePart
 from sora.sieve.builder import ProgramBuilder
 from sora.sieve.grammar import (
@@ -32,6 +32,7 @@ from sora.sieve.variables import MODIFIERS, make_modifier
 _FIELD_NAME: Final = re.compile(r"[!-9;-~]{1,100}")
 _CONTROL_CHARACTERS: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 """White space and line breaks are allowed, and are folded (RFC 5293 4)."""
+_EMPTY_LAST_LINE: Final = re.compile(rb"^\r?\n\Z", re.M)
 PROTECTED_FIELDS: Final = frozenset((b"received", b"auto-submitted", b"original-subject", b"original-from"))
 """Fields that scripts cannot delete: they prevent loops, or document changes (RFC 5293 6, RFC 5703 5)."""
 
@@ -136,7 +137,7 @@ def _read_part_texts(run: ScriptRun, types: Sequence[str] | None) -> Iterator[st
     """Yield the decoded texts of parts with the given types; None: all texts as displayed to a reader (RFC 5173 5)."""
     message = run.message
     for index, part in enumerate(run.get_parts()):
-        if not (text.is_text(part) if types is None else _has_type(part, types)) or not message.has_body(part):
+        if not (_is_readable(part) if types is None else _has_type(part, types)) or not message.has_body(part):
             continue
         known = message.part_texts.get((index, types is None))
         if known is None:
@@ -145,6 +146,10 @@ def _read_part_texts(run: ScriptRun, types: Sequence[str] | None) -> Iterator[st
             known = _decode_part_texts(message, index, seen=types is None)
             message.part_texts[index, types is None] = known
         yield from known
+
+
+def _is_readable(part: MimePart) -> bool:
+    return text.is_text(part) or _has_type(part, ("application/xhtml+xml",))
 
 
 def _decode_part_texts(message: ScriptMessage, index: int, *, seen: bool) -> tuple[str, ...]:
@@ -156,13 +161,15 @@ def _decode_part_texts(message: ScriptMessage, index: int, *, seen: bool) -> tup
         return _read_around_parts(message, index)
     if part.is_message:
         inner = message.parsed.parts[index + 1]
-        return (decode.decode_text(message.raw[inner.header_start : inner.body_start]),)
+        header = message.raw[inner.header_start : inner.body_start]
+        # The empty line only separates the header from the body (RFC 5322 2.1).
+        return (decode.decode_text(_EMPTY_LAST_LINE.sub(b"", header)),)
     return (_decode_part(message, part),)
 
 
 def _decode_part(message: ScriptMessage, part: MimePart) -> str:
     octets = decode.decode_transfer_encoding(message.raw[part.body_start : part.end], part.encoding)
-    return decode.decode_text(octets, parameters.find_parameter(part.params, b"charset"))
+    return decode.decode_text(octets, text.find_part_charset(part, octets))
 
 
 def _has_type(part: MimePart, types: Sequence[str]) -> bool:
@@ -201,8 +208,9 @@ def _extracttext(builder: ProgramBuilder, call: CommandCall) -> Step:
     def step(run: ScriptRun) -> None:
         part = run.get_parts()[run.part_index]
         found = ""
-        if text.is_text(part) and run.may_decode(part):
-            found = _decode_part(run.message, part)
+        if _is_readable(part) and run.may_decode(part):
+            is_html = part.subtype.lower() in (b"html", b"xhtml+xml")
+            found = text.read_part_text(run.message.raw, part) if is_html else _decode_part(run.message, part)
         run.set_variable(variable, modify(found if first is None else found[:first]))
 
     return step

@@ -182,6 +182,9 @@ def parse_mailto(uri: str) -> Mailto | None:
     cc = _parse_address_lists([text for name, text in headers if name == "cc"])
     if to is None or cc is None or not (to or cc):
         return None
+    # An address that is named twice gets one message, and stands in the header once.
+    direct = {address.lower(): address for address in to}
+    to, cc = tuple(direct.values()), tuple({one.lower(): one for one in cc if one.lower() not in direct}.values())
     return Mailto(to, cc, tuple((name, text) for name, text in headers if name not in ("to", "cc")))
 
 

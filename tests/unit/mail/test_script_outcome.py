@@ -62,6 +62,11 @@ class SenderTests(ScriptMailCase):
         for other in ("boss@example.org", "Ann <boss@example.org>", "nobody@example.org", "x@example.com"):
             self.assertEqual(self.senders(notify % other), [ANN], other)
 
+    def test_a_notification_names_each_recipient_once(self) -> None:
+        self.script('require "enotify"; notify "mailto:carl@example.net?cc=Carl@example.net,zoe@example.net";')
+        read = letter(self.deliver()[0])
+        self.assertEqual((read["to"], read["cc"]), ("carl@example.net", "zoe@example.net"))
+
     def test_so_has_an_automatic_answer(self) -> None:
         self.account("boss@example.org")
         answer = 'require ["vacation", "vacation-seconds"]; vacation :seconds 0 :from "%s" "Away";'
@@ -108,7 +113,7 @@ class NotificationTests(ScriptMailCase):
         told = self.deliver()
         self.assertEqual([one.recipient for one in told], [f"{name}@example.com" for name in "abcd"])
         self.assertEqual(letter(told[0])["to"], "a@example.com, b@example.com, c@example.com")
-        self.assertEqual(letter(told[0])["cc"], "d@example.com, a@example.com")
+        self.assertEqual(letter(told[0])["cc"], "d@example.com")
 
     def test_the_same_is_not_told_twice(self) -> None:
         self.script(
@@ -148,6 +153,13 @@ class AnswerTests(ScriptMailCase):
             self.assertTrue(self.is_answered(MAIL.replace(b"To: a@example.org", line)), line)
         self.account("colleague@example.org")
         self.assertFalse(self.is_answered(MAIL.replace(b"To: a@", b"To: colleague@")))
+
+    def test_the_reply_names_the_author_only_if_it_goes_to_the_address_in_from(self) -> None:
+        raw = b"From: =?utf-8?Q?M=C3=BCller=2C_Zoe?= <zoe@example.net>\r\nTo: a@example.org\r\n\r\n"
+        for sender, name in (("zoe@example.net", "Müller, Zoe"), ("carl@example.net", "")):
+            [reply] = self.deliver(raw, sender=sender)
+            [to] = letter(reply)["to"].addresses
+            self.assertEqual((to.display_name, to.addr_spec), (name, sender))
 
     def test_mail_from_the_account_itself_is_not(self) -> None:
         self.assertFalse(self.is_answered(MAIL, sender="alias+x@example.org"))

@@ -57,6 +57,24 @@ class Written(unittest.SynchronousTestCase):
     def test_a_missing_quote_at_the_end_costs_nothing(self) -> None:
         self.assertEqual(parameters.split_parameters(b'text/plain; charset="utf-8')[1], ((b"charset", b"utf-8"),))
 
+    def test_apostrophes_without_charset_and_language_belong_to_the_name(self) -> None:
+        for value, name in {
+            b'a/b; name*0*="Ann\'s plan"; name*1*=.pdf': b"Ann's plan.pdf",
+            b"a/b; name*=Ann's%20and%20Bob's.pdf": b"Ann's and Bob's.pdf",
+            b"a/b; name*=utf-8'en'Ann's.pdf": b"Ann's.pdf",
+        }.items():
+            self.assertEqual(parameters.find_parameter(parameters.split_parameters(value)[1], b"name"), name, value)
+
+    def test_a_content_type_that_is_one_encoded_word_is_decoded_unless_it_is_a_container(self) -> None:
+        picture, container = (
+            parameters.parse_declaration_block(b"Content-Type: =?utf-8?Q?%b?=\r\n" % word)
+            for word in (b"image/png=3B_name=3D=22=C3=BC.png=22", b"multipart/mixed=3B_boundary=3Db")
+        )
+        self.assertEqual(
+            (picture.type, picture.subtype, picture.params), (b"image", b"png", ((b"name", "ü.png".encode()),))
+        )
+        self.assertIsNone(container.type)
+
     def test_continuations_are_joined_in_any_order(self) -> None:
         _, found = parameters.split_parameters(
             b"a/b; filename*2=c.pdf; FILENAME*0*=utf-8''a%20; x=y; filename*1*=b%C3%BC"

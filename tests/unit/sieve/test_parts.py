@@ -71,3 +71,22 @@ class BodyTests(ScriptTests):
         test = 'body :contains "fence"'
         self.assertFalse(self.holds(f"anyof({', '.join([test] * 200)})", b"Subject: x\r\n\r\n" + b"x" * 200_000))
         self.assertTrue(self.holds(f'anyof({test}, body :contains "z")', b"Subject: x\r\n\r\n" + b"x" * 200_000 + b"z"))
+
+    def test_the_header_of_an_attached_message_has_no_empty_line(self) -> None:
+        for end in (b"\r\n", b"\n"):
+            raw = b"Content-Type: message/rfc822\n\nX-Ticket: 41\n\nText\n".replace(b"\n", end)
+            self.assertTrue(self.holds(f'body :content "message/rfc822" :matches "X-Ticket: 41{"?" * len(end)}"', raw))
+
+    def test_xhtml_is_searched_as_text_without_its_tags(self) -> None:
+        raw = b"Content-Type: application/xhtml+xml\r\n\r\n<p>Two <b>words</b></p>"
+        self.assertEqual([self.holds(f'body :contains "{key}"', raw) for key in ("Two words", "<b>")], [True, False])
+
+
+class ExtractedTextTests(ScriptTests):
+    """`extracttext` (RFC 5703 7)."""
+
+    requires = "extracttext foreverypart variables fileinto"
+
+    def test_html_is_extracted_without_its_tags(self) -> None:
+        raw = b"Content-Type: text/html\r\n\r\n<meta charset=koi8-r><b>\xe4\xc1</b>"
+        self.assertEqual(self.mailboxes('foreverypart { extracttext :first 2 "t"; fileinto "${t}"; }', raw), ["Да"])
