@@ -117,7 +117,7 @@ class WritingTests(WebmailTests):
                     user.wait("document.querySelector('textarea.text')")
                 sent = self.send(user)
                 self.assertEqual(list_pictures(sent), [b"behind", b"between"])
-                self.assertRegex(sent.get_body().get_content(), "(?s)The ceiling.*From my phone")
+                self.assertRegex(sent.get_body(("html", "plain")).get_content(), "(?s)The ceiling.*From my phone")
                 wait_for_keyword(user, "$forwarded")
             user.browser.said.clear()
 
@@ -139,7 +139,7 @@ class WritingTests(WebmailTests):
             self.assertEqual(
                 (sent["To"], list_pictures(sent)), ("dele@example.net, eva@example.com", [b"copied", b"data"])
             )
-            self.assertRegex(sent.get_body().get_content(), '<div dir="rtl">.*<td colspan="2" style="[^"]*border')
+            self.assertRegex(sent.get_body(("html", "plain")).get_content(), '<div dir="rtl">.*<td colspan="2" style="[^"]*border')
 
         await self.visit(visit)
 
@@ -175,7 +175,7 @@ class WritingTests(WebmailTests):
             user.click("Continue writing")
             user.wait("document.activeElement.matches('.text')")
             user.browser.write(", at ten.")
-            self.assertIn("Yes, at ten.", self.send(user).get_body().get_content())
+            self.assertIn("Yes, at ten.", self.send(user).get_body(("html", "plain")).get_content())
             wait_for_keyword(user, "$answered")
 
         await self.visit(visit)
