@@ -38,6 +38,7 @@ class SeveralTabsTests(WebmailTests):
             user.browser.run("window.other = 1")
             user.wait_for_text("Saved")
             first = user.browser.open_tab()
+            user.browser.look(1_280, 800)
             user.browser.go(user.url)
             user.click(ANNA)
             user.click("Sign out")

@@ -105,7 +105,7 @@ async def _check_uploads(caller: AdministrationCaller) -> tuple[Status, str]:
 async def _check_relay(caller: AdministrationCaller) -> tuple[Status, str]:
     outbox = caller.services.store.outbox
     found = await outbox.count_backlog()
-    detail = f"{found.pending + found.processing} messages wait, {found.failed} were given up"
+    detail = f"messages waiting: {found.pending + found.processing}, given up: {found.failed}"
     for destination in await outbox.list_destinations(1):
         if destination.name == RELAY_DESTINATION:
             return Status.DEGRADED, f"{detail}; the relay cannot be reached: {destination.error}"

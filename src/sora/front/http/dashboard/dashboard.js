@@ -27,11 +27,14 @@ async function showHealth() {
   const troubled = answer.parts.filter((part) => part.status !== "healthy").map((part) => part.name);
   write("version", `${answer.hostname}, version ${answer.version}`);
   document.title = `${troubled.length ? "⚠ " : ""}${answer.hostname} – sora`;
-  const summary = troubled.length ? `Needs attention: ${troubled.join(", ")}.` : "Everything works.";
+  // The server may be saved by other means, so this is no fault; but the page must not suggest that it is saved.
+  const isUnsaved = (part) => part.name === "backups" && part.detail.startsWith("none was made");
+  const calm = answer.parts.some(isUnsaved) ? "The server works, but sora knows of no backup." : "Everything works.";
+  const summary = troubled.length ? `Needs attention: ${troubled.join(", ")}.` : calm;
   write("health-message", summary, troubled.length > 0);
   find("health").replaceChildren(
     ...answer.parts.map((part) => {
-      const tile = make("li", "", { class: part.status });
+      const tile = make("li", "", { class: isUnsaved(part) ? "unknown" : part.status });
       const state = { healthy: "", degraded: ": needs attention", unreachable: ": does not work" }[part.status];
       tile.append(make("strong", part.name + state), part.detail);
       return tile;
