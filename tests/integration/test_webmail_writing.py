@@ -139,7 +139,9 @@ class WritingTests(WebmailTests):
             self.assertEqual(
                 (sent["To"], list_pictures(sent)), ("dele@example.net, eva@example.com", [b"copied", b"data"])
             )
-            self.assertRegex(sent.get_body(("html", "plain")).get_content(), '<div dir="rtl">.*<td colspan="2" style="[^"]*border')
+            self.assertRegex(
+                sent.get_body(("html", "plain")).get_content(), '<div dir="rtl">.*<td colspan="2" style="[^"]*border'
+            )
 
         await self.visit(visit)
 

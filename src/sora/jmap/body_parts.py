@@ -282,13 +282,28 @@ def decode_part(raw: bytes, part: MimePart) -> bytes:
     return data if part.is_message or part.is_multipart else decode.decode_transfer_encoding(data, part.encoding)
 
 
+def _is_charset_wrong(data: bytes, charset: bytes | None) -> bool:
+    """Tell whether a text had to be guessed: its charset is unknown, or it is not the UTF-8 that it claims to be."""
+    if not charset:
+        return False
+    codec = decode.find_codec(charset)
+    if codec == "utf-8":
+        try:
+            data.decode()
+        except UnicodeDecodeError:
+            return True
+    return codec is None and charset.lower() not in (b"us-ascii", b"ascii")
+
+
 def read_body_value(raw: bytes, part: MimePart, octets_max: int) -> dict[str, Any]:
     """Return an EmailBodyValue: the text of a part, cut to so many octets in UTF-8 unless that is 0."""
     charset = parameters.find_parameter(part.params, b"charset")
     data = decode_part(raw, part)
     text = decode.decode_text(data, charset).replace("\r\n", "\n").replace("\0", "")
-    has_problem = part.encoding.lower() not in decode.KNOWN_ENCODINGS or (
-        "\ufffd" in text and b"\xef\xbf\xbd" not in data
+    has_problem = (
+        part.encoding.lower() not in decode.KNOWN_ENCODINGS
+        or ("\ufffd" in text and b"\xef\xbf\xbd" not in data)
+        or _is_charset_wrong(data, charset)
     )
     octets = text.encode("utf-8", "replace")
     is_cut = 0 < octets_max < len(octets)

@@ -135,7 +135,7 @@ def _show_groups(value: bytes) -> list[dict[str, Any]]:
 
 
 def _show_message_ids(value: bytes) -> list[str] | None:
-    return list(references.parse_message_ids(value.replace(b"\r\n", b"\n"))) or None
+    return list(filter(None, references.parse_message_ids(value.replace(b"\r\n", b"\n"), needs_domain=False))) or None
 
 
 def _show_date(value: bytes) -> str | None:

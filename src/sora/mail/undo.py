@@ -20,11 +20,6 @@ class UndoSteps:
         """Remember the call that undoes the step which has just succeeded."""
         self._steps.append(partial(step, *arguments, **named))
 
-    def adopt(self, other: "UndoSteps") -> None:
-        """Take over the steps of a finished change that is part of this one."""
-        self._steps += other._steps
-        other._steps = []
-
     async def undo_all(self) -> None:
         """Run the steps, the latest first. Raises `CommitUnknown` if one fails: a refusal would be untrue then."""
         while self._steps:

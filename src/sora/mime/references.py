@@ -32,8 +32,11 @@ def unfold_message_ids(value: bytes) -> bytes:
     return _ID.sub(lambda match: b"".join(match[0].split()), value)
 
 
-def parse_message_ids(value: bytes | None) -> tuple[str, ...]:
-    """Return the valid message ids of a field, without angle brackets and unnecessary quotes."""
+def parse_message_ids(value: bytes | None, *, needs_domain: bool = True) -> tuple[str, ...]:
+    """Return the message ids of a field, without angle brackets and unnecessary quotes.
+
+    Ticket systems write ids without a domain. They are invalid, but a reply must repeat them.
+    """
     if not value:
         return ()
     if b"=?" in value or b"=\n" in value:
@@ -42,7 +45,7 @@ def parse_message_ids(value: bytes | None) -> tuple[str, ...]:
         ids = _ID.findall(value)
     else:
         ids = [match[1] for match in islice(_ID.finditer(value), REFERENCES_MAX)]
-    return tuple([_normalize_message_id(text) for text in ids if b"@" in text])
+    return tuple([_normalize_message_id(text) for text in ids if b"@" in text or not needs_domain])
 
 
 def _normalize_message_id(text: bytes) -> str:

@@ -69,6 +69,10 @@ class HeaderWritingTests(WritingTestCase):
             self.set(destroy=[id, reply["id"]])
         self.assertIn("In-Reply-To: <grüße@a>".encode(), self.raw(inReplyTo=["grüße@a"]))
 
+    def test_a_message_id_without_a_domain_is_shown_so_that_replies_repeat_it(self) -> None:
+        ids = ["3a53c9f2-1a8e", "1@example.org"]
+        self.assertEqual(self.email(self.draft(references=ids)["id"], "references")["references"], ids)
+
     def test_a_long_raw_field_is_folded_or_refused(self) -> None:
         raw = self.raw(**{"header:X-A": " word" * 500})
         self.assertLessEqual(max(map(len, raw.split(b"\r\n"))), 998)
@@ -95,6 +99,18 @@ class PartWritingTests(WritingTestCase):
         self.assertEqual((made.get_content_type(), made.get_param("protocol")), ("multipart/signed", "a/b"))
         self.assertEqual((calendar.get_param("method"), calendar.get_param("charset")), ("REPLY", "utf-8"))
         self.assertEqual((file.get_param("format"), file.get_content()), ("flowed", "П"))
+
+    def test_a_text_whose_charset_is_unknown_or_untrue_has_an_encoding_problem(self) -> None:
+        for charset, data, has_problem in (
+            ("x-unknown", b"a", True),
+            ("utf-8", b"Gr\xfc\xdfe", True),
+            ("utf-8", "Grüße".encode(), False),
+            ("iso-8859-1", b"Gr\xfc\xdfe", False),
+            ("us-ascii", b"a", False),
+        ):
+            made = self.draft(textBody=[{"blobId": self.blob(data), "charset": charset}])
+            [value] = self.email(made["id"], fetchTextBodyValues=True)["bodyValues"].values()
+            self.assertIs(value["isEncodingProblem"], has_problem, charset)
 
     def test_a_field_that_is_described_twice_is_refused(self) -> None:
         for part in (
