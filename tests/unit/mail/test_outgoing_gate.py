@@ -72,6 +72,19 @@ class QueuedMailTests(RelayTestCase):
         self.clock.pump([60.0] * 66)
         self.assertEqual(len(self.carrier.letters), 2)
 
+    def test_retry_in_a_later_hour_is_not_counted_again(self) -> None:
+        self.restart(rate_limit=1, retry_backoff=(4_000.0,), max_age=86_400.0)
+        self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
+        self.send(OutgoingReason.SUBMISSION)
+        self.carrier.answer = lambda _: succeed(CarrierAccepted("relay"))
+        self.clock.pump([60.0] * 70)
+        self.assertEqual((self.queue(), self.send(OutgoingReason.VACATION)), ([], [OWN]))
+
+    def test_report_leaves_only_without_an_envelope_sender(self) -> None:
+        report = b"From: postmaster@mx.example.org\r\n\r\n"
+        self.assertEqual(self.send(OutgoingReason.REPORT, report), [])
+        self.assertEqual(self.send(OutgoingReason.REPORT, report, sender=""), [report])
+
     def test_only_own_mail_gets_a_ticket(self) -> None:
         self.restart(issues_tickets=True)
         self.assertEqual(self.send(OutgoingReason.REDIRECT), [OWN])

@@ -117,6 +117,16 @@ class MilterTests(AskedCase):
         self.assertEqual(self.refusal(show(f"From: {ANN}", to=(ZOE,) * 2)), "451 4.7.1")
         self.assertEqual(self.answers(show(f"From: {ANN}")), signed_for("example.org"))
 
+    def test_mail_from_outside_has_no_limit_of_recipients(self) -> None:
+        self.assertEqual(self.answers(show("From: boss@example.edu", login="", to=(ANN,) * 9)), PASSED)
+
+    def test_stopping_server_waits_for_a_message_that_has_begun(self) -> None:
+        protocol, _ = self.connect()
+        protocol.dataReceived(OFFER + packet(b"M", "<>"))
+        self.assertFalse(protocol.is_idle)
+        protocol.dataReceived(packet(b"A"))
+        self.assertTrue(protocol.is_idle)
+
     def test_message_is_deferred_without_the_database(self) -> None:
         self.patch(self.store.accounts, "find_recipients", lambda _: fail(DatabaseUnavailable("away")))
         self.assertEqual(self.refusal(show(f"From: {ANN}")), "451 4.3.0")
