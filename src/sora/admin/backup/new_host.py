@@ -5,14 +5,15 @@ import re
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import attrs
 
 from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
+from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.quickstart import host, spam_filter, unit
-from sora.admin.quickstart.files import TextFile, keep_copy
+from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
 from sora.admin.quickstart.plan import UNIT_FOLDER
 from sora.admin.quickstart.run import set_up_restored_host
 from sora.admin.quickstart.site import parse_domain
@@ -21,6 +22,7 @@ from sora.core.config.load import SecretRequirement, parse_configuration
 from sora.core.config.location import HOST_FILE, has_state
 from sora.core.config.model import Configuration
 from sora.disk.root_access import FileOwner, write_file_safely
+from sora.service.storage import Closers
 
 ENVIRONMENT_FILE: Final = SETTINGS_FOLDER / "environment"
 _DOMAINS_SETTING: Final = re.compile(r"^virtual_mailbox_domains\s*=(.*(?:\n[ \t].*)*)", re.MULTILINE)
@@ -109,6 +111,8 @@ class NewHost:
         for path, data in keys.items():
             write_file_safely(path, data, 0o640, host.find_owner("root", spam_filter.GROUP))
         set_up_restored_host(HOST_FILE, self.domains, wants_spam_filter=bool(keys))
+        if host.has_systemd():
+            host.run_program("systemctl", "start", "--no-block", unit.BACKUP_SERVICE)
 
     def _start_server_alone(self) -> None:
         programs = Path(sys.executable).parent
@@ -121,6 +125,24 @@ class NewHost:
             return
         host.run_program("systemctl", "daemon-reload")
         host.start_service("sora", again=True)
+
+
+async def prepare_nightly_backups(configuration: Configuration, reactor: Any, closers: Closers) -> None:
+    """Make quickstart's directory ready for further backups of the restored database.
+
+    That database remembers backups in the directory, so an empty one would be taken for a disk that is not mounted.
+    """
+    place = str(unit.BACKUPS)
+    if configuration.backup.place not in (None, place):
+        return
+    host.give_backups_to_server(unit.BACKUPS)
+    try:
+        await open_place(configuration, place, reactor, closers).open(create=True)
+    except BackupFailed:
+        # Quickstart has made a backup of the empty host, with a key of its own.
+        print_text(f"what was there is kept in {unit.BACKUPS.rename(find_unused_name(unit.BACKUPS))}")
+        host.give_backups_to_server(unit.BACKUPS)
+        await open_place(configuration, place, reactor, closers).open(create=True)
 
 
 def plan_new_host(saved: HostFiles) -> NewHost:

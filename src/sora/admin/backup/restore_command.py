@@ -309,7 +309,7 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
     os.umask(0o022)
 
     async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
-        from sora.admin.backup.new_host import plan_new_host
+        from sora.admin.backup.new_host import plan_new_host, prepare_nightly_backups
         from sora.admin.backup.repository import BackupFailed
 
         chosen = await backups.choose()
@@ -320,8 +320,10 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
             print_text(line, err=request.as_json)
         if asks and not click.confirm(f"Restore backup {chosen.source.backup.name}?", default=True):
             raise BackupFailed("nothing was changed")
-        run = backups.make_run(chosen, planned.install_files())
+        configuration = planned.install_files()
+        run = backups.make_run(chosen, configuration)
         result = await run.restore_everything(backups.closers, replace=replace, may_survive=True)
+        await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
         return chosen.source.backup, result, planned
 
     try:

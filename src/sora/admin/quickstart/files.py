@@ -54,10 +54,15 @@ class TextFile:
         return kept
 
 
+def find_unused_name(path: Path) -> Path:
+    """Return a path beside a file or folder under which it can be kept."""
+    names = (path.with_name(f"{path.name}.old{number or ''}") for number in count())
+    return next(name for name in names if not os.path.lexists(name))
+
+
 def keep_copy(path: Path) -> Path:
     """Copy a file to an unused name beside it, and return that path."""
-    names = (path.with_name(f"{path.name}.old{number or ''}") for number in count())
-    kept = next(name for name in names if not os.path.lexists(name))
+    kept = find_unused_name(path)
     data, status = read_file_safely(path, _FILE_MAX)
     write_file_safely(kept, data, stat.S_IMODE(status.st_mode))
     return kept

@@ -5,13 +5,18 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
+from sora import aio
 from sora.admin.backup import host_files, new_host
 from sora.admin.backup.host_files import HostFiles, collect_host_files
 from sora.admin.backup.new_host import plan_new_host
-from sora.admin.backup.repository import BackupFailed
-from sora.admin.quickstart import spam_filter
-from sora.core.config.load import load_configuration
+from sora.admin.backup.repository import BackupFailed, BackupRepository
+from sora.admin.quickstart import host, spam_filter, unit
+from sora.core.config.load import load_configuration, parse_configuration
 from sora.core.config.location import HOST_FILE
+from sora.core.config.model import Configuration
+from sora.core.config.secret import Secret, decode_key
+from tests.inline_threads import InlineThreads
+from tests.memory.store import MemoryObjects
 
 POSTFIX = '[servers.lmtp]\naddr = "unix:/var/spool/postfix/sora/lmtp"\n'
 STATE = '[embedded]\nstate = "/var/lib/sora"\n'
@@ -57,6 +62,24 @@ class HostFileTests(unittest.SynchronousTestCase):
         os.mkfifo(self.folder / "dkim/a.example.sora.key")
         [problem] = self.collect(POSTFIX).problems
         self.assertIn("a.example.sora.key is not in the backup", problem)
+
+    def test_new_host_keeps_backups_with_another_key_aside(self) -> None:
+        stores, clock = {}, InlineThreads()
+        place = self.folder / "backups"
+
+        def open_place(configuration: Configuration, *_: object) -> BackupRepository:
+            store = stores.setdefault(place.stat().st_ino, MemoryObjects(clock))
+            return BackupRepository(store, clock, key=decode_key(configuration.backup.key or Secret("")))
+
+        self.patch(unit, "BACKUPS", place)
+        self.patch(host, "give_backups_to_server", lambda path: path.mkdir(exist_ok=True))
+        self.patch(new_host, "open_place", open_place)
+        self.patch(new_host, "print_text", lambda _: None)
+        for key, count in (("07", 1), ("07", 1), ("08", 2)):
+            configuration = parse_configuration(f'[backup]\nkey = "{key * 32}"')
+            self.successResultOf(aio.start(new_host.prepare_nightly_backups(configuration, clock, [])))
+            self.assertEqual([list(store.objects) for store in stores.values()], [["format"]] * count)
+        self.assertTrue((self.folder / "backups.old").is_dir())
 
     def test_backup_cannot_place_files_elsewhere(self) -> None:
         saved = HostFiles(HOST_FILE, {HOST_FILE: b"", Path("/etc/cron.d/x"): b"", Path("/etc/postfix/master.cf"): b""})
