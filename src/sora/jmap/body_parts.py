@@ -1,5 +1,6 @@
 """The parts of a message as JMAP shows them, and which of them are text to read or files to save (RFC 8621 4.1.4)."""
 
+import re
 from collections.abc import Iterable, Iterator, Sequence
 from functools import lru_cache
 from typing import Any, Final
@@ -12,6 +13,7 @@ from sora.mime import decode, parameters
 from sora.mime.envelope import parse_list
 from sora.mime.parse import MimePart, ParsedMessage
 from sora.mime.shown_message import find_file_name, get_media_type
+from sora.mime.text import find_part_charset
 
 BODY_PROPERTIES: Final = frozenset(
     (
@@ -22,6 +24,7 @@ BODY_PROPERTIES: Final = frozenset(
 _INLINE_MEDIA: Final = ("image/", "audio/", "video/")
 _REMEMBERED_MAX: Final = 2_000
 """Octets of a structure up to which the parsed result is cached."""
+_STORED_CHARSET: Final = re.compile(rb'"charset" "(?!us-ascii")([^"]{1,100})"', re.I)
 _TEXTS: Final = ("text/plain", "text/html")
 
 
@@ -53,8 +56,11 @@ class SortedParts:
 
     @property
     def has_attachment(self) -> bool:
-        """Whether there is a file to save: nothing inline, and no picture that the text shows."""
-        return any(part.disposition != "inline" and not (part.is_media and part.cid) for part in self.attachments)
+        """Whether there is a file to save. Without a disposition, a picture with an id is one that the text shows."""
+        return any(
+            part.disposition != "inline" if part.disposition else not (part.is_media and part.cid)
+            for part in self.attachments
+        )
 
 
 def build_tree(parsed: ParsedMessage) -> BodyNode:
@@ -212,6 +218,12 @@ def has_attachment(structure: bytes) -> bool:
     return _has_attachment(structure)
 
 
+def find_stored_charset(structure: bytes) -> bytes | None:
+    """Return the charset of a message's text from its stored BODYSTRUCTURE, which says US-ASCII for a missing one."""
+    found = _STORED_CHARSET.search(structure)
+    return None if found is None else found[1]
+
+
 @attrs.frozen
 class PartWriter:
     """Writes parts as EmailBodyPart objects."""
@@ -297,8 +309,8 @@ def _is_charset_wrong(data: bytes, charset: bytes | None) -> bool:
 
 def read_body_value(raw: bytes, part: MimePart, octets_max: int) -> dict[str, Any]:
     """Return an EmailBodyValue: the text of a part, cut to so many octets in UTF-8 unless that is 0."""
-    charset = parameters.find_parameter(part.params, b"charset")
     data = decode_part(raw, part)
+    charset = find_part_charset(part, data)
     text = decode.decode_text(data, charset).replace("\r\n", "\n").replace("\0", "")
     has_problem = (
         part.encoding.lower() not in decode.KNOWN_ENCODINGS

@@ -108,9 +108,9 @@ def _read_headers(names: Sequence[str], argument: str) -> tuple[HeaderProperty, 
     return tuple(found)
 
 
-def show_header(block: bytes, selection: EmailSelection) -> dict[str, Any]:
-    """Return the properties that come from a message's header."""
-    found = show_header_properties(block, selection.header)
+def show_header(block: bytes, selection: EmailSelection, otherwise: bytes | None = None) -> dict[str, Any]:
+    """Return the properties that come from a header. `otherwise` is the charset of octets that are not UTF-8."""
+    found = show_header_properties(block, selection.header, otherwise)
     if selection.has_all_headers:
         found["headers"] = [{"name": name, "value": show_raw(value)} for name, value in split_header(block)]
     return found
@@ -157,5 +157,5 @@ def show_parsed(raw: bytes, selection: EmailSelection, blob_id: str) -> dict[str
         "preview": text.extract_texts(raw, parsed, text_max=10_000)[1],
     }
     found = {name: value for name, value in known.items() if name in selection.metadata}
-    found |= show_header(raw[: parsed.parts[0].body_start], selection)
+    found |= show_header(raw[: parsed.parts[0].body_start], selection, text.find_charset(parsed, 0))
     return found | (show_body(raw, selection, blob_id) if selection.body else {})

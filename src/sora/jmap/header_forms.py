@@ -3,6 +3,7 @@
 import re
 import unicodedata
 from collections.abc import Callable, Sequence
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -94,16 +95,18 @@ def show_raw(value: bytes) -> str:
     return value.decode("utf-8", "replace").replace("\0", "")
 
 
-def _show_text(value: bytes) -> str:
-    text = decode.decode_words(value.replace(b"\r\n", b"\n").strip())
+def _show_text(value: bytes, otherwise: bytes | None) -> str:
+    text = decode.decode_words(value.replace(b"\r\n", b"\n").strip(), otherwise=otherwise)
     return unicodedata.normalize("NFC", text.replace("\0", "").replace("\r", "").replace("\n", ""))
 
 
-def _show_address(name: bytes | None, local: bytes | None, host: bytes | None) -> dict[str, Any]:
+def _show_address(
+    name: bytes | None, local: bytes | None, host: bytes | None, otherwise: bytes | None
+) -> dict[str, Any]:
     address = decode.decode_text(local or b"")
     if host:
         address += "@" + decode.decode_text(host)
-    shown = decode.decode_words(name).strip() if name else ""
+    shown = decode.decode_words(name, otherwise=otherwise).strip() if name else ""
     return {"name": shown or None, "email": address}
 
 
@@ -111,26 +114,26 @@ def _read_addresses(value: bytes) -> list[tuple[bytes | None, bytes | None, byte
     return parse_addresses(value.replace(b"\r\n", b"\n").strip())
 
 
-def _show_addresses(value: bytes) -> list[dict[str, Any]]:
+def _show_addresses(value: bytes, otherwise: bytes | None) -> list[dict[str, Any]]:
     return [
-        _show_address(name, local, host)
+        _show_address(name, local, host, otherwise)
         for name, _, local, host in _read_addresses(value)
         if local is not None and host is not None
     ]
 
 
-def _show_groups(value: bytes) -> list[dict[str, Any]]:
+def _show_groups(value: bytes, otherwise: bytes | None) -> list[dict[str, Any]]:
     groups: list[dict[str, Any]] = []
     is_inside = False
     for name, _, local, host in _read_addresses(value):
         if host is None:
             is_inside = local is not None
             if is_inside:
-                groups.append({"name": decode.decode_words(local or b"") or None, "addresses": []})
+                groups.append({"name": decode.decode_words(local or b"", otherwise=otherwise) or None, "addresses": []})
             continue
         if not is_inside and (not groups or groups[-1]["name"] is not None):
             groups.append({"name": None, "addresses": []})
-        groups[-1]["addresses"].append(_show_address(name, local, host))
+        groups[-1]["addresses"].append(_show_address(name, local, host, otherwise))
     return groups
 
 
@@ -152,26 +155,35 @@ def _show_urls(value: bytes) -> list[str] | None:
     ] or None
 
 
+_DECODED_FORMS: Final = {"Text": _show_text, "Addresses": _show_addresses, "GroupedAddresses": _show_groups}
+"""The forms with text for people, which may be in the charset of the message."""
 _FORMS: Final[dict[str, Callable[[bytes], Any]]] = {
     "Raw": show_raw,
-    "Text": _show_text,
-    "Addresses": _show_addresses,
-    "GroupedAddresses": _show_groups,
     "MessageIds": _show_message_ids,
     "Date": _show_date,
     "URLs": _show_urls,
 }
 
 
-def show_header_properties(block: bytes, properties: Sequence[HeaderProperty]) -> dict[str, Any]:
-    """Return the properties that come from a header block; a field that is not there is null, or an empty list."""
+def show_header_properties(
+    block: bytes, properties: Sequence[HeaderProperty], otherwise: bytes | None = None
+) -> dict[str, Any]:
+    """Return the properties that come from a header block; a field that is not there is null, or an empty list.
+
+    `otherwise` is the charset of octets that are not UTF-8.
+    """
     values: dict[bytes, list[bytes]] = {property.field: [] for property in properties}
     for octets in headers.find_raw_fields(block, tuple(values)) if values else ():
         name, _, value = octets.partition(b":")
         values[name.strip(b" \t").lower()].append(value.removesuffix(b"\r\n").removesuffix(b"\n"))
     found: dict[str, Any] = {}
     for property in properties:
-        show, given = _FORMS[property.form], values[property.field]
+        show: Callable[[bytes], Any]
+        given = values[property.field]
+        if property.form in _DECODED_FORMS:
+            show = partial(_DECODED_FORMS[property.form], otherwise=otherwise)
+        else:
+            show = _FORMS[property.form]
         if property.is_all:
             found[property.name] = [show(value) for value in given]
         else:

@@ -21,7 +21,7 @@ from sora.jmap.arguments import (
     read_unsigned,
     write_moment,
 )
-from sora.jmap.body_parts import has_attachment
+from sora.jmap.body_parts import find_stored_charset, has_attachment
 from sora.jmap.email_properties import EmailSelection, select_properties, show_body, show_header
 from sora.jmap.errors import MethodError
 from sora.jmap.json_text import measure_json
@@ -35,7 +35,7 @@ _SHOWN_MAX: Final = 8_192
 """Octets of a header whose properties are remembered."""
 _SHOWN_SIZE_MAX: Final = 16 * 1_048_576
 """Estimated octets of all remembered properties."""
-_shown_headers: Final = BoundedCache[tuple[bytes, EmailSelection], tuple[dict[str, Any], int, int]](
+_shown_headers: Final = BoundedCache[tuple[bytes, EmailSelection, bytes | None], tuple[dict[str, Any], int, int]](
     _SHOWN_SIZE_MAX, lambda kept: kept[2]
 )
 """Properties with their size in an answer and in memory. Webmails request the same page every few seconds."""
@@ -160,6 +160,7 @@ class _MailboxDetails:
             return
         present: list[int] = []
         without_header: list[int] = []
+        beyond_ascii: dict[int, bytes] = {}
         async for page in self._services.reader.read_columns(self._mailbox, sorted(self._shown), want):
             present += page.uids
             for index, uid in enumerate(page.uids):
@@ -172,26 +173,39 @@ class _MailboxDetails:
                 block = page.headers[index] if needs_header else b""
                 if block is None:
                     without_header.append(uid)
+                elif not block.isascii():
+                    beyond_ascii[uid] = block
                 elif needs_header:
-                    email |= await self._show_header(block)
+                    email |= await self._show_header(block, None)
         self._keep_only(present)
         async for uid, raw in read_messages(self._context, self._mailbox, without_header):
-            self._shown[uid] |= await self._show_header(_cut_header(raw))
+            await self._add_headers({uid: _cut_header(raw)})
+        if beyond_ascii:
+            await self._add_headers(beyond_ascii)
 
-    async def _show_header(self, block: bytes) -> dict[str, Any]:
+    async def _add_headers(self, blocks: dict[int, bytes]) -> None:
+        """Add the fields of headers, by UID, that may be written in the charset of their message's text."""
+        async for page in self._services.reader.read_columns(self._mailbox, sorted(blocks), FetchWant.STRUCTURE):
+            for uid, structure in zip(page.uids, page.structures, strict=True):
+                await self._context.budget.pause()
+                self._shown[uid] |= await self._show_header(blocks.pop(uid), find_stored_charset(structure))
+        for uid in blocks:
+            del self._shown[uid]
+
+    async def _show_header(self, block: bytes, charset: bytes | None) -> dict[str, Any]:
         """Return the requested header fields. Long headers are parsed in the background."""
         budget, selection = self._context.budget, self._selection
         await budget.spend_reading(len(block))
         if len(block) * self._passes > _SHOWN_MAX:
-            return dict(await self._context.show_content(show_header, block, selection, passes=self._passes))
-        kept = _shown_headers.get((block, selection))
+            return dict(await self._context.show_content(show_header, block, selection, charset, passes=self._passes))
+        kept = _shown_headers.get((block, selection, charset))
         if kept is None:
-            shown = show_header(block, selection)
+            shown = show_header(block, selection, charset)
             size = measure_json(shown, _SHOWN_SIZE_MAX)
             # The key keeps the block and the selection alive.
             key_size = len(block) + sum(300 + 2 * len(one.name) for one in (*selection.header, *selection.part_header))
             kept = shown, size, key_size + 3 * size
-            _shown_headers.put((block, selection), kept)
+            _shown_headers.put((block, selection, charset), kept)
         budget.answer.spend(kept[1])
         return kept[0]
 
