@@ -78,6 +78,9 @@ class CostlyAccount(JmapTestCase):
             self.successResultOf(self.store.messages.copy(row.id, uids, row.id))
         self.values = self._make_values(email, boxes)
         self.emails()
+        # Searching the store in memory stands for work of the database.
+        for name in ("search", "search_many"):
+            self.patch(self.store.messages, name, partial(self._exclude_time, getattr(self.store.messages, name)))
         self.make_responder()
 
     def _make_values(self, email: dict[str, str], boxes: list[str]) -> dict[str, list[Any]]:
@@ -163,16 +166,14 @@ class CostlyAccount(JmapTestCase):
 
     def _run_apart(self, function: Callable[..., Any], /, *arguments: Any) -> "Deferred[Any]":
         """Run a function as a parsing process does: its time is not the worker's."""
+        return aio.sleep(self.clock, 0).addCallback(lambda _: self._exclude_time(function, *arguments))
 
-        async def run() -> Any:
-            await aio.sleep(self.clock, 0)
-            began = time.thread_time()
-            try:
-                return function(*arguments)
-            finally:
-                self._excluded_time += time.thread_time() - began
-
-        return aio.start(run())
+    def _exclude_time(self, function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
+        began = time.thread_time()
+        try:
+            return function(*arguments, **named)
+        finally:
+            self._excluded_time += time.thread_time() - began
 
     def _run_by_size(self, function: Callable[..., Any], data: bytes, /, *arguments: Any) -> "Deferred[Any]":
         if len(data) > PARSED_INLINE_MAX or is_intricate(data):
