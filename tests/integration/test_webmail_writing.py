@@ -182,6 +182,27 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    async def test_another_sender_brings_its_signature_and_saved_versions_do_not_bury_deleted_mail(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.browser.run(ADD_IDENTITY.replace("email:", 'textSignature: "Treasurer", email:'))
+            user.click("Write")
+            user.wait("document.querySelector('#write-from')")
+            # As in Safari before version 18.
+            user.browser.run("delete Element.prototype.getHTML")
+            user.browser.run(SAVE)
+            sender = "document.querySelector('#write-from')"
+            user.browser.run(f"{sender}.selectedIndex = 1; {sender}.dispatchEvent(new Event('change'))")
+            user.wait("document.querySelector('.composer .signature').innerText.includes('Treasurer')")
+            user.click("Close and keep the draft")
+            user.wait("!document.querySelector('.composer')")
+            user.browser.run("location.hash = '#/settings/deleted'")
+            user.wait_for_text("There is nothing to bring back.")
+            user.click("Show 1 version of a draft")
+            user.wait_for_text("Deleted from Drafts")
+
+        await self.visit(visit)
+
     async def test_an_answer_with_an_attachment_is_taken_back_and_then_sent(self) -> None:
         def visit(user: WebmailUser) -> None:
             text = "<p>Shall we <b>meet</b>?</p>"
