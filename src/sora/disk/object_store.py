@@ -34,6 +34,7 @@ P = ParamSpec("P")
 _OBJECTS: Final = "objects"
 _TEMPORARY: Final = "arriving"
 _LABELS: Final = "labels"
+STORE_FOLDERS: Final = (_OBJECTS, _TEMPORARY, _LABELS)
 _TEMPORARY_AGE_MAX: Final = 86_400.0
 """Seconds after which a temporary file belongs to a process that has died."""
 PUTS_MAX: Final = 64
@@ -288,7 +289,7 @@ class DirectoryObjectStore:
 
 def hand_over_store(folder: int, owner: FileOwner) -> None:
     """Give the files of the store in an open folder to an account. Other data in the folder keeps its owner."""
-    for name in (_OBJECTS, _TEMPORARY):
+    for name in STORE_FOLDERS:
         with suppress(FileNotFoundError):
             hand_over_tree(name, folder, owner)
 

@@ -99,5 +99,11 @@ class RootAccessTests(unittest.TestCase):
         paths = (self.theirs / "objects/a+/copied", self.theirs / "objects/a+", self.theirs / "other", self.secret)
         self.assertEqual([path.stat().st_uid for path in (*paths, self.closed)], [OTHER.uid, OTHER.uid, 0, 0, 0])
 
+    def test_directory_is_handed_over_only_without_other_data(self) -> None:
+        self.patch(host, "find_owner", lambda *_: OTHER)
+        for path in (self.closed, self.top / "new"):
+            host.give_backups_to_server(path)
+        self.assertEqual((self.closed.stat().st_uid, (self.top / "new").stat().st_uid), (0, OTHER.uid))
+
     def test_copy_that_its_owner_cannot_reach_is_read_as_root(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))

@@ -16,7 +16,7 @@ from typing import Final
 
 from sora.admin.quickstart.unit import ACCOUNT
 from sora.core.errors import SoraError
-from sora.disk.object_store import hand_over_store
+from sora.disk.object_store import STORE_FOLDERS, hand_over_store
 from sora.disk.root_access import FileOwner, open_folder_safely, write_file_safely
 
 PROGRAM_TIME_MAX: Final = 120
@@ -130,8 +130,10 @@ def give_backups_to_server(place: Path) -> None:
     owner = find_owner(ACCOUNT, ACCOUNT)
     with open_folder_safely(place, create=True) as top:
         hand_over_store(top, owner)
-        os.chown(".", *owner, dir_fd=top)
-        os.chmod(".", 0o700, dir_fd=top)
+        # A directory with other data keeps its owner.
+        if set(os.listdir(place)) <= {*STORE_FOLDERS, "lost+found"}:
+            os.chown(".", *owner, dir_fd=top)
+            os.chmod(".", 0o700, dir_fd=top)
 
 
 def find_group(user: str) -> str:
