@@ -36,6 +36,7 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
         self.objects, self.place = MemoryObjects(self.reactor), MemoryObjects(self.reactor)
         self.bodies: dict[str, bytes] = {}
         self.database, self.version = "01", 62
+        self.condemned_at, self.lacks_files = "\\N", False
         self.sealing_keys: list[bytes] = []
         self.facts = DatabaseFacts("public", FIRST, 0, 9, is_sora=True)
         self.repository = BackupRepository(self.place, self.reactor, key=self.key)
@@ -52,7 +53,10 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
         return results[0]  # type: ignore[no-any-return]
 
     def open_dump(self) -> Any:
-        rows = [f"{id}\t\\\\x{hash.hex()}\t{key}\tt\t\\N\n" for id, (key, hash) in enumerate(self.bodies.items())]
+        rows = [
+            f"{id}\t\\\\x{hash.hex()}\t{key}\tt\t{self.condemned_at}\n"
+            for id, (key, hash) in enumerate(self.bodies.items())
+        ]
         text = (
             f"COPY bodies (id, hash, object_key, stored, condemned_at) FROM stdin;\n{''.join(rows)}\\.\n"
             f"COPY keys (name, value) FROM stdin;\ncatalogue\t\\\\x{self.database}\n\\.\n"
@@ -75,7 +79,12 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
 
     def back_up(self, day: int, **options: Any) -> BackupOutcome:
         self.facts = attrs.evolve(self.facts, now=FIRST + timedelta(days=day))
-        source = BackupSource(database=DatabaseSettings(), objects=self.objects, sealing_keys=self.sealing_keys)
+        source = BackupSource(
+            database=DatabaseSettings(),
+            objects=self.objects,
+            sealing_keys=self.sealing_keys,
+            lacks_files=self.lacks_files,
+        )
         return self.wait(BackupRun(source, self.repository, self.reactor, lambda *_: None, **options).run())
 
     def list_days(self) -> list[int]:

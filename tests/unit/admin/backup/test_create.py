@@ -1,16 +1,21 @@
 """A backup has what the database needs, never destroys a good copy, and expires others only if nothing is wrong."""
 
 import json
+from datetime import timedelta
 from typing import Any
 
 import attrs
+from twisted.internet.defer import fail, succeed
 
+from sora import aio
 from sora.admin.backup.create import BackupOutcome
 from sora.admin.backup.inventory import SEALED
 from sora.admin.backup.repository import BackupFailed, BackupRepository
-from sora.core.errors import StorageFull
+from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.s3.seal import KeyRing, seal_object
-from tests.unit.admin.backup.memory_backups import DAY, KEY, MemoryBackupCase, flip_octet
+from tests.unit.admin.backup.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet
+
+LATER = FIRST + timedelta(seconds=1)
 
 
 def count_problems(outcome: BackupOutcome) -> tuple[int, int]:
@@ -53,6 +58,41 @@ class CreateTests(MemoryBackupCase):
         dumps.append(self.open_dump())
         self.open_dump = iter(dumps).__next__  # type: ignore[method-assign]
         self.assertEqual(count_problems(self.back_up(0)), (0, 0))
+
+    def test_condemned_body_may_be_gone(self) -> None:
+        self.wait(self.objects.delete([self.add_body(b"mail")]))
+        self.condemned_at = "2026-04-01"
+        self.assertEqual(count_problems(self.back_up(0)), (0, 0))
+
+    def test_damaged_body_replaces_neither_an_unreadable_nor_another_damaged_copy(self) -> None:
+        key = self.add_body(b"mail")
+        self.back_up(0)
+        self.wait(self.objects.put(key, b"other mail"))
+        copy, get = self.place.objects[f"objects/{key}"], self.place.get
+        patch = self.patch(self.place, "get", lambda name: fail(ObjectStoreUnavailable()) if key in name else get(name))
+        self.assertEqual((count_problems(self.back_up(1)), self.place.objects[f"objects/{key}"]), ((1, 0), copy))
+        patch.restore()
+        self.wait(self.repository.objects.put(key, b"maiL"))
+        self.assertEqual((count_problems(self.back_up(2)), self.read_copy(key)), ((1, 0), b"maiL"))
+
+    def test_dump_is_stopped_after_an_error(self) -> None:
+        dump, stops = self.open_dump(), []
+        dump.stop = lambda: stops.append(1)
+        self.patch(self, "open_dump", lambda: dump)
+        self.patch(self.place, "put", lambda *_: fail(ObjectStoreUnavailable()))
+        self.assertRaises(ObjectStoreUnavailable, self.back_up, 0)
+        self.assertEqual(stops, [1])
+
+    def test_backup_does_not_replace_one_of_the_same_second(self) -> None:
+        self.back_up(0)
+        self.patch(aio, "sleep", lambda *_: succeed(setattr(self, "facts", attrs.evolve(self.facts, now=LATER))))
+        self.back_up(0)
+        self.assertEqual(self.list_days(), [0, 0])
+
+    def test_nothing_expires_while_keys_of_the_host_are_missing(self) -> None:
+        self.back_up(0)
+        self.lacks_files = True
+        self.assertEqual(self.back_up(1, keep=1.0).deleted, 0)
 
     def test_damaged_copy_is_repaired(self) -> None:
         key = self.add_body(b"mail")
@@ -126,8 +166,9 @@ class CreateTests(MemoryBackupCase):
     def test_full_place_loses_old_backups_except_the_last_complete_one(self) -> None:
         self.back_up(0)
         self.back_up(1)
+        self.add_body(b"mail")
+        self.remove_files(self.back_up(2).backup.dump[0])
         self.wait(self.objects.delete([self.add_body(b"lost")]))
-        self.back_up(2)
         self.back_up(3)
 
         def refuse(*_: Any) -> None:
