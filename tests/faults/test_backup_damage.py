@@ -74,13 +74,13 @@ def damage_files(files: Files, chance: random.Random) -> None:
 
 
 def is_undamaged(key: str, size: int, before: Files, after: Files, *, encrypted: bool) -> bool:
-    """Tell whether the octets of a body are unchanged, with the header and the blocks that encrypt them."""
+    """Tell whether the octets of a body are unchanged, with the header of their encryption."""
     slot = find_slot(key)
     name, start = (f"objects/{key}", 0) if slot is None else (f"objects/{slot.pack}", slot.start)
     spans = [slice(start, start + size)]
     if encrypted:
-        first, end = start // CHUNK, -(-(start + size) // CHUNK)
-        spans = [slice(HEADER), slice(HEADER + first * (CHUNK + TAG), HEADER + end * (CHUNK + TAG))]
+        first, end = (HEADER + position + position // CHUNK * TAG for position in (start, start + size))
+        spans = [slice(HEADER), slice(first, end if slot is not None else None)]
     return name in after and all(after[name][0][span] == before[name][0][span] for span in spans)
 
 

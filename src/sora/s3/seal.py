@@ -112,6 +112,20 @@ def open_sealed_object(ring: KeyRing, name: str, data: bytes) -> bytes | None:
     return _open_chunks(ring, name, header, memoryview(data)[_HEADER.size :], 0)
 
 
+def decrypt_unverified(ring: KeyRing, name: str, data: bytes) -> bytes:
+    """Decrypt a damaged object with the ring's first key, and ignore its tags. The caller must verify what it uses."""
+    if len(data) < _HEADER.size:
+        return b""
+    _, _, salt, length = _HEADER.unpack_from(data)
+    cipher = ring.derive_cipher(ring.sealing_key_id, salt, name)
+    # GCM adds a key stream, so encrypting a ciphertext with its own nonce yields the text.
+    clear = b"".join(
+        cipher.encrypt(number.to_bytes(12, "big"), data[start : start + CHUNK], None)[:-TAG]
+        for number, start in enumerate(range(_HEADER.size, len(data), CHUNK + TAG))
+    )
+    return clear[:length]
+
+
 def _open_chunks(ring: KeyRing, name: str, header: _SealedHeader, chunks: memoryview, first: int) -> bytes:
     cipher = ring.derive_cipher(header.key_id, header.salt, name)
     parts = []

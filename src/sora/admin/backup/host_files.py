@@ -29,6 +29,8 @@ RSPAMD_SETTINGS: Final = (Path("/etc/rspamd/local.d"), Path("/etc/rspamd/overrid
 FILE_MAX: Final = 16_777_216
 """The largest file of a host in octets."""
 _FILE_REFERENCE: Final = "file:"
+_REPLACED_FILE: Final = re.compile(r"\.old[0-9]*\Z")
+"""The end of the name under which quickstart keeps a file that it replaces."""
 _POSTFIX_SOCKET: Final = re.compile(r"unix:.*/postfix/sora/lmtp")
 
 
@@ -73,11 +75,12 @@ class HostFiles:
         try:
             if path.is_dir() and not path.is_symlink():
                 for entry in sorted(path.iterdir()):
-                    self.add_path(entry, is_needed=is_needed)
+                    if not _REPLACED_FILE.search(entry.name):
+                        self.add_path(entry, is_needed=is_needed)
             elif path not in self.files and path.exists():
                 self.files[path] = read_file_safely(path, FILE_MAX)[0]
         except OSError as error:
-            (self.problems if is_needed else self.warnings).append(f"{path} is not in the backup: {error.strerror}")
+            (self.problems if is_needed else self.warnings).append(f"{path} cannot be saved: {error.strerror}")
 
     def relocate_files(self) -> dict[Path, bytes]:
         """Return the files by their paths on a new host, without the DKIM keys.
@@ -138,12 +141,14 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
     if config == HOST_FILE or config.is_relative_to(SETTINGS_FOLDER):
         for entry in sorted(SETTINGS_FOLDER.iterdir()) if os.access(SETTINGS_FOLDER, os.R_OK) else ():
             # Only root can read the file with the variables, whose values are known already.
-            if entry.name not in ("environment", "restored"):
+            if entry.name not in ("environment", "restored") and not _REPLACED_FILE.search(entry.name):
                 found.add_path(entry, is_needed=False)
     if is_beside_postfix(configuration):
         for path in (*POSTFIX_FILES, *RSPAMD_SETTINGS):
             found.add_path(path, is_needed=False)
-        found.add_path(spam_filter.KEY_FOLDER, is_needed=True)
+        # Without signing, the account may not even look for keys.
+        if any(path.name == "dkim_signing.conf" for path in found.files) or os.path.exists(spam_filter.KEY_FOLDER):
+            found.add_path(spam_filter.KEY_FOLDER, is_needed=True)
     return found
 
 

@@ -24,7 +24,15 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.core.errors import Corrupt, ObjectStoreUnavailable, SoraError
-from sora.s3.seal import CHUNK, TAG, KeyRing, SealedObjectStore, compute_sealed_size, open_sealed_object
+from sora.s3.seal import (
+    CHUNK,
+    TAG,
+    KeyRing,
+    SealedObjectStore,
+    compute_sealed_size,
+    decrypt_unverified,
+    open_sealed_object,
+)
 from sora.store.objects import ObjectStore
 
 T = TypeVar("T")
@@ -145,7 +153,7 @@ class BackupRepository:
         self._key = key
         self._ring = KeyRing([key]) if key is not None else None
         self._store = store if self._ring is None else SealedObjectStore(store, self._ring, reactor=reactor)
-        self.objects = BackedUpObjects(self._store, sealed=key is not None)
+        self.objects = BackedUpObjects(self._store, store, self._ring)
         """The objects of all backups, by their keys in the original object store."""
         self.damaged_files: dict[str, str] = {}
         """Why files could not be read that have an undamaged second copy, by their keys."""
@@ -356,9 +364,12 @@ class BackupRepository:
 class BackedUpObjects:
     """Implements `store.objects.ObjectStore` for the objects in a repository."""
 
-    def __init__(self, store: ObjectStore, *, sealed: bool) -> None:
+    def __init__(self, store: ObjectStore, plain: ObjectStore, ring: KeyRing | None) -> None:
+        """`store` is `plain` with the encryption by `ring`."""
         self._store = store
-        self._is_sealed = sealed
+        self._plain = plain
+        self._ring = ring
+        self._is_sealed = ring is not None
         self.written = 0
         """The number of octets that were stored."""
 
@@ -370,25 +381,17 @@ class BackedUpObjects:
     async def get_range(self, key: str, start: int, length: int) -> bytes | None:
         """Return part of an object, which may be shorter at the end; None if the object does not exist.
 
-        Blocks that cannot be decrypted are returned as zeros, so that the other bodies in a pack can be read.
+        A damaged object is salvaged, so that the other bodies in a pack can be read. Readers verify each body's hash.
         """
         try:
             return await self._store.get_range(_OBJECTS + key, start, length)
         except Corrupt:
-            parts = []
-        end = min(start + length, await self.read_size(key) or 0)
-        while start < end:
-            size = min(CHUNK - start % CHUNK, end - start)
-            try:
-                parts.append(await self._store.get_range(_OBJECTS + key, start, size) or b"")
-            except Corrupt:
-                parts.append(bytes(size))
-            start += size
-        return b"".join(parts)
+            return (await self.salvage(key))[start : start + length]
 
     async def salvage(self, key: str) -> bytes:
-        """Return a damaged object with zeros in the place of the blocks that cannot be decrypted."""
-        return await self.get_range(key, 0, max(await self.read_size(key) or 0, 0)) or b""
+        """Return the unverified content of an object that is encrypted and damaged."""
+        data = await self._plain.get(_OBJECTS + key) or b""
+        return data if self._ring is None else decrypt_unverified(self._ring, _OBJECTS + key, data)
 
     @aio.returns_deferred
     async def read_size(self, key: str) -> int | None:

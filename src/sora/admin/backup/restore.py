@@ -170,9 +170,7 @@ class RestoreRun:
         warnings = await load_backup(self._source, database, self._reactor, self._show)
         await check_and_migrate(configuration, settings, self._reactor)
         losses = await report_damages(damages, database, self._reactor)
-        copies = [
-            f"{key} {reason}; the restore did without it" for key, reason in self._repository.damaged_files.items()
-        ]
+        copies = [f"{key} {reason}; nothing was lost by that" for key, reason in self._repository.damaged_files.items()]
         return BackupRestoreResult([*self._chosen.skipped, *losses], [*self._chosen.warnings, *copies, *warnings])
 
     async def restore_bodies(self, closers: Closers) -> BackupRestoreResult:
@@ -221,6 +219,8 @@ class RestoreRun:
             )
             # The server may have deleted what is not required before the backup could copy it.
             damages.extend(damage for damage in found.damages if damage.content.is_required or key in stored)
+            if not found.is_intact and not found.damages:
+                self._repository.damaged_files[f"objects/{key}"] = "is damaged"
             done += 1
             self._show("objects", done)
 

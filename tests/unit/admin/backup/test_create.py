@@ -119,6 +119,14 @@ class CreateTests(MemoryBackupCase):
         del self.place.objects[f"spare-backups/{name}"]
         self.assertEqual(self.list_days(), [0, 1])
 
+    def test_altered_octet_of_a_pack_costs_one_body(self) -> None:
+        pack = self.add_pack(b"a" * 500, b"b" * 500, b"c" * 500)
+        self.back_up(0)
+        flip_octet(self.place, f"objects/{pack}", 750)
+        self.wait(self.objects.delete([pack]))
+        self.assertEqual(len(self.back_up(1).lost), 1)
+        self.assertEqual(self.wait(self.repository.objects.get_range(pack, 1000, 500)), b"c" * 500)
+
     def test_pack_is_joined_from_two_damaged_versions(self) -> None:
         pack = self.add_pack(b"a" * 70_000, b"b" * 70_000, b"c" * 70_000)
         whole = self.objects.objects[pack][0]

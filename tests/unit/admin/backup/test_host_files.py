@@ -60,8 +60,9 @@ class HostFileTests(unittest.SynchronousTestCase):
 
     def test_dkim_key_that_cannot_be_read_is_a_problem(self) -> None:
         os.mkfifo(self.folder / "dkim/a.example.sora.key")
+        os.mkfifo(self.folder / "dkim/a.example.sora.key.old1")
         [problem] = self.collect(POSTFIX).problems
-        self.assertIn("a.example.sora.key is not in the backup", problem)
+        self.assertIn("a.example.sora.key cannot be saved", problem)
 
     def test_new_host_keeps_backups_with_another_key_aside(self) -> None:
         stores, clock = {}, InlineThreads()
