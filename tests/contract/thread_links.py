@@ -52,6 +52,13 @@ class ThreadLinksContract(StoreContract):
         await self.link()
         self.assertEqual(len(set(await self.read_threads())), 1)
 
+    async def test_ids_without_a_domain_link_messages_unless_they_are_placeholders(self) -> None:
+        for field in (b"Message-ID: <t-41>", b"References: <t-41>", b"In-Reply-To: <null>", b"References: <null>"):
+            await self.store.messages.insert([make_parsed_message(self.inbox, field + b"\r\n\r\nText")])
+        await self.link()
+        threads = await self.read_threads()
+        self.assertEqual([threads.count(thread) for thread in threads], [2, 2, 1, 1])
+
     async def test_messages_with_complete_references_keep_their_thread_and_modseq(self) -> None:
         await self.add_message("a")
         await self.link()

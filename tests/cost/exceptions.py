@@ -21,6 +21,7 @@ LIMITED_INPUTS: Final = {
     "sora.mailbox.targets.MessageTargets.": "ranges are disjoint when they come from a command",
     "sora.mailbox.view.SessionView.": "runs of messages are disjoint when they come from a command",
     "sora.postgres.definitions.": "its input is sora's own functions",
+    "sora.postgres.primary_choice.": "its input is the few servers of the operator's own database",
     "sora.postgres.search.compose_search": "a search has a limited number of keys",
     "sora.postgres.statement.": "its input is sora's own statements",
     "sora.store.memory.": "the store in memory is only for tests",

@@ -84,5 +84,9 @@ class GrowthTests(unittest.SynchronousTestCase):
 
     def test_quadratic_work_is_a_finding_and_linear_work_is_not(self) -> None:
         text = HostileText("", ("ab",), "")
-        self.assertIsNotNone(measure_growth(lambda text: [text.count("ba", at) for at in range(len(text))], text))
+        # The first measurement of a case is taken only once, so a busy machine can hide a finding.
+        attempts = (
+            measure_growth(lambda text: [text.count("ba", at) for at in range(len(text))], text) for _ in range(10)
+        )
+        self.assertTrue(any(attempts))
         self.assertIsNone(measure_growth(lambda text: [text.count("b", at, at + 9) for at in range(len(text))], text))

@@ -27,7 +27,7 @@ class MemoryThreadLinks:
     @returns_fired_deferred
     def list_unlinked(self, account: AccountId, *, limit: int) -> UnlinkedPage:
         found = [
-            UnlinkedMessage(box.id, uid, message.thread, _list_ids(message))
+            UnlinkedMessage(box.id, uid, message.thread, _list_ids(message), message.body.described.header)
             for box in sorted(self._state.accounts[account].mailboxes.values(), key=lambda box: box.id)
             for uid, message in box.messages.items()
             if uid > self._last_uids.get((box.id, box.uid_validity), 0)

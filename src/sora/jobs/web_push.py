@@ -5,6 +5,7 @@ Every node follows the mailboxes of accounts with subscriptions. The database gi
 
 import hashlib
 import json
+from bisect import bisect_left
 from collections.abc import Awaitable, Callable
 from typing import Any, Final, Protocol
 
@@ -217,9 +218,11 @@ def make_message(due: DuePush, states: dict[str, str]) -> dict[str, Any] | None:
     if _is_too_long(changed):
         # Any other string has the client ask for the changes, too.
         changed = {key: hashlib.blake2s(state.encode(), digest_size=8).hexdigest() for key, state in changed.items()}
-    while _is_too_long(changed):
-        # Dozens of shared accounts have changed at once. Notices of new mail, and the user's own account, stay longest.
-        del changed[max(changed, key=lambda key: ("/" in key, not key.endswith("EmailDelivery")))]
+    if _is_too_long(changed):
+        # Dozens of shared accounts have changed at once. The user's own account and notices of new mail come first.
+        ordered = sorted(changed.items(), key=lambda entry: ("/" in entry[0], not entry[0].endswith("EmailDelivery")))
+        count = bisect_left(range(len(ordered)), True, key=lambda last: _is_too_long(dict(ordered[: last + 1])))
+        changed = dict(ordered[:count])
     return {"@type": "StateChange", "changed": group_states(write_id(ObjectKind.ACCOUNT, due.account), changed)}
 
 

@@ -4,6 +4,7 @@ A message arrives with a thread that follows from its first reference alone, whi
 for most mail. It is linked with the account's other messages when a JMAP client first sees it.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from enum import Enum
 from typing import Final
@@ -15,18 +16,32 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.core.errors import Temporary
 from sora.core.ids import AccountId
-from sora.mime.references import make_thread_id
+from sora.mime.headers import find_raw_fields
+from sora.mime.references import make_thread_id, parse_message_ids
 from sora.store.thread_links import LinkPlan, ThreadLinkStore, UnlinkedMessage
 
 PAGE_SIZE: Final = 200
 """Messages that are linked in one transaction."""
 PAGES_WAITED_FOR: Final = 5
 """Pages for which a request waits. Further ones are linked in the background."""
+_FIELD_MAX: Final = 2_000
+"""Octets of a field that are searched for further ids."""
+_IDS_MAX: Final = 20
+"""Further ids of one field."""
+_NONZERO_DIGIT: Final = re.compile("[1-9]")
+
+
+def _list_message_ids(message: UnlinkedMessage) -> list[str]:
+    """Return the stored ids of a message, and others that link it: without a domain, or of a second parent."""
+    fields = find_raw_fields(message.header or b"", (b"message-id", b"in-reply-to", b"references"))[:3]
+    written = [id for field in fields for id in parse_message_ids(field[:_FIELD_MAX], needs_domain=False)[:_IDS_MAX]]
+    # Faulty programs write placeholders, such as `null`, which must not join their messages.
+    return [*message.message_ids, *(id for id in written if "@" in id or _NONZERO_DIGIT.search(id))]
 
 
 def list_keys(message: UnlinkedMessage) -> list[int]:
     """Return the keys that link a message with others, its present thread first; none if it has no message ids."""
-    hashes = [make_thread_id((), message_id, b"") for message_id in message.message_ids]
+    hashes = [make_thread_id((), message_id, b"") for message_id in _list_message_ids(message)]
     return list(dict.fromkeys([message.thread, *hashes])) if hashes else []
 
 

@@ -12,10 +12,7 @@ from sora.store.threads import REFERENCES_MAX
 
 _UNLINKED: Final = SqlStatement("""
 SELECT (SELECT version FROM linked_accounts WHERE account_id = %(account)s), m.mailbox_id, m.uid, m.thread_id,
-       (SELECT array_remove(CASE WHEN cardinality(y.refs) > %(most)s::integer
-                                 THEN y.refs[1] || y.refs[cardinality(y.refs) - %(most)s::integer + 2:] ELSE y.refs END
-                            || y.in_reply_to || y.message_id, NULL)
-          FROM bodies AS y WHERE y.id = m.body_id)
+       y.ids, y.header
   FROM (SELECT m.*
           FROM (SELECT b.id, coalesce(l.last_uid, 0) AS last_uid FROM mailboxes AS b
                   LEFT JOIN linked_mailboxes AS l ON l.mailbox_id = b.id AND l.uid_validity = b.uid_validity
@@ -23,6 +20,11 @@ SELECT (SELECT version FROM linked_accounts WHERE account_id = %(account)s), m.m
          CROSS JOIN LATERAL (SELECT mailbox_id, uid, thread_id, body_id FROM messages
                               WHERE mailbox_id = b.id AND uid > b.last_uid ORDER BY uid LIMIT %(limit)s) AS m
          LIMIT %(limit)s) AS m
+ CROSS JOIN LATERAL (
+       SELECT array_remove(CASE WHEN cardinality(refs) > %(most)s::integer
+                                THEN refs[1] || refs[cardinality(refs) - %(most)s::integer + 2:] ELSE refs END
+                           || in_reply_to || message_id, NULL) AS ids, header
+         FROM bodies WHERE id = m.body_id OFFSET 0) AS y
  ORDER BY m.mailbox_id, m.uid
 """)
 _THREADS: Final = SqlStatement("""
@@ -44,7 +46,11 @@ class PostgresThreadLinks(SqlStore):
     @returns_deferred
     async def list_unlinked(self, account: AccountId, *, limit: int) -> UnlinkedPage:
         rows = await self._database.fetch(_UNLINKED, {"account": account, "limit": limit, "most": REFERENCES_MAX})
-        return UnlinkedPage((rows[0][0] or 0) if rows else 0, [UnlinkedMessage(*row[1:]) for row in rows])
+        messages = [
+            UnlinkedMessage(mailbox, uid, thread, ids, None if header is None else bytes(header))
+            for _, mailbox, uid, thread, ids, header in rows
+        ]
+        return UnlinkedPage((rows[0][0] or 0) if rows else 0, messages)
 
     @returns_deferred
     async def find_threads(self, account: AccountId, keys: Collection[int]) -> dict[int, int]:

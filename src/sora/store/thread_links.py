@@ -22,6 +22,8 @@ class UnlinkedMessage(NamedTuple):
     thread: int
     message_ids: Sequence[str]
     """Its own id and those that it refers to; of many references the first and the last ones."""
+    header: bytes | None
+    """Its header, which also has ids that are invalid for IMAP's THREAD; None if it is too large to be stored."""
 
 
 @attrs.frozen
