@@ -67,6 +67,17 @@ class StandbyAwayTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(letter), 250)
         self.assertEqual(await self.read_uids(), [1, 2, 3])
 
+    async def test_retry_that_a_filter_takes_for_a_duplicate_waits_for_the_standby(self) -> None:
+        script = self.state / "before.sieve"
+        script.write_text('require "duplicate"; if duplicate :header "subject" { discard; stop; }')
+        await self.start_server(f'[sieve]\nbefore = ["{script}"]\n')
+        await self.away()
+        for _ in range(2):
+            self.assertEqual(await self.impatient(self.deliver(message("once"))), 451)
+        self.nobody()
+        self.assertEqual(await self.deliver(message("once")), 250)
+        self.assertEqual(await self.read_uids(), [1])
+
     async def test_d5_without_libpq_any_warning_of_a_change_counts(self) -> None:
         self.patch(BinaryConnection, "library", None)
         await self.start_server()

@@ -118,8 +118,9 @@ def _duplicate(builder: ProgramBuilder, call: CommandCall) -> Test:
             return False
         name = run.expand_text(handle)
         known = bool(run.get_fact(actions.SeenBeforeFact(name, found)))
-        if last or not known:
-            run.ids_to_remember.append(RememberedId(name, found, seconds, last))
+        # Also a known id, which keeps its expiry: the first delivery may be one that no standby has confirmed, and only
+        # a commit waits for the standby.
+        run.ids_to_remember.append(RememberedId(name, found, seconds, last))
         return known
 
     return holds

@@ -530,6 +530,10 @@ class WorldTests(ScriptTests):
         self.assertEqual(result.ids_to_remember, (RememberedId("h", "other", 60, True),))
         self.assertFalse(self.holds("duplicate :seconds 0"))
 
+    def test_known_id_is_remembered_again_without_renewal(self) -> None:
+        result = self.run_script('if duplicate :handle "h" :uniqueid "other" :seconds 60 { discard; }')
+        self.assertEqual(result.ids_to_remember, (RememberedId("h", "other", 60, False),))
+
     def test_a_script_that_fails_remembers_nothing(self) -> None:
         self.requires += " ihave"
         self.assertEqual(self.run_script('if duplicate {} error "x";').ids_to_remember, ())
