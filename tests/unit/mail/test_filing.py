@@ -334,7 +334,7 @@ class FilingTests(FilingCase):
         letter = message_from_bytes(answers[0].head, policy=policy.default)
         self.assertEqual(
             (letter["from"], letter["to"], letter["subject"], letter["in-reply-to"], letter["auto-submitted"]),
-            (ANN, "bob@example.net", "Awäy", "<1@example.net>", "auto-replied (vacation)"),
+            (ANN, "Bob <bob@example.net>", "Awäy", "<1@example.net>", "auto-replied (vacation)"),
         )
         self.assertEqual(letter.get_content().strip(), "Back on Monday")
         self.clock.advance(3 * 86_400 + 1)
