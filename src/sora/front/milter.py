@@ -1,6 +1,8 @@
 """The server by which Postfix lets users' mail pass the outgoing gate, and learns which mail to sign."""
 
+import re
 from functools import partial
+from typing import Final
 
 import attrs
 
@@ -8,7 +10,7 @@ from sora.core import limits
 from sora.core.errors import CommitUnknown, LimitReached, SoraError
 from sora.front.mta import QuestionProtocol
 from sora.mail.outgoing_gate import SIGNING_FIELD, OutgoingGate
-from sora.mime.originators import OriginatorsInvalid, is_originator_field, parse_originator_fields
+from sora.mime.originators import Originators, OriginatorsInvalid, is_originator_field, parse_originator_fields
 from sora.mta.milter import (
     CONTINUE,
     Event,
@@ -24,6 +26,9 @@ from sora.mta.milter import (
 )
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits
+
+_AMBIGUOUS_OCTET: Final = re.compile(rb"\0|\r(?!\n)")
+"""Rspamd begins a new field after a bare CR. Only recent versions of Postfix replace it, and only by default."""
 
 
 @attrs.frozen
@@ -49,15 +54,32 @@ class _ShownMessage:
     signing_fields: int = 0
     ticket: bytes = b""
     """The value of the first signing field."""
+    header_size: int = 0
+    is_ambiguous: bool = False
+    """Whether other programs may find further fields within a field."""
+    hides_signing_field: bool = False
+    """Whether one of those may be a signing field, which cannot be removed."""
 
     def add_field(self, field: MilterField) -> None:
         """Keep a field if the gate needs it."""
+        self.header_size += len(field.name) + len(field.value) + len(": \r\n")
+        if _AMBIGUOUS_OCTET.search(field.value):
+            self.is_ambiguous = True
+            self.hides_signing_field |= SIGNING_FIELD.lower().encode() in field.value.lower()
         if field.name == SIGNING_FIELD.lower():
             self.ticket = self.ticket if self.signing_fields else field.value
             self.signing_fields += 1
         elif is_originator_field(field.name) and self.fields_size <= limits.ORIGINATOR_FIELDS_MAX:
             self.fields.append((field.name, field.value))
             self.fields_size += len(field.value) + 1
+
+    def parse_originators(self) -> Originators:
+        """Return who the message is from. Raises `OriginatorsInvalid`."""
+        if self.is_ambiguous:
+            raise OriginatorsInvalid("the header has a NUL, or a CR without an LF")
+        if self.header_size > limits.SENT_HEADER_MAX:
+            raise OriginatorsInvalid(f"the header has more than {limits.SENT_HEADER_MAX} octets")
+        return parse_originator_fields(self.fields)
 
 
 class MilterProtocol(QuestionProtocol[Event]):
@@ -115,6 +137,8 @@ class MilterProtocol(QuestionProtocol[Event]):
         """Refuse a message, or replace its signing fields: only the gate may ask for a signature."""
         if message.signing_fields > limits.MILTER_SIGNING_FIELDS_MAX:
             return format_smtp_reply(f"550 5.6.0 the message has too many {SIGNING_FIELD} fields")
+        if message.hides_signing_field:
+            return format_smtp_reply(f"550 5.6.0 another field of the header hides a {SIGNING_FIELD} field")
         try:
             domain = await self._find_signing_domain(message)
         except SoraError as error:
@@ -131,12 +155,12 @@ class MilterProtocol(QuestionProtocol[Event]):
         """Return the domain to sign a message for, or None. Raises the errors of `OutgoingGate`."""
         gate, sender = self._services.gate, message.sender
         if sender.login:
-            originators = parse_originator_fields(message.fields)
+            originators = message.parse_originators()
             return await gate.admit_submitted(sender.login, sender.address, originators, message.recipients)
         if not message.ticket or message.recipients != 1:
             return None
         try:
-            originators = parse_originator_fields(message.fields)
+            originators = message.parse_originators()
         except OriginatorsInvalid:
             return None
         return await gate.redeem_ticket(message.ticket, originators, message.last_recipient)

@@ -138,6 +138,21 @@ class MilterTests(AskedCase):
         self.assertEqual(self.answers(show(*fields)), [removal(2), removal(1), *signed_for("example.org")])
         self.assertEqual(self.refusal(show(*fields * 11, login="")), "550 5.6.0")
 
+    def test_header_that_other_programs_may_read_differently_is_refused(self) -> None:
+        for fields in (
+            ["Subject: a\rFrom: boss@example.org"],
+            ["Subject: a\0b"],
+            ["Comments: " + "a" * 100_000] * 11,
+        ):
+            self.assertEqual(self.refusal(show(f"From: {ANN}", *fields)), "550 5.7.1")
+        self.assertEqual(self.answers(show(f"From: {ANN}", "Subject: a\r\n b")), signed_for("example.org"))
+
+    def test_field_behind_a_bare_cr_gets_no_signature(self) -> None:
+        own, hidden = f"From: {ANN}", "Subject: a\rFrom: boss@example.org"
+        self.assertEqual(self.refusal(show(own, f"Subject: a\r{FIELD.upper()}: example.org", login="")), "550 5.6.0")
+        self.assertEqual(self.answers(show(self.make_ticket(), own, hidden, login="")), [removal(1), b"c"])
+        self.assertEqual(self.answers(show(own, hidden, f"Comments: {FIELD}", login="")), PASSED)
+
     def test_login_does_not_last_into_the_next_message(self) -> None:
         forged = show("From: boss@example.org", login="").removeprefix(packet(b"DM"))
         self.assertEqual(self.answers(show(f"From: {ANN}"), forged), signed_for("example.org"))
