@@ -85,6 +85,15 @@ class SplitBrainTests(DatabaseFaultCase):
         await self.assertFailure(change, CommitUnknown)
         self.assertEqual(await database.change(f"{CHANGE} RETURNING 1"), [(1,)])
 
+    async def test_p8_commit_that_is_given_up_leaves_no_process_and_no_lock_in_the_server(self) -> None:
+        database = await self.open_client(self.primary, silence_max=0.2)
+        await in_thread(self.standby.halt)
+        for _ in range(2):
+            await self.assertFailure(aio.start(database.change(CHANGE)), CommitUnknown)
+            while self.primary.execute("postgres", WAITING)[0][0]:
+                await self.pause(0.02)
+        self.assertEqual(await database.fetch("SELECT 1 FROM pg_locks WHERE locktype = 'transactionid'"), [])
+
     async def test_p1_restarted_node_refuses_the_former_primary_until_its_record_is_deleted(self) -> None:
         record = self.state / "database-timeline"
         settings = self.make_settings(self.primary, self.standby, timeline_file=str(record))

@@ -1,7 +1,8 @@
 """Opening connections to a database's primary or read endpoint, and cancelling statements in it."""
 
 import contextlib
-from typing import Any, Final
+from collections.abc import Coroutine
+from typing import Any, Final, TypeVar
 
 import psycopg2
 from twisted.internet.defer import CancelledError, Deferred
@@ -13,6 +14,7 @@ from sora.postgres.hosts import DatabaseAddress, describe_refusals, make_session
 from sora.postgres.primary_watch import find_primary_watch
 from sora.postgres.settings import DatabaseSettings
 
+T = TypeVar("T")
 _EXAMINE_SESSION: Final = "SELECT current_setting('transaction_read_only') = 'off', pg_backend_pid()"
 """The query for a new session: whether it can change something, and its process id.
 
@@ -25,6 +27,9 @@ A crash can undo changes whose modseqs were already sent to clients. This statem
 not reused. A crash ends all connections, so it runs before any later change.
 """
 _CANCEL: Final = "SELECT pg_cancel_backend(%(backend)s)"
+_CANCEL_WAITING_COMMIT: Final = """
+SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE pid = %(backend)s AND wait_event = 'SyncRep'
+"""
 
 
 class ConnectionOpener:
@@ -38,11 +43,21 @@ class ConnectionOpener:
         # All initial statements share one round trip.
         self._first_statement = f"{first} {make_session_sql(settings)} {_EXAMINE_SESSION}"
         self._last_read_address: DatabaseAddress | None = None
-        self._opening: set[Deferred[DatabaseConnection]] = set()
+        self._opening: set[Deferred[Any]] = set()
 
     def start(self) -> "Deferred[DatabaseConnection]":
         """Open a connection; `stop` cancels it."""
-        opening = Deferred.fromCoroutine(self.open())
+        return self._start_until_stopped(self.open())
+
+    def start_ending_commit(self, closed: DatabaseConnection) -> None:
+        """End the server process of a closed connection if it waits for a standby; `stop` cancels this.
+
+        Such a process does not notice that its client is gone, and keeps its locks and its share of `max_connections`.
+        """
+        self._start_until_stopped(self._end_waiting_commit(closed))
+
+    def _start_until_stopped(self, work: Coroutine[Any, Any, T]) -> "Deferred[T]":
+        opening = Deferred.fromCoroutine(work)
         self._opening.add(opening)
 
         def over(result: Any) -> Any:
@@ -90,3 +105,10 @@ class ConnectionOpener:
         with contextlib.closing(connection), contextlib.suppress(psycopg2.Error, CancelledError):
             if busy.is_busy:
                 await limit_time(self.settings, self.reactor, connection.query(_CANCEL, {"backend": busy.backend}))
+
+    async def _end_waiting_commit(self, closed: DatabaseConnection) -> None:
+        with contextlib.suppress(DatabaseUnavailable, psycopg2.Error, CancelledError):
+            connection, _ = await connect_to_server(self.settings, self.reactor, closed.address)
+            with contextlib.closing(connection):
+                cancelling = connection.query(_CANCEL_WAITING_COMMIT, {"backend": closed.backend})
+                await limit_time(self.settings, self.reactor, cancelling)

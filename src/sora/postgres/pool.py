@@ -396,6 +396,8 @@ class ConnectionPool:
         ]:
             self.log.warn("{place} does not answer; a connection is given up", place=connection.address.host)
             connection.give_up()
+            if self.primary_watch.standby_requirement.needs_checks:
+                self._opener.start_ending_commit(connection)
         if self._running:
             self.primary_watch.probe_hosts()
             self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._check_servers)
