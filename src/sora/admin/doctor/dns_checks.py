@@ -18,6 +18,14 @@ from sora.net.dns_client import DnsUnavailable
 
 ADDRESS_TYPES: Final = ("A", "AAAA")
 _DMARC: Final = re.compile(r"[vV]\s*=\s*DMARC1\s*(?:;|\Z)")
+_TRANSPORT_POLICY_ID: Final = re.compile(r"v=STSv1[ \t]*;(?:.*;)?[ \t]*id=[A-Za-z0-9]{1,32}[ \t]*(?:;|\Z)")
+"""The beginning of a valid record for MTA-STS (RFC 8461 3.1)."""
+_TRANSPORT_POLICY_FIELDS: Final = {
+    "version": ("STSv1", "STSv1"),
+    "mode": ("enforce|testing|none", "enforce"),
+    "max_age": ("[0-9]{1,10}", "604800"),
+}
+"""The fields that a policy needs, each with its pattern and an example (RFC 8461 3.2)."""
 
 
 async def check_dns(service: ExaminedService) -> list[Finding]:
@@ -164,8 +172,12 @@ async def _check_dmarc(service: ExaminedService, domain: str) -> list[Finding]:
 async def _check_transport_policy(service: ExaminedService, domain: str) -> list[Finding]:
     """Check the MTA-STS policy, if the domain announces one: with a wrong one, careful senders deliver nothing."""
     texts = await service.query_dns(f"_mta-sts.{domain}", "TXT")
-    if not any(text.startswith("v=STSv1") for text in texts):
+    records = [text for text in texts if text.startswith("v=STSv1")]
+    if not records:
         return []
+    if len(records) > 1 or not _TRANSPORT_POLICY_ID.match(records[0]):
+        text = f"senders ignore the MTA-STS policy of {domain}, because _mta-sts.{domain} is not one valid record"
+        return [make_warning(text, 'keep one record such as "v=STSv1; id=1"; its id has up to 32 letters and digits')]
     policy_url = f"https://mta-sts.{domain}/.well-known/mta-sts.txt"
     policy = await service.run_in_thread(service.host.read_transport_policy, domain)
     if policy is None:
@@ -173,9 +185,18 @@ async def _check_transport_policy(service: ExaminedService, domain: str) -> list
         return [make_error(text, f"serve it at {policy_url}, or delete the record _mta-sts.{domain}")]
     fields = [line.partition(":") for line in policy.splitlines()]
     hosts = [value.strip().lower() for name, _, value in fields if name.strip() == "mx"]
-    mode = next((value.strip() for name, _, value in fields if name.strip() == "mode"), "enforce")
+    # Of a repeated field, the first one counts.
+    values = {name.strip(): value.strip() for name, _, value in reversed(fields)}
+    mode = values.get("mode")
     if mode == "none" or {service.hostname, f"*.{service.hostname.partition('.')[2]}"} & set(hosts):
-        return []
+        return [
+            make_warning(
+                f"senders ignore the MTA-STS policy of {domain}, because it has no valid `{name}`",
+                f"write a line such as `{name}: {example}` into {policy_url}",
+            )
+            for name, (pattern, example) in _TRANSPORT_POLICY_FIELDS.items()
+            if not re.fullmatch(pattern, values.get(name, ""))
+        ]
     text = f"the MTA-STS policy of {domain} does not name {service.hostname}"
     step = f"add the line `mx: {service.hostname}` to {policy_url}, and change the id in _mta-sts.{domain}"
     if mode == "testing":

@@ -105,17 +105,19 @@ class _PolicyEvaluation:
             return SenderPolicyResult.PERMANENT_ERROR
         redirect = None
         for term in policies[0].split()[1:]:
-            if "%" in term:
-                raise _EvaluationEnded(SenderPolicyResult.UNKNOWN)
             name, equals, value = term.partition("=")
             if equals and ":" not in name:
                 redirect = value if name.lower() == "redirect" else redirect
                 continue
+            if "%" in term:
+                raise _EvaluationEnded(SenderPolicyResult.UNKNOWN)
             qualifier = term[0] if term[0] in _QUALIFIERS else "+"
             if await self._matches(term.removeprefix(qualifier), domain):
                 return _QUALIFIERS[qualifier]
         if redirect is None:
             return SenderPolicyResult.NEUTRAL
+        if "%" in redirect:
+            raise _EvaluationEnded(SenderPolicyResult.UNKNOWN)
         self._count_lookup()
         result = await self.evaluate(redirect)
         return SenderPolicyResult.PERMANENT_ERROR if result is SenderPolicyResult.NONE else result

@@ -265,7 +265,23 @@ class DnsTests(DoctorTestCase):
     def test_transport_policy_that_is_not_enforced_stops_no_mail(self) -> None:
         self.host.policy = "version: STSv1\nmode: testing\nmx: old.example.org\n"
         self.assert_next_step(f"mx: {HOST}", about="still arrives", severity=WARNING)
-        self.host.policy = "version: STSv1\nmode: none\n"
+        self.host.policy = "version: STSv1\nmode: none\nmax_age: 1\n"
+        self.assertEqual(self.examine(), [])
+
+    def test_transport_policy_without_a_required_field_is_reported(self) -> None:
+        for fields, name in (
+            ("mode: enforce\nmax_age: 1", "version"),
+            ("version: STSv1\nmode: enforced\nmode: enforce\nmax_age: 1", "mode"),
+            ("version: STSv1\r\nmode: enforce\r\nmax_age: 7d", "max_age"),
+        ):
+            self.host.policy = f"{fields}\nmx: {HOST}\n"
+            self.assert_next_step(f"`{name}: ", about="senders ignore", severity=WARNING)
+
+    def test_invalid_record_for_a_transport_policy_is_reported(self) -> None:
+        for texts in (["v=STSv1;"], ["v=STSv1; id=2026-12-31"], ["v=STSv1; id=1", "v=STSv1; id=2"]):
+            self.records["_mta-sts.example.org", "TXT"] = texts
+            self.assert_next_step("v=STSv1; id=1", about="not one valid record", severity=WARNING)
+        self.records["_mta-sts.example.org", "TXT"] = ["v=STSv1;more=1; id=2026T;", "other"]
         self.assertEqual(self.examine(), [])
 
     def test_ipv6_address_without_records_is_reported_if_postfix_sends_from_it(self) -> None:

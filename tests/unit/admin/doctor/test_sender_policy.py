@@ -61,6 +61,9 @@ class SenderPolicyTests(unittest.SynchronousTestCase):
             ("v=spf1 a:1.example mx:2.example a:3.example mx", "permerror"),
             ("v=spf1 a:1.example mx:2.example mx other=%{d}  exists:%{i}.%{d}", "pass"),
             ("v=spf1 exists:%{i}.example -all", "unknown"),
+            ("v=spf1 redirect=%{d}.example", "unknown"),
+            ("v=spf1 exp=why.%{d} -all", "fail"),
+            ("v=spf1 redirect=%{d}.example mx", "pass"),
         ):
             with self.subTest(record=record):
                 self.assertEqual(self.evaluate(record), result)
