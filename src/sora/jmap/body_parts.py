@@ -75,7 +75,7 @@ def build_tree(parsed: ParsedMessage) -> BodyNode:
             get_media_type(part),
             find_file_name(part),
             (part.disposition or b"").decode("latin-1").lower(),
-            "" if part.id is None else part.id.decode("latin-1").strip("<> "),
+            "" if part.id is None else parameters.parse_content_id(part.id),
             [] if part.is_multipart else None,
             part,
         )
@@ -251,7 +251,7 @@ class PartWriter:
             "disposition": node.disposition or None,
             "cid": node.cid or None,
             "language": [word.decode("latin-1") for word in part.language] or None,
-            "location": None if part.location is None else part.location.decode("utf-8", "replace"),
+            "location": None if part.location is None else decode.decode_words(part.location),
         }
         found.update((name, value) for name, value in values.items() if name in self.properties)
         if "size" in self.properties:

@@ -14,7 +14,9 @@ from sora.mime.addresses import parse_addresses
 _PROPERTY: Final = re.compile(
     r"header:([!-9;-~]{1,200}?)(?::as(Raw|Text|Addresses|GroupedAddresses|MessageIds|Date|URLs))?(:all)?\Z", re.ASCII
 )
-_URL: Final = re.compile(rb"<([^<>\s]++)>")
+_URL: Final = re.compile(rb"\([^()]*+\)|<([^<>]++)>")
+"""A comment, or a URL."""
+_CONTROL: Final = re.compile(r"[\x00-\x08\x0a-\x1f\x7f]")
 _ADDRESS_FIELDS: Final = frozenset(
     resent + field for field in (b"from", b"sender", b"reply-to", b"to", b"cc", b"bcc") for resent in (b"", b"resent-")
 )
@@ -96,8 +98,9 @@ def show_raw(value: bytes) -> str:
 
 
 def _show_text(value: bytes, otherwise: bytes | None) -> str:
+    """Return the form Text, which names have too: decoded, and without control characters (RFC 8621 4.1.2.2)."""
     text = decode.decode_words(value.replace(b"\r\n", b"\n").strip(), otherwise=otherwise)
-    return unicodedata.normalize("NFC", text.replace("\0", "").replace("\r", "").replace("\n", ""))
+    return unicodedata.normalize("NFC", _CONTROL.sub("", text))
 
 
 def _show_address(
@@ -106,7 +109,7 @@ def _show_address(
     address = decode.decode_text(local or b"")
     if host:
         address += "@" + decode.decode_text(host)
-    shown = decode.decode_words(name, otherwise=otherwise).strip() if name else ""
+    shown = _show_text(name, otherwise).strip() if name else ""
     return {"name": shown or None, "email": address}
 
 
@@ -129,7 +132,7 @@ def _show_groups(value: bytes, otherwise: bytes | None) -> list[dict[str, Any]]:
         if host is None:
             is_inside = local is not None
             if is_inside:
-                groups.append({"name": decode.decode_words(local or b"", otherwise=otherwise) or None, "addresses": []})
+                groups.append({"name": _show_text(local or b"", otherwise) or None, "addresses": []})
             continue
         if not is_inside and (not groups or groups[-1]["name"] is not None):
             groups.append({"name": None, "addresses": []})
@@ -150,9 +153,9 @@ def _show_date(value: bytes) -> str | None:
 
 
 def _show_urls(value: bytes) -> list[str] | None:
-    return [
-        url.decode("utf-8", "replace") for url in _URL.findall(headers.remove_folds(value.replace(b"\r\n", b"\n")))
-    ] or None
+    # White space within the brackets is ignored (RFC 2369 2).
+    urls = [b"".join(url.split()) for url in _URL.findall(value)]
+    return [url.decode("utf-8", "replace") for url in urls if url] or None
 
 
 _DECODED_FORMS: Final = {"Text": _show_text, "Addresses": _show_addresses, "GroupedAddresses": _show_groups}

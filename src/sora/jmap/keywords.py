@@ -19,7 +19,7 @@ _FORBIDDEN: Final = frozenset(("$recent", "$deleted"))
 def read_keyword(value: Any) -> str:
     """Return a keyword in small letters. Raises `ValueError`."""
     if not isinstance(value, str) or not flags.is_keyword(value):
-        raise ValueError("is not a keyword")
+        raise ValueError(f"is not a keyword: an IMAP atom of at most {flags.KEYWORD_LENGTH_MAX} characters")
     return value.lower()
 
 

@@ -1,6 +1,7 @@
 """Reads JMAP requests (RFC 8620 3.3): any octets give a request or a `RequestError`."""
 
 import json
+import math
 import re
 from collections.abc import Sequence
 from typing import Any, Final
@@ -45,7 +46,9 @@ def parse_json(body: bytes) -> Any:
     try:
         text = body.decode("utf-8")
         _check_depth(text)
-        value = json.loads(text, object_pairs_hook=_read_object, parse_constant=_refuse_constant)
+        value = json.loads(
+            text, object_pairs_hook=_read_object, parse_constant=_refuse_constant, parse_float=_read_float
+        )
         if "\\u" in text:
             # A lone surrogate cannot be written back.
             json.dumps(value, ensure_ascii=False).encode("utf-8")
@@ -54,6 +57,12 @@ def parse_json(body: bytes) -> Any:
     if measure_members(value, JMAP_JSON_MEMBERS_MAX) > JMAP_JSON_MEMBERS_MAX:
         raise RequestError("limit", f"the request has more than {JMAP_JSON_MEMBERS_MAX} values", limit="maxMembers")
     return value
+
+
+def _read_float(text: str) -> float:
+    if math.isinf(number := float(text)):
+        raise ValueError("a number is too large")
+    return number
 
 
 def measure_members(value: Any, count_max: int) -> int:

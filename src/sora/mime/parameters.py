@@ -88,6 +88,12 @@ def remove_comments(value: bytes) -> bytes:
     return _COMMENT.sub(b"", value).strip()
 
 
+def parse_content_id(value: bytes) -> str:
+    """Return a Content-ID without its angle brackets and the comments around them."""
+    _, bracket, rest = value.partition(b"<")
+    return decode.decode_text(rest.lstrip(b"<").partition(b">")[0] if bracket else value).strip("> ")
+
+
 def find_parameter(parameters: Parameters, name: bytes) -> bytes | None:
     """Return the octets of a parameter, joined and percent-decoded, without the name of the charset."""
     for key, value in parameters:

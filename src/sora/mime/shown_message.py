@@ -151,5 +151,5 @@ def _show_part(part: MimePart) -> ShownPart:
         find_file_name(part),
         part.octets,
         is_attachment(part),
-        None if part.id is None else part.id.decode("latin-1").strip("<> "),
+        None if part.id is None else parameters.parse_content_id(part.id),
     )

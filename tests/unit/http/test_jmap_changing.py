@@ -182,6 +182,43 @@ class DraftTests(ChangingTestCase):
         self.assertEqual((email["receivedAt"], email["size"]), ("2020-01-02T03:04:05Z", len(RAW)))
 
 
+class FieldFormTests(ChangingTestCase):
+    """Header fields are shown in the forms of RFC 8621 4.1.2 and 4.1.4."""
+
+    def show_field(self, value: str, form: str) -> Any:
+        name = f"header:X-Field:as{form}"
+        return self.email(self.draft(**{"header:X-Field": value})["id"], name)[name]
+
+    def show_part(self, **properties: Any) -> Any:
+        made = self.draft(bodyStructure={"partId": "t", **properties}, bodyValues={"t": {"value": "x"}})
+        return self.email(made["id"], "bodyStructure")["bodyStructure"]
+
+    def test_urls_have_no_white_space_and_are_not_taken_from_comments(self) -> None:
+        for value, urls in (
+            (
+                "<https://example.org/a\r\n b>, < mailto:a@example.org >",
+                ["https://example.org/ab", "mailto:a@example.org"],
+            ),
+            ("(not <https://old.example>) <https://example.org/(a)>", ["https://example.org/(a)"]),
+            ("NO (ask <ann@example.org>) < >", None),
+        ):
+            self.assertEqual(self.show_field(value, "URLs"), urls)
+
+    def test_encoded_control_characters_are_dropped(self) -> None:
+        word = "=?utf-8?q?e=CC=81=00=1B=0D=0Aa?="
+        self.assertEqual(self.show_field(word, "Text"), "\xe9a")
+        [group] = self.show_field(f"{word}: {word} <a@example.org>;", "GroupedAddresses")
+        self.assertEqual((group["name"], group["addresses"][0]["name"]), ("\xe9a", "\xe9a"))
+
+    def test_content_id_has_no_comments(self) -> None:
+        for value, cid in (("(a) <b@c>", "b@c"), ("<ä@c> (d)", "ä@c"), (" b", "b")):
+            self.assertEqual(self.show_part(**{"header:Content-ID": value})["cid"], cid)
+
+    def test_location_reads_back_as_it_was_given(self) -> None:
+        for location in ("https://example.org/ä", "https://example.org/" + "a" * 1_200, "https://example.org/?a=b"):
+            self.assertEqual(self.show_part(location=location)["location"], location)
+
+
 class LargeRequestTests(ChangingTestCase):
     """Memory is held only for senders who are known before their octets have come."""
 
@@ -208,6 +245,17 @@ class MailboxSetTests(ChangingTestCase):
         names = [one["path"] for one in self.done("GET", "/mailboxes?subscribed=true")["mailboxes"]]
         self.assertIn("Above", names)
         self.assertNotIn("Above/Below", names)
+
+    def test_created_has_the_defaults_of_omitted_properties(self) -> None:
+        created = self.set("Mailbox", create={"k": {"name": "a", "role": None}})["created"]["k"]
+        self.assertEqual((created["parentId"], created.keys() & {"name", "role"}), (None, set()))
+
+    def test_updated_and_destroyed_have_ids_instead_of_creation_ids(self) -> None:
+        draft = {"mailboxIds": {self.mailbox("drafts"): True}}
+        for type, first, second in (("Mailbox", {"name": "a"}, {"name": "b"}), ("Email", draft, draft)):
+            answer = self.set(type, create={"k": first, "l": second}, update={"#k": {}}, destroy=["#l"])
+            made = answer["created"]
+            self.assertEqual((list(answer["updated"]), answer["destroyed"]), ([made["k"]["id"]], [made["l"]["id"]]))
 
     def test_a_mailbox_is_renamed_with_its_subscription(self) -> None:
         id = self.set("Mailbox", create={"a": {"name": "Old", "isSubscribed": True}})["created"]["a"]["id"]

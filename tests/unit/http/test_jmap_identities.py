@@ -75,7 +75,7 @@ class IdentityTests(JmapTestCase):
 
     def test_a_new_identity_can_be_changed_by_its_creation_id(self) -> None:
         answer = self.method("Identity/set", create={"k": {"email": ANN}}, update={"#k": {"name": "Ann"}})
-        self.assertEqual((list(answer["created"]), answer["updated"]), (["k"], {"#k": None}))
+        self.assertEqual((list(answer["created"]), answer["updated"]), (["k"], {answer["created"]["k"]["id"]: None}))
         self.assertEqual(self.identities()[1]["name"], "Ann")
 
     def test_a_client_that_expects_another_state_changes_nothing(self) -> None:

@@ -51,6 +51,14 @@ class PushSubscriptionTests(JmapTestCase):
         self.assertEqual(self.call_method("PushSubscription/set", destroy=[id, "W0"])["destroyed"], [id])
         self.assertEqual(self.call_method("PushSubscription/get", ids=[id]), {"list": [], "notFound": [id]})
 
+    def test_update_may_repeat_the_whole_subscription(self) -> None:
+        id = self.create()["created"]["k"]["id"]
+        [shown] = self.call_method("PushSubscription/get")["list"]
+        self.call_method("PushSubscription/set", update={id: shown | {"types": None}})
+        self.assertEqual(self.call_method("PushSubscription/get")["list"], [shown | {"types": None}])
+        answer = self.call_method("PushSubscription/set", update={id: shown | {"deviceClientId": "other"}})
+        self.assertEqual(answer["notUpdated"][id]["properties"], ["deviceClientId"])
+
     def test_a_subscription_lasts_a_week_unless_it_is_extended(self) -> None:
         created = self.create(expires="2100-01-01T00:00:00Z")["created"]["k"]
         self.clock.advance(6 * 86_400)

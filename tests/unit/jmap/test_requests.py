@@ -29,6 +29,10 @@ class RequestTests(unittest.SynchronousTestCase):
         for body in (b"", b"{", b'{"a":1,"a":2}', b"[NaN]", b'"\xff"', '"ü"'.encode("utf-16"), b'["\\ud800"]'):
             self.assertEqual(self.refused(body), ("notJSON", None), body)
 
+    def test_numbers_that_cannot_be_written_back_are_refused(self) -> None:
+        for body in (b"[1e999]", b'{"a":-1.5E+400}', b"[%b.0]" % (b"9" * 400)):
+            self.assertEqual(self.refused(body), ("notJSON", None), body)
+
     def test_json_that_is_no_request_is_refused(self) -> None:
         for value in (1, {}, {"using": [], "methodCalls": [["A", {}]]}, {"using": [1], "methodCalls": []}):
             self.assertEqual(self.refused(json.dumps(value).encode()), ("notRequest", None), value)

@@ -196,7 +196,7 @@ class _MailboxSetter:
         )
         self._context.created_ids[creation_id] = shown["id"]
         self._result.created[creation_id] = {
-            name: member for name, member in shown.items() if value.get(name) != member
+            name: member for name, member in shown.items() if name not in value or value[name] != member
         }
         self._touched.add(shown["id"])
 

@@ -143,6 +143,9 @@ def make_subscription(given: dict[str, Any], web_push: WebPushServices, now: dat
 
 def change_subscription(present: PushSubscription, patch: dict[str, Any], now: datetime) -> PushSubscription:
     """Return a subscription with the changes of a client. Raises `SetError`."""
+    # A client may send the whole object back (RFC 8620 5.3).
+    shown = _show_subscription(present)
+    patch = {name: value for name, value in patch.items() if name not in shown or value != shown[name]}
     constant = sorted(patch.keys() - _UPDATED)
     if constant:
         raise invalid_properties("these properties cannot be changed", *constant[:20])
