@@ -3,6 +3,7 @@
 from typing import Final
 
 LIMITED_INPUTS: Final = {
+    "sora.admin.backup.database_load.": "it needs a database, and the search covers its parser in dump_format",
     "sora.core.config.locate.": "the operator's own file, which the parser of TOML has accepted",
     "sora.imap.listing.": "the patterns of one LIST have at most 1,024 characters (IMAP_PATTERN_MAX)",
     "sora.sasl.passwords.": "the hash determines the cost, and few threads compute hashes",
