@@ -115,7 +115,7 @@ def _read_address(
 
 def check_recipients(recipients: Sequence[SubmissionAddress], count_max: int) -> tuple[SubmissionAddress, ...]:
     """Return recipients as SMTP writes them, each once. Raises `SetError`."""
-    found: dict[str, SubmissionAddress] = {}
+    found: dict[tuple[str, str], SubmissionAddress] = {}
     invalid = []
     for recipient in recipients:
         try:
@@ -123,7 +123,8 @@ def check_recipients(recipients: Sequence[SubmissionAddress], count_max: int) ->
         except AddressInvalid:
             invalid.append(recipient.email)
         else:
-            found.setdefault(address, SubmissionAddress(address, recipient.parameters))
+            local, _, domain = address.rpartition("@")
+            found.setdefault((local, normalize_domain_name(domain)), SubmissionAddress(address, recipient.parameters))
     if invalid:
         raise SetError("invalidRecipients", f"{invalid[0][:300]} is not an address", invalidRecipients=invalid)
     if not found:

@@ -213,6 +213,8 @@ async def _make_envelope(
     own = await find_sender_addresses(context, {*originators.addresses, given.email})
     if not own.issuperset(originators.addresses):
         raise SetError("forbiddenFrom", "the message is not from an address of this account")
+    if not given.email:
+        raise SetError("forbiddenMailFrom", "mailFrom needs an address of this account")
     try:
         if given.email not in own:
             raise AddressInvalid("it belongs to somebody else")
