@@ -198,6 +198,21 @@ class BackupTests(BackupCase):
         [later] = await restored.messages.insert([new_message(self.inbox)])
         self.assertGreater(later.uid, max(acknowledged))  # type: ignore[union-attr]
 
+    async def test_rights_of_other_roles_survive_a_restore(self) -> None:
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        chosen = await choose_backup(repository, None)
+        await self.run_restore(chosen, name)
+        server().execute(name, "GRANT SELECT ON messages, bodies TO pg_monitor")
+        server().execute(name, "GRANT USAGE ON uid_validities TO PUBLIC")
+        rights = (
+            "SELECT relname::text, relacl::text FROM pg_class WHERE relname IN ('messages', 'bodies', 'uid_validities')"
+        )
+        before = sorted(server().execute(name, rights))
+        server().execute(name, "CREATE TABLE added (); ALTER TABLE added OWNER TO sora; GRANT ALL ON added TO PUBLIC")
+        await self.run_restore(chosen, name, replace=True)
+        self.assertEqual(sorted(server().execute(name, rights)), before)
+
     async def test_mail_is_replaced_only_on_demand_by_a_whole_backup_and_without_a_server(self) -> None:
         repository = await self.open_repository()
         backup = await self.back_up(repository)

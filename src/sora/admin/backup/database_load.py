@@ -51,6 +51,14 @@ _RELATIONS: Final = """
 SELECT relname::text, relkind::text FROM pg_class
  WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p', 'S') AND relpersistence = 'p'
 """
+# The rights of other roles, such as that of `[database.read]`, belong to this database and are in no dump.
+_GRANTS: Final = """
+SELECT relname::text,
+       format('GRANT %s ON %I TO %s', privilege_type, relname,
+              CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END)
+  FROM pg_class, aclexplode(relacl)
+ WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p', 'S') AND grantee <> relowner
+"""
 # Pairs of statements for before and after the loading. Rows arrive in any order, and must not fire triggers. Indexes
 # are built faster at the end.
 _SUSPENSIONS: Final = """
@@ -105,9 +113,11 @@ class DumpLoader:
         """Tables and sequences in the dump that are not sora's."""
 
     def create_tables(self, version: int) -> None:
-        """Drop everything, and create the empty tables of a schema version."""
+        """Drop everything, and create the empty tables of a schema version with the former rights."""
         run = self._cursor.execute
         with _explain_errors():
+            run(_GRANTS)
+            grants = self._cursor.fetchall()
             run(f"SET client_min_messages = warning; SET lock_timeout = '10s'; {_DROP_ALL}")
             run(CREATE_VERSIONS + definitions.CREATE)
             for delta in load_deltas():
@@ -115,6 +125,9 @@ class DumpLoader:
                     run(delta.sql)
             run(_RELATIONS)
             self._kinds = dict(self._cursor.fetchall())
+            for name, grant in grants:
+                if name in self._kinds:
+                    run(grant)
             run(_SUSPENSIONS)
             for _, before, after in self._cursor.fetchall():
                 run(before)
