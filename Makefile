@@ -123,11 +123,11 @@ docs: venv  ## write what is generated: etc/sora.toml, etc/sora.service, docs/re
 # The moment of the last commit: whoever builds the same sources gets the same octets.
 wheel sdist: export SOURCE_DATE_EPOCH := $(or $(SOURCE_DATE_EPOCH),$(shell git log -1 --format=%ct 2>/dev/null),946684800)
 
-wheel: venv manual  ## build dist/*.whl (CC=none: without the compiled module, for all machines)
+wheel: manual  ## build dist/*.whl (CC=none: without the compiled module, for all machines)
 	@rm -f dist/sora-*.whl
 	umask 022 && $(BIN)/python -m build --wheel
 
-sdist: venv manual  ## build dist/*.tar.gz, the sources from which the same wheel is built
+sdist: manual  ## build dist/*.tar.gz, the sources from which the same wheel is built
 	umask 022 && $(BIN)/python -m build --sdist
 	@# Its archive has the time and the account of whoever makes it.
 	@cd dist && for made in sora-*.tar.gz; do \
@@ -136,7 +136,9 @@ sdist: venv manual  ## build dist/*.tar.gz, the sources from which the same whee
 	    -cf - "$$name" | gzip -9n > "$$made" && rm -rf "$$name" || exit 1; done
 
 .PHONY: manual
-manual: venv
+manual: $(VENV)/.ready-to-run
+	@# Whoever only installs needs none of the other tools for development.
+	@$(BIN)/python -m pip show --quiet build 2>/dev/null || $(BIN)/python -m pip install --quiet build
 	@# What was built before may hold modules that are gone.
 	@rm -rf build man src/*.egg-info
 	umask 022 && $(BIN)/python -m sora.admin.manual man

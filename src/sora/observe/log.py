@@ -7,6 +7,7 @@ for it.
 
 import atexit
 import contextlib
+import re
 import sys
 import time
 from collections import deque
@@ -38,8 +39,10 @@ _CONTEXT: Final = (("protocol", protocol), ("session", session), ("peer", peer),
 _IGNORED_TEXT: Final = "Unable to write to plugin cache"
 """A message of twistd at each start by a user that does not own the installation; operators cannot do anything about
 it."""
-_IGNORED_PORT_TEXT: Final = " starting on "
-"""A message of Twisted for each listening port, with names of classes; sora logs its own message "listening on"."""
+_IGNORED_PORT_TEXTS: Final = re.compile(
+    r" starting on |^(Starting|Stopping) protocol |^\(UDP Port \d+ Closed\)|^Resolver added | changed, reparsing$"
+)
+"""Messages of Twisted for each port, also that of each DNS query; sora logs its own message "listening on"."""
 DROPPED: Final = "{count} lines of the log were dropped: nobody took them in time"
 _LEVELS: Final = {
     "debug": LogLevel.debug,
@@ -172,7 +175,7 @@ def make_record(event: dict[str, Any]) -> LogRecord | None:
     level = event.get("log_level", LogLevel.info)
     if (level < log_settings.level and level < LogLevel.warn) or str(event.get("format")).startswith(_IGNORED_TEXT):
         return None
-    if event.get("log_namespace") == "log_legacy" and _IGNORED_PORT_TEXT in event.get("log_text", ""):
+    if event.get("log_namespace") == "log_legacy" and _IGNORED_PORT_TEXTS.search(event.get("log_text", "")):
         return None
     failure = event.get("log_failure")
     known = BY_TEXT.get(event.get("log_format") or "")

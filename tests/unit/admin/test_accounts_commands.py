@@ -3,6 +3,8 @@
 import codecs
 import json
 
+from sora.admin.postfix_domains import OWN_TRANSPORT
+from sora.admin.quickstart import host
 from sora.core.quota import QuotaLimits
 from sora.sasl.passwords import hash_password, verify_password
 from tests.memory.store import MemoryStore
@@ -29,6 +31,22 @@ class AddressTests(CliTestCase):
         self.assertIn("--add-alias", result.stderr)
         again = self.done("accounts", "update", "--email", name, "--add-alias", "u2@example.com", "--status", "active")
         self.assertEqual(again, "updated u2@example.com\n")
+
+    def test_address_in_a_domain_that_postfix_refuses_gets_a_note(self) -> None:
+        settings = {"virtual_transport": [OWN_TRANSPORT], "virtual_mailbox_domains": ["Example.com"]}
+        self.patch(host, "read_postfix_list", lambda name: settings.get(name, []))
+        create, update = ("accounts", "create", "--no-password", "--email"), ("accounts", "update", "--email", USER)
+        self.assertNotIn("Postfix", self.admin(*create, USER).stderr)
+        for words in (
+            (*create, "a@example.net"),
+            (*create, OTHER, "--alias", "b@example.net"),
+            (*update, "--add-alias", "*@example.net"),
+        ):
+            self.assertIn("refuses its mail: run `sora-admin quickstart example.net`", self.admin(*words).stderr)
+        settings["virtual_mailbox_domains"] = ["hash:/etc/postfix/domains"]
+        self.assertNotIn("Postfix", self.admin(*create, "c@example.net").stderr)
+        settings.clear()
+        self.assertNotIn("Postfix", self.admin(*create, "d@example.net").stderr)
 
     def test_an_account_can_belong_to_one_server_behind_the_proxies(self) -> None:
         self.create()

@@ -9,11 +9,23 @@ from typing import Any
 
 import attrs
 
-from sora.admin.quickstart import certificate, configuration, host, plan, postfix, site, spam_filter, unit, zone
+from sora.admin.quickstart import (
+    certificate,
+    configuration,
+    first_account,
+    host,
+    plan,
+    postfix,
+    site,
+    spam_filter,
+    unit,
+    zone,
+)
 from sora.admin.quickstart.configuration import ServiceParts
 from sora.admin.quickstart.files import TextFile, find_obstacle, is_missing
 from sora.admin.quickstart.postfix import PostfixChange, PostfixSettings
 from sora.admin.quickstart.site import MailSite
+from sora.core.config import location
 from sora.core.config.letsencrypt import DIRECTORY
 from sora.core.config.load import SecretRequirement, parse_configuration
 from sora.core.config.model import Configuration
@@ -268,6 +280,38 @@ class HostTests(CliTestCase):
             self.assertEqual(host.find_start_failure("sora", 0.0), reason)
 
 
+class FirstAccountTests(CliTestCase):
+    """An account that exists before quickstart runs for its domain."""
+
+    def open_existing(self) -> list[str]:
+        storage: Any = self.storage
+        unused: Any = None
+        return list(self.successResultOf(first_account.open_account(storage, SITE, unused, ())).new_aliases)
+
+    def test_it_gets_the_free_addresses_of_the_domain_once(self) -> None:
+        self.create(SITE.email)
+        self.create("abuse@example.org")
+        self.assertEqual(sorted(self.open_existing()), ["postmaster@example.org", "root@example.org"])
+        self.assertIn(SITE.email, self.done("accounts", "show", "--email", "postmaster@example.org"))
+        self.assertEqual(self.open_existing(), [])
+
+    def test_it_takes_no_mail_from_a_catch_all(self) -> None:
+        self.create(SITE.email)
+        self.create("*@example.org")
+        self.assertEqual(self.open_existing(), [])
+
+
+class AdviceTests(CliTestCase):
+    def test_advice_names_the_configuration_file_only_if_it_must(self) -> None:
+        self.patch(location, "find_host_file", lambda: self.config)
+        self.patch(os, "environ", {})
+        self.assertEqual(location.format_config_option(self.config), "")
+        self.assertEqual(location.format_config_option(Path("/etc/other.toml")), " --config /etc/other.toml")
+        os.environ["SORA_CONFIG"] = "/etc/other.toml"
+        self.assertEqual(location.format_config_option(Path("/etc/other.toml")), "")
+        self.assertEqual(location.format_config_option(self.config), f" --config {self.config}")
+
+
 class ZoneTests(CliTestCase):
     def test_the_records_lead_mail_and_mail_programs_here(self) -> None:
         offered = make_offer(read_configuration())
@@ -362,6 +406,19 @@ class CommandTests(CliTestCase):
             standing = attrs.evolve(here, autoconfig_domains=domains)
             self.config.write_text(configuration.make_text(standing, SOCKETS, orders))
             self.assertIn(f"    +autoconfig_domains = {expected}\n", self.done("quickstart", domain, *options))
+
+    def test_changed_configuration_gets_certificates_for_a_further_domain(self) -> None:
+        standing = attrs.evolve(SITE, config=self.config, autoconfig_domains=("example.org",))
+        text = configuration.make_text(standing, SOCKETS, ServiceParts(has_letsencrypt=True)).replace("30d", "90d")
+        self.config.write_text(text.replace('["example.org"]', "['example.org']  # mine"))
+        options = ("--dry-run", "-c", str(self.config))
+        shown = self.done("quickstart", "example.net", *options)
+        self.assertIn('    +autoconfig_domains = ["example.org", "example.net"]  # mine\n', shown)
+        self.assertNotIn("-keep", shown)
+        self.assertIn(f"{self.config} stays as it is", self.done("quickstart", "example.org", *options))
+        self.config.write_text(text.replace('["example.org"]', '[\n"example.org"\n]'))
+        shown = self.done("quickstart", "example.net", *options)
+        self.assertIn("example.net in tls.letsencrypt.autoconfig_domains", shown)
 
     def test_a_certificate_from_an_authority_stays_in_use(self) -> None:
         self.patch(plan, "_has_trusted_certificate", lambda _: True)

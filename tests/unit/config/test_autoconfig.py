@@ -102,3 +102,9 @@ class AutoconfigTests(SynchronousTestCase):
             ('[autoconfig]\ndocumentation = "http://a.example/"', "documentation"),
         ):
             self.assertIn(f"autoconfig.{name}", self.wrong(text), text)
+
+    def test_display_name_may_have_any_space_and_joined_emoji(self) -> None:
+        name = "Mail\u00a0Team \U0001f469\u200d\U0001f4bb"
+        offer = make_offer(parse_configuration(f'[autoconfig]\ndisplay_name = "{name}"'))
+        self.assertEqual(offer.display_name, name)
+        self.assertIn("the character U+000A", self.wrong('[autoconfig]\ndisplay_name = "a\\nb"'))

@@ -48,7 +48,14 @@ class LevelTests(LogTests):
             self.assertEqual([level for level in levels if self.line("x", level)], levels[number:])
 
     def test_what_twisted_says_of_ports_is_not_shown(self) -> None:
-        self.assertEqual(self.line("{log_text}", log_text="Factory starting on t", log_namespace="log_legacy"), "")
+        for text in (
+            "Factory starting on t",
+            "Starting protocol <twisted.names.dns.DNSDatagramProtocol object at 0x7f8e>",
+            "(UDP Port 28512 Closed)",
+            "/etc/resolv.conf changed, reparsing",
+        ):
+            self.assertEqual(self.line("{log_text}", log_text=text, log_namespace="log_legacy"), "")
+        self.assertIn("Unexpected", self.line("{log_text}", log_text="Unexpected answer", log_namespace="log_legacy"))
 
     def test_hot_paths_are_told_whether_debug_lines_are_wanted(self) -> None:
         for name, wanted in (("debug", True), ("info", False), ("error", False)):

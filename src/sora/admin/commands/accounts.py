@@ -80,6 +80,13 @@ def _refuse_shared_account(email: str) -> None:
         exit_refused(f"{email} owns the mailboxes of its domain; see `sora-admin shared`")
 
 
+def _warn_of_refused_domains(addresses: Sequence[str]) -> None:
+    from sora.admin.postfix_domains import find_refused_domains
+
+    for domain in find_refused_domains(addresses):
+        print_note(f"Postfix does not know {domain}, and refuses its mail: run `sora-admin quickstart {domain}`")
+
+
 def print_account(account: Account) -> None:
     """Print an account as JSON."""
     fields = attrs.asdict(account, filter=lambda field, _: field.name != "released")
@@ -176,6 +183,7 @@ def _create_with_addresses(
         return made
 
     account = invocation.run_with_api(work)
+    _warn_of_refused_domains((account.email, *account.aliases))
     if as_json:
         print_account(account)
     else:
@@ -335,6 +343,8 @@ def update(
         return account, as_before and not changes and status is None and quota is None
 
     account, only_typos = invocation.run_with_api(work)
+    if added:
+        _warn_of_refused_domains(added)
     if as_json:
         print_account(account)
     else:

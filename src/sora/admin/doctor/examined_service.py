@@ -1,6 +1,5 @@
 """The mail service that the checks of `sora-admin doctor` examine, and the findings that they return."""
 
-import os
 from collections.abc import Awaitable, Callable, Sequence
 from ipaddress import IPv4Address, IPv6Address
 from pathlib import Path
@@ -9,6 +8,7 @@ from typing import TYPE_CHECKING, Any
 import attrs
 
 from sora.admin.configuration_check import RemarkSeverity
+from sora.core.config.location import format_config_option
 from sora.core.config.model import Configuration
 
 if TYPE_CHECKING:
@@ -63,6 +63,4 @@ class ExaminedService:
 
     def format_command(self, words: str) -> str:
         """Return a command line of `sora-admin` that uses the same configuration file."""
-        if self.config is None or os.environ.get("SORA_CONFIG"):
-            return f"`sora-admin {words}`"
-        return f"`sora-admin {words} --config {self.config}`"
+        return f"`sora-admin {words}{format_config_option(self.config)}`"

@@ -2,7 +2,6 @@
 
 import ctypes
 import json
-import re
 import shutil
 import socket
 import ssl
@@ -132,7 +131,7 @@ class HostProbe:
 
     def read_postfix_list(self, name: str) -> list[str]:
         """Return the items of a setting of Postfix. Raises `HostCommandFailed`."""
-        return re.findall(r"[^,\s]+", host.run_program("postconf", "-h", "-x", name))
+        return host.read_postfix_list(name)
 
     def sends_by_ip_version(self, version: int) -> bool:
         """Tell whether Postfix may send by IPv4 or IPv6; true without Postfix. Raises `HostCommandFailed`."""

@@ -8,6 +8,7 @@ from sora.admin.doctor.dkim_signature import SIGNATURE_FIELD, is_signed_with, pa
 from sora.admin.doctor.examined_service import ExaminedService, Finding, make_error, make_warning
 from sora.admin.invocation import CommandStorage
 from sora.admin.password_input import hash_or_generate
+from sora.admin.postfix_domains import list_accepted_domains
 from sora.admin.quickstart.first_account import run_with_password
 from sora.admin.quickstart.trial import MailTrial, TrialFailed
 from sora.core.errors import NoSuchAccount
@@ -44,11 +45,7 @@ async def check_mail(service: ExaminedService) -> list[Finding]:
 
 def _list_postfix_domains(service: ExaminedService) -> set[str] | None:
     """Return the domains whose mail Postfix accepts; None if it looks them up, or is not installed."""
-    if not service.host.has_postfix():
-        return None
-    names = ("virtual_mailbox_domains", "mydestination", "relay_domains")
-    items = {item.lower() for name in names for item in service.host.read_postfix_list(name)}
-    return None if any(":" in item or "/" in item for item in items) else items
+    return list_accepted_domains(service.host.read_postfix_list) if service.host.has_postfix() else None
 
 
 async def _check_domain(service: ExaminedService, storage: CommandStorage, domain: str) -> list[Finding]:

@@ -1,5 +1,6 @@
 """Writes the configuration file for quickstart, and checks whether an existing one suits Postfix."""
 
+import re
 from collections.abc import Iterator
 from itertools import product
 from pathlib import Path
@@ -37,6 +38,7 @@ WEB_PORT: Final = 443
 OTHER_WEB_PORT: Final = 8444
 """The port of the webmail if another web server has port 443."""
 DASHBOARD_PORT: Final = 8443
+_AUTOCONFIG_LINE: Final = re.compile(r"^([ \t]*autoconfig_domains[ \t]*=[ \t]*)\[[^]#\n]*]", re.MULTILINE)
 
 _TEMPLATE: Final = """\
 # sora on this host, as `sora-admin quickstart` wrote it. `sora-admin config show` has every setting that is in force;
@@ -179,6 +181,15 @@ def add_milter(text: str, configuration: Configuration, sockets: Path) -> str:
     return f"{text.rstrip()}\n\n{_make_socket_section('milter', sockets)}"
 
 
+def add_autoconfig_domain(text: str, configuration: Configuration, domain: str) -> str:
+    """Return the text of a configuration with a further domain, if it has `autoconfig_domains` in one line."""
+    ordered = configuration.active_letsencrypt
+    if ordered is None or f"autoconfig.{domain}" in ordered.names:
+        return text
+    names = ", ".join(map(_format_toml, (*ordered.autoconfig_domains, domain)))
+    return _AUTOCONFIG_LINE.sub(lambda found: f"{found[1]}[{names}]", text, count=1)
+
+
 def _list_order_settings(site: MailSite) -> Iterator[tuple[str, str]]:
     """Yield the settings for hosts of mail domains, and for another authority than Let's Encrypt, in TOML."""
     if site.autoconfig_domains:
@@ -208,7 +219,7 @@ def list_absent_parts(configuration: Configuration, site: MailSite, parts: Servi
         "a webmail": any(server.webmail for server in configuration.list_reachable_servers(USER_API)),
         "an admin page": bool(configuration.list_reachable_servers(HTTP_API)),
         "a relay": bool(configuration.relay.type),
-        f"a certificate for {autoconfig}": ordered is None or autoconfig in ordered.names,
+        f"{site.domain} in tls.letsencrypt.autoconfig_domains": ordered is None or autoconfig in ordered.names,
         "training of the spam filter": configuration.spam_training.enabled or not parts.has_spam_filter,
     }
     return [name for name, is_there in has.items() if not is_there]

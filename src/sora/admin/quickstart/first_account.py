@@ -1,7 +1,7 @@
 """Creates the first account, and a temporary password for the trial."""
 
 import secrets
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Sequence
 from datetime import UTC, datetime, timedelta
 from ipaddress import IPv4Network
 from typing import Final
@@ -27,6 +27,8 @@ class FirstAccount:
 
     row: AccountRow
     is_new: bool
+    new_aliases: Sequence[str]
+    """The addresses such as `postmaster@` that nobody had, and that this run has given to the account."""
 
 
 async def _find_account(storage: CommandStorage, address: str) -> AccountRow | None:
@@ -41,13 +43,18 @@ async def open_account(
 ) -> FirstAccount:
     """Return the site's first account, created if necessary. Raises `AccountExists` if it is deleted or suspended."""
     row = await _find_account(storage, site.email)
+    free = [alias for alias in site.aliases if await _find_account(storage, alias) is None]
     if row is not None:
         if row.status is not AccountStatus.ACTIVE:
             raise AccountExists(f"{site.email} is {row.status.value}: see `sora-admin accounts show`")
-        return FirstAccount(row=row, is_new=False)
-    free = [alias for alias in site.aliases if await _find_account(storage, alias) is None]
+        if await _find_account(storage, f"*@{site.domain}") is not None:
+            # The catch-all has been getting their mail, and it may be another account.
+            free = []
+        for alias in free:
+            await storage.store.accounts.add_alias(row.id, alias)
+        return FirstAccount(row=row, is_new=False, new_aliases=free)
     await storage.store.accounts.create(site.email, chosen.hash, mailboxes, aliases=free, scram=chosen.scram)
-    return FirstAccount(row=await storage.store.accounts.read_account(site.email), is_new=True)
+    return FirstAccount(row=await storage.store.accounts.read_account(site.email), is_new=True, new_aliases=free)
 
 
 async def run_with_password(

@@ -59,6 +59,11 @@ def has_program(program: str) -> bool:
     return shutil.which(program) is not None
 
 
+def read_postfix_list(name: str) -> list[str]:
+    """Return the items of a setting of Postfix. Raises `HostCommandFailed`."""
+    return re.findall(r"[^,\s]+", run_program("postconf", "-h", "-x", name))
+
+
 def can_install(package: str) -> bool:
     """Tell whether Debian's packages have a version of a package."""
     if not has_program("apt-cache"):

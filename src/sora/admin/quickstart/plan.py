@@ -221,6 +221,7 @@ def make_plan(
         try:
             standing = load_configuration(site.config, secrets=SecretRequirement.WHEN_NEEDED)
             completed = configuration.add_milter(standing_text, standing, mail_server.sockets)
+            completed = configuration.add_autoconfig_domain(completed, standing, site.domain)
             standing = parse_configuration(completed, site.config, secrets=SecretRequirement.WHEN_NEEDED)
         except ConfigurationInvalid as error:
             remarks += [f"what is there cannot be used: {complaint}" for complaint in error.complaints]
@@ -230,10 +231,11 @@ def make_plan(
             else:
                 # The operator has changed the file, and it works, so it stays.
                 files, in_force = [TextFile(path=site.config, text=completed, keeps_access=True)], standing
-                fate = "stays as it is: it has all that is needed" if completed == standing_text else "gets the milter"
+                is_same = completed == standing_text
+                fate = "stays as it is: it has all that is needed" if is_same else "keeps your changes"
                 remarks.append(f"{site.config} {fate}")
                 if absent := configuration.list_absent_parts(standing, site, parts):
-                    step = f"move {site.config} away and run this again, or add them yourself"
+                    step = f"add them yourself, or move {site.config} away and run this again"
                     remarks.append(f"    a new one would also have {', '.join(absent)}: {step}")
     in_force = in_force.with_state_directory(None, site.config)
     state = in_force.embedded.state

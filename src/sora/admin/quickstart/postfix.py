@@ -11,6 +11,7 @@ from typing import Final
 
 import attrs
 
+from sora.admin.postfix_domains import OWN_TRANSPORT
 from sora.admin.quickstart import configuration, host
 from sora.admin.quickstart.files import keep_copy
 from sora.admin.quickstart.site import MailSite
@@ -136,7 +137,7 @@ def plan_settings(
         # Postfix treats the Unicode and the ASCII form of a domain as two domains.
         missing = [name for name in site.spellings if name not in listed]
         settings["virtual_mailbox_domains"] = ", ".join(filter(None, (domains, *missing)))
-    settings["virtual_transport"] = f"lmtp:unix:{SOCKET_FOLDER}/lmtp"
+    settings["virtual_transport"] = OWN_TRANSPORT
     for name in ("smtpd_recipient_restrictions", "smtpd_end_of_data_restrictions"):
         settings[name] = _add_policy_check(now.get(name, ""))
     if now.get("smtpd_tls_chain_files"):

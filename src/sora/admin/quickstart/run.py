@@ -28,6 +28,7 @@ from sora.admin.quickstart.trial import MailTrial, TrialFailed
 from sora.admin.terminal import print_text
 from sora.core.config.letsencrypt import DIRECTORY
 from sora.core.config.load import SecretRequirement, load_configuration
+from sora.core.config.location import format_config_option
 from sora.core.config.servers import HTTP_API, USER_API, ServerSection
 from sora.core.errors import ConfigurationInvalid, SoraError
 from sora.core.listening import TcpAddress
@@ -210,7 +211,7 @@ def _print_records(planned: QuickstartPlan) -> None:
         print_text(
             f"\nMail programs warn of the certificate until one from an authority arrives. The server orders it once "
             f"{wanted.hostname} leads here; this orders it at once:\n\n"
-            f"sora-admin tls renew {wanted.hostname} --config {wanted.config}"
+            f"sora-admin tls renew {wanted.hostname}{format_config_option(wanted.config)}"
         )
     else:
         print_text(
@@ -355,10 +356,10 @@ def _try_mail(invocation: Invocation, planned: QuickstartPlan, given: dict[str, 
         opened = await open_account(storage, wanted, chosen, tuple(DEFAULT_MAILBOXES))
         if opened.is_new:
             print_text(f"account {wanted.email}" + (f", password {password}" if password is not None else ""))
-            if opened.row.aliases:
-                print_text(f"    it also gets the mail for {', '.join(opened.row.aliases)}")
         else:
             print_text(f"account {wanted.email}: is there already, with its password")
+        if opened.new_aliases:
+            print_text(f"    it also gets the mail for {', '.join(opened.new_aliases)}")
         await _print_pages(planned, storage, reactor)
         await run_with_password(
             storage, opened.row, passing, lambda: deferToThread(_run_trials, trial, send_to, failures)

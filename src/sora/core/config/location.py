@@ -4,6 +4,7 @@ A command that only asks the running server needs no more. Reading all settings 
 """
 
 import hashlib
+import os
 import tomllib
 from contextlib import suppress
 from pathlib import Path
@@ -45,6 +46,14 @@ def find_host_file() -> Path | None:
         if not has_state(DEFAULT_STATE) and HOST_FILE.exists():
             return HOST_FILE
     return None
+
+
+def format_config_option(file: Path | None) -> str:
+    """Return what a command line must end with to use a configuration file; nothing if it is used anyway."""
+    usual = os.environ.get("SORA_CONFIG") or find_host_file()
+    if file is None or (usual is not None and file.absolute() == Path(usual).absolute()):
+        return ""
+    return f" --config {file}"
 
 
 def locate_state_directory(configured: Path, chosen: Path | None, file: Path | None) -> Path:

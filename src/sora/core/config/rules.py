@@ -23,6 +23,8 @@ from sora.core.listening import TcpAddress, do_addresses_overlap
 from sora.core.mail_service import IMAP, POP3, SUBMISSION
 
 DISPLAY_NAME_MAX: Final = 60
+_NOT_IN_NAMES: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029\ufffe\uffff]")
+"""Control characters, line breaks, and what XML cannot contain."""
 """Characters that Thunderbird's format allows."""
 Complaint = tuple[TomlKey, str]
 _HOST: Final = re.compile(r"(?:\*\.)?(?:(?!-)[a-z0-9-]{1,63}(?<!-)\.)+(?!-)[a-z0-9-]{2,63}(?<!-)\Z")
@@ -217,8 +219,10 @@ def _check_autoconfig(configuration: Configuration) -> Iterator[Complaint]:
             text = "needs a service for reading mail, such as imaps://imap.example.org: no server with TLS is reachable"
             yield (key, "services"), text
     name = section.display_name
-    if name is not None and not (name.isprintable() and 0 < len(name) <= DISPLAY_NAME_MAX):
-        yield (key, "display_name"), f"must be 1 to {DISPLAY_NAME_MAX} printable characters"
+    if name is not None and not 0 < len(name) <= DISPLAY_NAME_MAX:
+        yield (key, "display_name"), f"must be 1 to {DISPLAY_NAME_MAX} characters"
+    elif (control := _NOT_IN_NAMES.search(name or "")) is not None:
+        yield (key, "display_name"), f"must not contain the character U+{ord(control[0]):04X}"
     for setting in ("documentation", "oauth_auth_url", "oauth_token_url"):
         url = getattr(section, setting)
         scheme, _, rest = (url or "").partition("://")
