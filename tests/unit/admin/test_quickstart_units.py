@@ -38,6 +38,12 @@ class BackupUnitTests(CliTestCase):
         lines = (self.plan_service() or "").splitlines()
         self.assertLessEqual({"User=sora", "SupplementaryGroups=_rspamd", "NoNewPrivileges=yes"}, set(lines))
 
+    def test_failed_backup_starts_a_unit_that_writes_to_root(self) -> None:
+        texts = {file.path.name: file.text for file in plan.make_plan(self.site, None, PROGRAMS).files}
+        self.assertIn(f"OnFailure={unit.BACKUP_FAILURE_SERVICE}", texts[unit.BACKUP_SERVICE].splitlines())
+        self.assertIn("sendmail -i root", texts[unit.BACKUP_FAILURE_SERVICE])
+        self.assertTrue(unit.is_own_unit(texts[unit.BACKUP_FAILURE_SERVICE], "_rspamd"))
+
     def test_unit_of_an_earlier_version_is_replaced_unless_it_was_changed(self) -> None:
         former = unit._ROOT_BACKUP_TEMPLATE.format(command=unit.make_backup_command(has_place=False))
         self.service.write_text(former)

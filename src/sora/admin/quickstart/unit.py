@@ -85,6 +85,7 @@ _BACKUP_TEMPLATE: Final = """\
 [Unit]
 Description=backup of sora
 After=sora.service
+OnFailure=sora-backup-failed.service
 
 [Service]
 Type=oneshot
@@ -122,6 +123,18 @@ Nice=10
 IOSchedulingClass=idle
 """
 """The unit that earlier versions wrote."""
+_FAILURE_TEXT: Final = """\
+[Unit]
+Description=mail to root about a failed backup of sora
+
+# As root and without a sandbox: it reads the journal, and Postfix's sendmail changes its group.
+[Service]
+Type=oneshot
+ExecStart=/bin/sh -c '{ echo "Subject: The backup of sora on %H has failed"; echo "To: root"; \\
+  echo "Auto-Submitted: auto-generated"; echo "MIME-Version: 1.0"; echo "Content-Type: text/plain; charset=utf-8"; \\
+  echo "Content-Transfer-Encoding: 8bit"; echo; systemctl status --full --lines=20 sora-backup.service; \\
+  } | /usr/sbin/sendmail -i root'
+"""
 _TIMER_TEXT: Final = """\
 [Unit]
 Description=nightly backup of sora
@@ -139,6 +152,7 @@ _START: Final = re.compile(
 )
 _STATE_SETTING: Final = re.compile(r"^(?:StateDirectory|ReadWritePaths)=(.+)", re.MULTILINE)
 BACKUP_SERVICE: Final = "sora-backup.service"
+BACKUP_FAILURE_SERVICE: Final = "sora-backup-failed.service"
 BACKUP_TIMER: Final = "sora-backup.timer"
 BACKUPS: Final = Path("/var/backups/sora")
 BACKUP_RETENTION: Final = "30d"
@@ -160,7 +174,7 @@ def make_backup_units(
         groups=f"# The backup contains the DKIM keys.\nSupplementaryGroups={key_group}\n" if key_group else "",
         confinement=_CONFINEMENT,
     )
-    return {BACKUP_SERVICE: service, BACKUP_TIMER: _TIMER_TEXT}
+    return {BACKUP_SERVICE: service, BACKUP_TIMER: _TIMER_TEXT, BACKUP_FAILURE_SERVICE: _FAILURE_TEXT}
 
 
 def make_unit(
@@ -178,7 +192,7 @@ def make_unit(
 
 def is_own_unit(text: str, key_group: str) -> bool:
     """Tell whether quickstart has written a unit, for any paths, and the operator has not changed it."""
-    if text == _TIMER_TEXT:
+    if text in (_TIMER_TEXT, _FAILURE_TEXT):
         return True
     start = _START.search(text)
     if start is None:
