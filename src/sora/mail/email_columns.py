@@ -113,8 +113,8 @@ class EmailColumns:
         if self._newest is None:
             arrived = dict(zip(self.emails, self.arrived, strict=True))
             arrived.pop(0, None)
-            pairs = sorted(zip(arrived.values(), arrived, strict=True), reverse=True)
-            self._newest = [email for _, email in pairs]
+            # Two stable sorts of numbers take a fraction of the time of one sort of pairs.
+            self._newest = sorted(sorted(arrived, reverse=True), key=arrived.__getitem__, reverse=True)
         return self._newest
 
     def without_departed(self, uids: "array[int]") -> "EmailColumns":

@@ -11,7 +11,7 @@ from sora import aio
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.limits import JMAP_STATE_RANGES_MAX, TURN_TIME_MAX, UPLOADED_BLOB_SIZE_MIN
 from sora.front.http.jmap import budget, emails
-from sora.front.http.jmap.budget import SMALL_READING_MAX, AccountTurns, RequestBudget
+from sora.front.http.jmap.budget import BATCH_SIZE, SMALL_READING_MAX, AccountTurns, RequestBudget
 from sora.front.http.jmap.kept_queries import KeptQueries
 from sora.jmap.limits import JmapLimits
 from sora.jmap.states import write_email_state
@@ -208,6 +208,21 @@ class WeightTests(BudgetTestCase):
         self.assertEqual(self.http("POST", f"/jmap/upload/{self.account_id}", LARGE).status, 201)
 
 
+class BatchTests(BudgetTestCase):
+    """Queries that work on all messages in batches."""
+
+    def test_keywords_of_threads_and_collapsing_reach_across_batches(self) -> None:
+        self.patch(budget, "BATCH_SIZE", 1)
+        for header in (b"Message-ID: <a@x>", b"Message-ID: <b@x>", b"Message-ID: <c@x>\r\nReferences: <a@x>"):
+            self.upload(header + b"\r\n\r\ntext\r\n")
+        reply, single, first = self.emails()
+        self.method("Email/set", update={id: {"keywords/work": True} for id in (first, single)})
+        self.assertEqual(self.emails(collapseThreads=True), [reply, single])
+        for scope, expected in (("all", [single]), ("some", [reply, single, first]), ("none", [])):
+            self.assertEqual(self.emails(filter={f"{scope}InThreadHaveKeyword": "work"}), expected, scope)
+        self.assertEqual(self.emails(filter={"noneInThreadHaveKeyword": "other"}), [reply, single, first])
+
+
 class PauseTests(unittest.SynchronousTestCase):
     """Requests that work for long."""
 
@@ -220,6 +235,21 @@ class PauseTests(unittest.SynchronousTestCase):
         self.assertEqual(([pause.called for pause in pauses], len(clock.getDelayedCalls())), ([False, False], 1))
         clock.advance(0)
         self.assertEqual([pause.called for pause in pauses], [True, True])
+
+    def test_work_on_many_messages_pauses_between_batches(self) -> None:
+        clock, sizes = Clock(), []
+
+        async def work() -> None:
+            request = RequestBudget(JmapLimits(), clock, AccountTurns(), lambda *_: None)
+            async for batch in request.iterate_batches(range(BATCH_SIZE + 1)):
+                sizes.append(len(batch))
+                clock.rightNow += 2 * TURN_TIME_MAX
+
+        working = aio.start(work())
+        self.assertEqual(sizes, [BATCH_SIZE])
+        clock.advance(0)
+        self.successResultOf(working)
+        self.assertEqual(sizes, [BATCH_SIZE, 1])
 
     def test_a_third_request_that_reads_much_waits_for_one_of_two_others(self) -> None:
         clock, turns = Clock(), AccountTurns()

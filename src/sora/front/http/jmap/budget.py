@@ -4,6 +4,7 @@ Each cost is counted before it arises. Long work pauses, so that other connectio
 """
 
 from collections.abc import AsyncIterator, Callable, Iterable
+from itertools import islice
 from typing import Final, TypeVar
 
 import attrs
@@ -22,6 +23,8 @@ SMALL_READING_MAX: Final = 8_000_000
 """Octets that a request reads without waiting for other requests."""
 LARGE_READERS_MAX: Final = 2
 """Requests of an account that read more than that at the same time."""
+BATCH_SIZE: Final = 8_192
+"""Items of quick work between two chances to pause."""
 
 
 class BudgetUsedUp(LimitReached):
@@ -129,3 +132,10 @@ class RequestBudget:
         for item in items:
             await self.spend_work(steps)
             yield item
+
+    async def iterate_batches(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
+        """Yield items in lists, with pauses: for work on all messages, where `iterate` would cost more than the work."""
+        remaining = iter(items)
+        while batch := list(islice(remaining, BATCH_SIZE)):
+            yield batch
+            await self.pause()

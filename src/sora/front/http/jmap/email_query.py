@@ -139,7 +139,8 @@ class _Evaluation:
         """Return the Emails that `choose` yields for each mailbox."""
         found: set[int] = set()
         async for box in self.scan(boxes):
-            found.update(choose(box))
+            async for emails in self._context.budget.iterate_batches(choose(box)):
+                found.update(emails)
         found.discard(0)
         return found
 
@@ -206,18 +207,23 @@ class _Evaluation:
         having_it = await self.find_keyword(keyword)
         threads = await self.list_threads()
         await self._context.budget.spend_work(2 * len(threads))
-        if scope == "all":
-            lacking = {thread for email, thread in threads.items() if email not in having_it}
-            return {email for email, thread in threads.items() if thread not in lacking}
-        some = {threads[email] for email in having_it if email in threads}
-        return {email for email, thread in threads.items() if (thread in some) is (scope == "some")}
+        # "all" holds for threads without an Email that lacks the keyword, "none" for those without one that has it.
+        deciding: set[int] = set()
+        async for pairs in self._context.budget.iterate_batches(threads.items()):
+            deciding.update([thread for email, thread in pairs if (email in having_it) is (scope != "all")])
+        found: set[int] = set()
+        async for pairs in self._context.budget.iterate_batches(threads.items()):
+            found.update([email for email, thread in pairs if (thread in deciding) is (scope == "some")])
+        return found
 
     async def list_threads(self) -> dict[int, int]:
         """Return the thread of each visible Email."""
         threads: dict[int, int] = {}
         async for box in self.scan():
             columns = box.columns
-            threads.update(zip(box.select_visible(columns.emails), box.select_visible(columns.threads), strict=True))
+            pairs = zip(box.select_visible(columns.emails), box.select_visible(columns.threads), strict=True)
+            async for batch in self._context.budget.iterate_batches(pairs):
+                threads.update(batch)
         threads.pop(0, None)
         return threads
 
@@ -318,7 +324,8 @@ class _Sorter:
         found: dict[int, int] = {}
         async for box in self._evaluation.scan():
             pairs = zip(box.columns.emails, getattr(box.columns, name), strict=True)
-            found.update([pair for pair in pairs if pair[0] in emails])
+            async for batch in self._context.budget.iterate_batches(pairs):
+                found.update([pair for pair in batch if pair[0] in emails])
         return found
 
     async def _read_keyword(self, property: str, keyword: str, emails: set[int]) -> dict[int, Any]:
@@ -327,7 +334,10 @@ class _Sorter:
         else:
             scope = "all" if property.startswith("all") else "some"
             having_it = await self._evaluation.find_thread_keyword(keyword, scope)
-        return {email: email in having_it for email in emails}
+        found: dict[int, bool] = {}
+        async for batch in self._context.budget.iterate_batches(emails):
+            found.update({email: email in having_it for email in batch})
+        return found
 
     async def _read_envelopes(self, emails: set[int]) -> dict[int, dict[str, Any]]:
         """Return the sort keys that come from the header."""
@@ -384,9 +394,11 @@ async def find_emails(context: JmapContext, view: AccountView, search: EmailSear
     if search.collapses_threads:
         threads = await evaluation.list_threads()
         await context.budget.spend_work(2 * len(emails))
-        # The last one that is entered stays: the first one of each thread.
-        first = {threads[email]: email for email in reversed(emails)}
-        emails = [email for email in emails if first[threads[email]] == email]
+        first: dict[int, int] = {}
+        async for batch in context.budget.iterate_batches(emails):
+            for email in batch:
+                first.setdefault(threads[email], email)
+        emails = list(first.values())
     context.services.queries.keep(view, search, emails)
     return emails
 
