@@ -112,7 +112,7 @@ async def _make_backup(
         objects=objects,
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         files=files.encode() if files is not None else None,
-        lacks_files=files is not None and bool(files.problems),
+        missing_files=tuple(files.problems) if files is not None else (),
     )
     run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=section.verify_days)
     async with hold_lease(storage.store.leases, reactor):

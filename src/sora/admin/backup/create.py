@@ -49,8 +49,8 @@ class BackupSource:
     sealing_keys: Sequence[bytes] = attrs.field(default=(), repr=False)
     files: bytes | None = attrs.field(default=None, repr=False)
     """The configuration and the keys of the host, encoded."""
-    lacks_files: bool = False
-    """Whether some of these could not be read."""
+    missing_files: tuple[str, ...] = ()
+    """Why some of these could not be read."""
 
 
 @attrs.define
@@ -104,7 +104,7 @@ class BackupRun:
             self._verified.clear()
             outcome = await self._make_backup()
         outcome.deleted = deleted
-        if self._keep is not None and not (outcome.lost or outcome.only_in_backup or self._source.lacks_files):
+        if self._keep is not None and not (outcome.lost or outcome.only_in_backup or self._source.missing_files):
             expired = await expire_backups(self._repository, outcome.backup.moment, self._keep)
             outcome.deleted += expired.backups
             outcome.warnings += expired.warnings
@@ -145,9 +145,15 @@ class BackupRun:
             size=backup.size + sum(self._verified.get(key, 0) for key in inventory.objects),
             files=None if files is None else await self._repository.write_chunk(files),
             lost=len(lost),
+            missing_files=self._source.missing_files,
         )
         await self._repository.add_backup(backup)
         warnings = [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
+        warnings += [
+            f"backup {one.name} is dated after this one: check the clock of the database's host"
+            for one in listing.backups
+            if one.moment > backup.moment
+        ]
         return BackupOutcome(backup, lost, only_in_backup, warnings=warnings)
 
     def _run(self, function: Callable[..., T], *arguments: Any) -> "Deferred[T]":

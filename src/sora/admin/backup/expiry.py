@@ -26,7 +26,7 @@ async def expire_backups(repository: BackupRepository, now: datetime, keep: floa
     listing = await repository.list_backups()
     protected = {backup.name for backup in listing.backups[-1:]}
     for backup in reversed(listing.backups):
-        if not backup.lost and await _can_read_dump(repository, backup):
+        if not (backup.lost or backup.missing_files) and await _can_read_dump(repository, backup):
             protected.add(backup.name)
             break
     else:

@@ -152,6 +152,22 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
     return found
 
 
+def list_outside_files(configuration: Configuration, text: bytes) -> list[Path]:
+    """Return the files outside the settings folder that a restored configuration would make root read.
+
+    A backup has all files that its configuration reads, and they are restored below that folder. Any other one would
+    be a file of this host, which root might send to a server of the configuration's choice.
+    """
+    named = {Path(os.path.abspath(path)) for path in _list_paths(configuration)}
+    found = set()
+    for name, value in _list_values(tomllib.loads(decode_file_text(text))):
+        path = _resolve_value(value, HOST_FILE)
+        is_read = name == "global_path" or (path in named and not os.path.isdir(path))
+        if value.startswith(_FILE_REFERENCE) or (is_read and os.path.lexists(path)):
+            found.add(path)
+    return sorted(path for path in found if not path.is_relative_to(SETTINGS_FOLDER))
+
+
 def _relocate_path(path: Path) -> Path:
     return path if path.is_relative_to(SETTINGS_FOLDER) else SETTINGS_FOLDER / "restored" / path.relative_to("/")
 

@@ -9,7 +9,13 @@ from typing import Any, Final
 
 import attrs
 
-from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
+from sora.admin.backup.host_files import (
+    POSTFIX_FILES,
+    SETTINGS_FOLDER,
+    HostFiles,
+    is_beside_postfix,
+    list_outside_files,
+)
 from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.quickstart import host, spam_filter, unit
@@ -31,6 +37,10 @@ _DATA_FOLDER: Final = re.compile(
     r"/(?:var/lib/sora.*|(?:var/(?:backups|local|mail)|srv|mnt|media)/.+|(?:data|backup).*)"
 )
 """Folders from which the system executes nothing."""
+_PLAIN_PATH: Final = re.compile(r"[\w/.+@ -]+")
+"""A path without characters that have a meaning in systemd's units, such as line ends and quotes."""
+_PLACE_ENTRIES: Final = frozenset(("format", "backups", "spare-backups"))
+"""Names by which a directory of backups is recognised."""
 
 
 @attrs.frozen
@@ -57,10 +67,12 @@ class NewHost:
             yield f"the saved configuration chooses the programs or the account of PostgreSQL: {by_hand}"
         for path in (self.configuration.embedded.state, self.configuration.storage.objects):
             if path is not None and not _may_hold_data(path):
-                yield f"the saved configuration keeps data in {path}, which is no empty data folder: {by_hand}"
+                yield f"the saved configuration keeps data in {str(path)!r}, which is no empty data folder: {by_hand}"
         place = self.configuration.backup.place or ""
-        if place.startswith("/") and not _is_data_folder(Path(place)):
-            yield f"the saved configuration keeps backups in {place}, which is no data folder: {by_hand}"
+        if place.startswith("/") and not _may_hold_backups(Path(place)):
+            yield f"the saved configuration keeps backups in {place!r}, which is no folder for them: {by_hand}"
+        for path in list_outside_files(self.configuration, self.files[HOST_FILE]):
+            yield f"the saved configuration reads {str(path)!r}, which is not in the backup: {by_hand}"
 
     def format_changes(self) -> Iterator[str]:
         """Yield a description of the changes, line by line."""
@@ -179,14 +191,23 @@ def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:
 
 def _is_data_folder(path: Path) -> bool:
     """Tell whether a folder can be given to the server's account without giving it power over the host."""
-    return _DATA_FOLDER.fullmatch(str(path)) is not None and ".." not in path.parts
+    return all(pattern.fullmatch(str(path)) for pattern in (_DATA_FOLDER, _PLAIN_PATH)) and ".." not in path.parts
+
+
+def _is_unused(path: Path) -> bool:
+    return not path.exists() or set(os.listdir(path)) <= {"lost+found"}
+
+
+def _may_hold_backups(path: Path) -> bool:
+    """Tell whether a folder is a data folder that is empty or has backups."""
+    return _is_data_folder(path) and (_is_unused(path) or not _PLACE_ENTRIES.isdisjoint(os.listdir(path)))
 
 
 def _may_hold_data(path: Path) -> bool:
     """Tell whether a folder is a data folder without data of other programs."""
     if not _is_data_folder(path):
         return False
-    return path == unit.STATE or not path.exists() or has_state(path) or set(os.listdir(path)) <= {"lost+found"}
+    return path == unit.STATE or _is_unused(path) or has_state(path)
 
 
 def _install_file(path: Path, data: bytes, owner: FileOwner) -> None:

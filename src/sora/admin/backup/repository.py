@@ -83,6 +83,8 @@ class Backup:
     """The chunk with the configuration and the keys of the host."""
     lost: int = 0
     """The number of bodies that neither the server nor an earlier backup had."""
+    missing_files: tuple[str, ...] = ()
+    """Why files of the host are missing without which the service would not be the same."""
 
     @property
     def chunks(self) -> tuple[str, ...]:
@@ -262,6 +264,7 @@ class BackupRepository:
             if ("digest" in values or "database" in values) and values.pop("digest") != _hash_description(values):
                 raise ValueError(key)
             values |= {name: tuple(values[name]) for name in ("dump", "object_list")}
+            values["missing_files"] = tuple(map(str, values.get("missing_files", ())))
             backup = Backup(**values | {"moment": datetime.fromisoformat(values["moment"])})
             numbers = (backup.needs_version, backup.objects, backup.size, backup.lost)
             if not (all(map(_CHUNK_NAME.fullmatch, backup.chunks)) and all(isinstance(one, int) for one in numbers)):

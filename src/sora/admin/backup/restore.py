@@ -7,7 +7,7 @@ import os
 import pwd
 from collections.abc import Sequence
 from contextlib import suppress
-from datetime import datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final
 
 import attrs
@@ -28,6 +28,7 @@ from sora.core.config.location import has_state
 from sora.core.config.model import Configuration
 from sora.core.config.storage import EmbeddedSection
 from sora.core.processors import count_usable_processors
+from sora.disk.root_access import open_folder_safely
 from sora.mail.append import DescribedBody
 from sora.mail.body_reader import CachedBodyReader
 from sora.postgres.migrate import load_deltas
@@ -38,6 +39,8 @@ from sora.store.objects import ObjectStore
 
 _UNUSED_LOOKS: Final = 20
 _UNUSED_INTERVAL: Final = 0.1
+_CLOCK_ERROR_MAX: Final = timedelta(days=1)
+"""A backup that is dated further ahead was made by a host with a wrong clock."""
 
 
 @attrs.frozen
@@ -68,9 +71,21 @@ class BackupRestoreResult:
     warnings: list[str]
 
 
-async def choose_backup(repository: BackupRepository, at: datetime | None) -> ChosenBackup:
-    """Return the latest backup whose database can be read, until a second. Raises `BackupFailed` if there is none."""
+async def choose_backup(repository: BackupRepository, at: datetime | None, now: datetime | None = None) -> ChosenBackup:
+    """Return the latest backup whose database can be read, until a second. Raises `BackupFailed` if there is none.
+
+    Without `at`, backups that are dated after `now` are passed over if there are others.
+    """
     listing = await repository.list_backups()
+    limit = (now or datetime.now(UTC)) + _CLOCK_ERROR_MAX
+    misdated = []
+    if at is None and listing.backups and listing.backups[0].moment <= limit < listing.backups[-1].moment:
+        at = limit
+        misdated = [
+            f"backup {backup.name} is dated in the future, and was passed over: check the clock, or name it with --at"
+            for backup in listing.backups
+            if backup.moment > limit
+        ]
     # Lists show whole seconds.
     wanted = [backup for backup in listing.backups if at is None or backup.moment.replace(microsecond=0) <= at]
     failures = {
@@ -88,7 +103,7 @@ async def choose_backup(repository: BackupRepository, at: datetime | None) -> Ch
             raise BackupFailed("the backup was made by a newer version of sora: install that version first")
         later = {name: reason for name, reason in sorted(failures.items()) if name > backup.name}
         others = {one.name: one.reason for one in listing.unreadable if one.name not in later}
-        return ChosenBackup(ReadableBackup(repository, backup, inventory), _explain(later), _explain(others))
+        return ChosenBackup(ReadableBackup(repository, backup, inventory), _explain(later), _explain(others) + misdated)
     if listing.backups and not wanted and not failures:
         first = listing.backups[0].moment
         raise BackupFailed(f"there is no backup of that time: the first one is of {first:%Y-%m-%d %H:%M:%S %Z}")
@@ -115,21 +130,25 @@ def make_state_directory(section: EmbeddedSection) -> None:
     """Create the state directory for the server's account if root runs the command. Files in it get the same owner.
 
     The directory gets the owner of the one above it. If that is root, it gets the account that is configured for
-    PostgreSQL, or the one that quickstart creates for the server.
+    PostgreSQL, or the one that quickstart creates for the server. Raises `BackupFailed`, also for a link of
+    another account.
     """
     state = section.state
     if os.geteuid() != 0 or has_state(state):
         return
-    state.mkdir(mode=0o755, parents=True, exist_ok=True)
-    if state.stat().st_uid != 0:
+    if state.exists() and state.stat().st_uid != 0:
         return
-    above = state.parent.stat()
-    uid, gid = above.st_uid, above.st_gid
-    if uid == 0:
-        with suppress(KeyError):
-            account = pwd.getpwnam(section.account or ACCOUNT)
-            uid, gid = account.pw_uid, account.pw_gid
-    os.chown(state, uid, gid)
+    try:
+        with open_folder_safely(state, create=True) as folder:
+            above = state.parent.stat()
+            uid, gid = above.st_uid, above.st_gid
+            if uid == 0:
+                with suppress(KeyError):
+                    account = pwd.getpwnam(section.account or ACCOUNT)
+                    uid, gid = account.pw_uid, account.pw_gid
+            os.chown(".", uid, gid, dir_fd=folder)
+    except OSError as error:
+        raise BackupFailed(f"the state directory cannot be made: {error.filename}: {error.strerror}") from None
 
 
 class RestoreRun:
@@ -253,6 +272,7 @@ class RestoreRun:
         damages = await self._verify_objects(None)
         await self._repository.find_damaged_copies(self._source.backup)
         findings = [f"backup-damaged: {text}" for text in self._chosen.skipped]
+        findings += [f"file-missing: {reason}" for reason in self._source.backup.missing_files]
         findings += [f"file-damaged: {key} {reason}" for key, reason in self._repository.damaged_files.items()]
         scratch = open_scratch_store(self._source, self._configuration.embedded, self._reactor, self._show)
         async with scratch as (store, database):

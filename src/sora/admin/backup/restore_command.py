@@ -215,6 +215,7 @@ def _list_backups(request: _RestoreRequest) -> None:
     for backup in listing.backups:
         if backup.lost:
             print_note(f"warning: backup {backup.name} lacks {backup.lost:,} bodies")
+        _print_warnings([f"backup {backup.name} lacks a file: {reason}" for reason in backup.missing_files])
 
 
 def _check_backup(request: _RestoreRequest) -> None:
@@ -281,7 +282,7 @@ def _extract_files(request: _RestoreRequest, folder: Path) -> None:
 
     async def work(backups: _OpenBackups) -> "HostFiles":
         chosen = await backups.choose()
-        _print_warnings(chosen.warnings + chosen.skipped)
+        _print_warnings([*chosen.warnings, *chosen.skipped, *chosen.source.backup.missing_files])
         return await backups.read_host_files(chosen)
 
     saved = request.run(work)
@@ -324,7 +325,8 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
         run = backups.make_run(chosen, configuration)
         result = await run.restore_everything(backups.closers, replace=replace, may_survive=True)
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
-        return chosen.source.backup, result, planned
+        losses = [*result.losses, *chosen.source.backup.missing_files]
+        return chosen.source.backup, attrs.evolve(result, losses=losses), planned
 
     try:
         backup, result, planned = request.run(work)

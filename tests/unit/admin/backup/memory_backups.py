@@ -36,7 +36,8 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
         self.objects, self.place = MemoryObjects(self.reactor), MemoryObjects(self.reactor)
         self.bodies: dict[str, bytes] = {}
         self.database, self.version = "01", 62
-        self.condemned_at, self.lacks_files = "\\N", False
+        self.condemned_at = "\\N"
+        self.missing_files: tuple[str, ...] = ()
         self.sealing_keys: list[bytes] = []
         self.facts = DatabaseFacts("public", FIRST, 0, 9, is_sora=True)
         self.repository = BackupRepository(self.place, self.reactor, key=self.key)
@@ -83,7 +84,7 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
             database=DatabaseSettings(),
             objects=self.objects,
             sealing_keys=self.sealing_keys,
-            lacks_files=self.lacks_files,
+            missing_files=self.missing_files,
         )
         return self.wait(BackupRun(source, self.repository, self.reactor, lambda *_: None, **options).run())
 

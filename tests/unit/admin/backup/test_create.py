@@ -91,8 +91,19 @@ class CreateTests(MemoryBackupCase):
 
     def test_nothing_expires_while_keys_of_the_host_are_missing(self) -> None:
         self.back_up(0)
-        self.lacks_files = True
+        self.missing_files = ("a key cannot be saved",)
         self.assertEqual(self.back_up(1, keep=1.0).deleted, 0)
+        listed = self.wait(self.repository.list_backups()).backups
+        self.assertEqual([backup.missing_files for backup in listed], [(), self.missing_files])
+
+    def test_full_disk_keeps_the_last_backup_with_the_keys_of_the_host(self) -> None:
+        self.back_up(0)
+        self.missing_files = ("a key cannot be saved",)
+        self.back_up(1)
+        self.back_up(2)
+        self.patch(self.place, "put", lambda *_: fail(StorageFull("full")))
+        self.assertRaises(StorageFull, self.back_up, 3, keep=1.0)
+        self.assertEqual(self.list_days(), [0, 2])
 
     def test_damaged_copy_is_repaired(self) -> None:
         key = self.add_body(b"mail")

@@ -99,3 +99,35 @@ class HostFileTests(unittest.SynchronousTestCase):
         ):
             planned = plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()}))
             self.assertEqual(len(list(planned.find_obstacles(replace=True))), 1, text)
+
+    def list_obstacles(self, text: str) -> list[str]:
+        return list(plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()})).find_obstacles(replace=True))
+
+    def test_backup_cannot_write_lines_into_a_unit(self) -> None:
+        for state in (r"/var/lib/sora\rExecStartPre=+/bin/id", r"/srv/a\" \"/etc", "/srv/a\\\\", r"/data\tb"):
+            self.assertEqual(len(self.list_obstacles(f'[embedded]\nstate = "{state}"')), 1, state)
+        self.assertEqual(self.list_obstacles('[embedded]\nstate = "/srv/bücher mail-2"'), [])
+
+    def test_backup_cannot_make_root_read_files_of_the_new_host(self) -> None:
+        secret = self.folder / "secret"
+        secret.write_text("of root")
+        for text in (
+            f'[database]\nhosts = ["db"]\npassword = "file:{secret}"',
+            f'[database]\nhosts = ["db"]\npassword = "file:/etc/sora/../..{secret}"',
+            '[database]\nhosts = ["db"]\npassword = "file:/var/lib/sora/later-a-link"',
+            f'[tls]\ncert_file = "{secret}"\nkey_file = "{secret}"',
+            f'[sieve]\nglobal_path = "{self.folder}"',
+        ):
+            [obstacle] = self.list_obstacles(STATE + text)
+            self.assertIn("is not in the backup", obstacle)
+        own = self.collect(
+            f'{STATE}[database]\nhosts = ["db"]\npassword = "file:secret"\n[local_cache]\npath = "{self.folder}"'
+        )
+        self.assertEqual(list(plan_new_host(own).find_obstacles(replace=True)), [])
+
+    def test_folder_of_another_program_does_not_become_the_place_of_backups(self) -> None:
+        self.patch(new_host, "_is_data_folder", lambda _: True)
+        text = f'{STATE}[backup]\nplace = "{self.folder}"'
+        self.assertEqual(len(self.list_obstacles(text)), 1)
+        (self.folder / "format").touch()
+        self.assertEqual(self.list_obstacles(text), [])

@@ -17,8 +17,9 @@ from sora.admin.backup.repository import BackupFailed, parse_backup_name
 from sora.admin.backup.restore import ChosenBackup, RestoreRun, choose_backup, make_state_directory
 from sora.core.config.model import Configuration
 from sora.core.config.storage import EmbeddedSection
+from sora.disk import root_access
 from sora.postgres.settings import DatabaseSettings
-from tests.unit.admin.backup.memory_backups import MemoryBackupCase
+from tests.unit.admin.backup.memory_backups import FIRST, MemoryBackupCase
 
 
 class ChooseBackupTests(MemoryBackupCase):
@@ -52,6 +53,16 @@ class ChooseBackupTests(MemoryBackupCase):
         with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
             run._check_target(attrs.evolve(self.facts, accounts=1), replace=True)
 
+    def test_backup_from_a_night_with_a_wrong_clock_does_not_hide_later_ones(self) -> None:
+        misdated = self.back_up(5_000).backup
+        self.assertEqual(self.wait(choose_backup(self.repository, None, FIRST)).source.backup, misdated)
+        outcome = self.back_up(0)
+        self.assertIn(misdated.name, outcome.warnings[0])
+        chosen = self.wait(choose_backup(self.repository, None, FIRST))
+        self.assertEqual(chosen.source.backup, outcome.backup)
+        self.assertIn(f"{misdated.name} is dated in the future", chosen.warnings[0])
+        self.assertEqual(self.choose(misdated.moment).source.backup, misdated)
+
     def test_backup_of_a_newer_schema_is_refused(self) -> None:
         self.version = 9999
         self.back_up(0)
@@ -77,7 +88,8 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.owners = {self.state.parent: 0, self.state: 0}
         self.accounts = {"sora": 990, "postgres": 105}
         self.patch(os, "geteuid", lambda: 0)
-        self.patch(os, "chown", lambda path, uid, gid: self.owners.update({path: uid}))
+        self.patch(root_access, "_is_trusted", lambda _: True)
+        self.patch(os, "chown", lambda _, uid, gid, dir_fd: self.owners.update({self.state: uid}))
         self.patch(pwd, "getpwnam", self.find_account)
         self.patch(Path, "stat", lambda path, **_: self.read_status(path))
 
@@ -85,7 +97,7 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         return SimpleNamespace(pw_uid=self.accounts[name], pw_gid=self.accounts[name])
 
     def read_status(self, path: Path, **_: Any) -> Any:
-        if path not in self.owners:
+        if path not in self.owners or not os.path.lexists(path):
             return os.lstat(path)
         return SimpleNamespace(st_uid=self.owners[path], st_gid=0, st_mode=stat.S_IFDIR)
 
@@ -108,8 +120,18 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.assertEqual(self.find_owner(), 0, "no such account")
 
     def test_one_that_has_an_owner_or_data_keeps_its_owner(self) -> None:
+        self.state.mkdir(parents=True)
         self.owners[self.state] = 1001
         self.assertEqual(self.find_owner(), 1001)
         self.owners[self.state] = 0
         (self.state / "objects").mkdir()
         self.assertEqual(self.find_owner(), 0)
+
+    def test_link_of_another_account_does_not_get_it_a_directory_of_root(self) -> None:
+        self.patch(root_access, "_is_trusted", lambda _: False)
+        target = self.state.with_name("of-root").absolute()
+        target.mkdir(parents=True)
+        self.state.symlink_to(target)
+        for state in (self.state, self.state / "below"):
+            self.assertRaises(BackupFailed, make_state_directory, EmbeddedSection(state=state))
+        self.assertEqual((self.owners[self.state], os.listdir(target)), (0, []))

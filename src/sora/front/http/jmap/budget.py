@@ -134,7 +134,7 @@ class RequestBudget:
             yield item
 
     async def iterate_batches(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
-        """Yield items in lists, with pauses: for work on all messages, where `iterate` would cost more than the work."""
+        """Yield items in lists, with pauses: for work on all messages, which takes less time than `iterate`."""
         remaining = iter(items)
         while batch := list(islice(remaining, BATCH_SIZE)):
             yield batch
