@@ -21,7 +21,7 @@ from sora.mta.milter import (
     MilterSender,
     MilterStep,
     format_field_addition,
-    format_field_removal,
+    format_field_change,
     format_smtp_reply,
 )
 from sora.net.client_connection import ClientConnectionFactory
@@ -29,6 +29,33 @@ from sora.net.connection_limits import ConnectionLimits
 
 _AMBIGUOUS_OCTET: Final = re.compile(rb"\0|\r(?!\n)")
 """Rspamd begins a new field after a bare CR. Only recent versions of Postfix replace it, and only by default."""
+_LINE_MAX: Final = 998
+"""Postfix breaks longer lines when it sends them, and so after they were signed (`smtp_line_length_limit`)."""
+_FOLDED_LINE_MAX: Final = 900
+_LONG_LINE: Final = re.compile(rb"(?m)^.{%d,}" % _FOLDED_LINE_MAX)
+_FOLDABLE_FIELDS: Final = ("references", "in-reply-to", "to", "cc", "reply-to", "subject", "list-unsubscribe")
+"""The signed fields that mail programs write in one line of any length."""
+
+
+def _has_overlong_line(field: MilterField) -> bool:
+    return any(
+        len(line[0]) + (0 if line.start() else len(field.name) + len(": ")) > _LINE_MAX
+        for line in _LONG_LINE.finditer(field.value)
+    )
+
+
+def _fold_line(found: re.Match[bytes]) -> bytes:
+    """Return a line in several: broken at a space, else after an item of a list, else between two characters."""
+    line, start, parts = found[0], 0, []
+    while len(line) - start > _FOLDED_LINE_MAX:
+        first, end = start + _FOLDED_LINE_MAX // 2, start + _FOLDED_LINE_MAX
+        places = (line.rfind(b" ", first, end), line.rfind(b",", first, end) + 1, line.rfind(b">", first, end) + 1)
+        boundary = next((at for at in range(end, end - 4, -1) if line[at] & 0xC0 != 0x80), end)
+        end = next((at for at in places if at > 0), boundary)
+        parts.append(line[start:end])
+        start = end
+    first_part, *others = *parts, line[start:]
+    return b"\n ".join([first_part, *(part.removeprefix(b" ") for part in others)])
 
 
 @attrs.frozen
@@ -55,6 +82,8 @@ class _ShownMessage:
     ticket: bytes = b""
     """The value of the first signing field."""
     header_size: int = 0
+    long_fields: dict[str, bytes] = attrs.Factory(dict)
+    """The value of the first field with each foldable name; empty if it needs no folding."""
     is_ambiguous: bool = False
     """Whether other programs may find further fields within a field."""
     hides_signing_field: bool = False
@@ -66,6 +95,8 @@ class _ShownMessage:
         if _AMBIGUOUS_OCTET.search(field.value):
             self.is_ambiguous = True
             self.hides_signing_field |= SIGNING_FIELD.lower().encode() in field.value.lower()
+        if field.name in _FOLDABLE_FIELDS and self.header_size <= limits.SENT_HEADER_MAX:
+            self.long_fields.setdefault(field.name, field.value if _has_overlong_line(field) else b"")
         if field.name == SIGNING_FIELD.lower():
             self.ticket = self.ticket if self.signing_fields else field.value
             self.signing_fields += 1
@@ -146,8 +177,11 @@ class MilterProtocol(QuestionProtocol[Event]):
                 return format_smtp_reply(f"451 4.3.0 {error}")
             self.log.info("a message of {address} may not leave: {why}", address=message.sender.login, why=error)
             return format_smtp_reply(f"{'451 4.7.1' if isinstance(error, LimitReached) else '550 5.7.1'} {error}")
-        changes = [format_field_removal(SIGNING_FIELD, number) for number in range(message.signing_fields, 0, -1)]
+        changes = [format_field_change(SIGNING_FIELD, number, b"") for number in range(message.signing_fields, 0, -1)]
         if domain is not None:
+            for name, value in message.long_fields.items():
+                if value:
+                    changes.append(format_field_change(name.title(), 1, _LONG_LINE.sub(_fold_line, value)))
             changes.append(format_field_addition(SIGNING_FIELD, domain))
         return b"".join(changes) + CONTINUE
 

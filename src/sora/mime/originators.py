@@ -28,9 +28,10 @@ _SPACE: Final = rb"(?:[ \t]++|\((?:[^()\\]|\\.)*+\))*+"
 """Spaces and comments. Comments within comments are refused, because few programs read them correctly."""
 _ADDRESS: Final = rb"(?:%b(?:\.%b)*+|%b)@%b(?:\.%b)*+" % (_ATOM, _ATOM, _QUOTED, _ATOM, _ATOM)
 _MAILBOX: Final = re.compile(
-    rb"%b(?:(?P<plain>%b)|(?:(?:%b|%b|\.)%b)*+<(?P<bracketed>%b)>)%b(?P<comma>,|\Z)"
+    rb"%b(?:(?P<plain>%b)(?:[ \t]*+<(?P=plain)>)?|(?:(?:%b|%b|\.)%b)*+<(?P<bracketed>%b)>)%b(?P<comma>,|\Z)"
     % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _SPACE)
 )
+"""Scripts and devices repeat the address as the name, without quotes. Either reading then gives the same address."""
 
 
 class OriginatorsInvalid(SoraError):

@@ -171,6 +171,6 @@ def format_field_addition(name: str, value: str) -> bytes:
     return _format_packet(b"h", f"{name}\0{value}\0".encode())
 
 
-def format_field_removal(name: str, number: int) -> bytes:
-    """Return the packet that removes one of the fields with a name; the first has the number 1."""
-    return _format_packet(b"m", struct.pack("!I", number) + f"{name}\0\0".encode())
+def format_field_change(name: str, number: int, value: bytes) -> bytes:
+    """Return the packet that changes one of the fields with a name; the first has the number 1. Empty: remove it."""
+    return _format_packet(b"m", struct.pack("!I", number) + b"%b\0%b\0" % (name.encode(), value))

@@ -20,6 +20,7 @@ class OriginatorTests(SynchronousTestCase):
             f"=?utf-8?Q?Zo=C3=AB?=\r\n\t<{ANN}> ",
             f"Zoë 山田<{ANN}>",
             f"{ANN} (Cron Daemon)",
+            f"{ANN} <{ANN}>",
         ):
             found = read_originators(f"Subject: x\r\nFROM : {value}\r\n\r\nFrom: boss@example.org\r\n".encode())
             self.assertEqual(found.addresses, {ANN}, value)
@@ -31,6 +32,8 @@ class OriginatorTests(SynchronousTestCase):
             f"<{ANN}> boss@example.org",
             f"boss@example.org <{ANN}>",
             f"<boss@example.org> <{ANN}>",
+            f"{ANN} <boss@example.org>",
+            f"{ANN} <{ANN}.example.net>",
             f"boss@example.org:;, {ANN}",
             f"Team: {ANN};",
             f"{ANN},",

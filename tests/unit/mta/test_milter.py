@@ -1,5 +1,6 @@
 """The milter, as Postfix talks to it: users' mail passes the outgoing gate, and only checked mail is signed."""
 
+import re
 import struct
 
 from twisted.internet.defer import Deferred, fail
@@ -90,6 +91,27 @@ class MilterTests(AskedCase):
             ("anybody@example.com", ANNS_OTHER, "example.com"),
         ):
             self.assertEqual(self.answers(show(f"From: {author}", sender=sender)), signed_for(domain))
+
+    def test_overlong_lines_are_folded_before_they_are_signed(self) -> None:
+        ids = [f"<{number:040}@example.org>" for number in range(60)]
+        for name, words, separator in (("References", ids, ","), ("In-Reply-To", ids, ""), ("Cc", ids, " ")):
+            change, *rest = self.answers(show(f"From: {ANN}", f"{name}: a\n {separator.join(words)}"))
+            self.assertEqual(rest, signed_for("example.org"))
+            self.assertEqual(change[:5], b"m\0\0\0\1")
+            changed_name, value, _ = change[5:].decode().split("\0")
+            self.assertEqual((changed_name, re.findall(r"<[^<>\s]+>", value)), (name, words))
+            self.assertLessEqual(max(map(len, f"{name}: {value}".split("\n"))), 998)
+            self.assertNotRegex(value, r"\n(?! \S)")
+
+    def test_overlong_word_is_folded_between_characters(self) -> None:
+        change = self.answers(show(f"From: {ANN}", "Subject: a" + "€" * 700))[0]
+        self.assertEqual(change[5:].decode().replace("\n ", ""), "Subject\0a" + "€" * 700 + "\0")
+
+    def test_lines_that_fit_and_mail_from_outside_are_not_folded(self) -> None:
+        own, fitting = f"From: {ANN}", "Subject: ".ljust(998, "a")
+        self.assertEqual(self.answers(show(own, fitting)), signed_for("example.org"))
+        self.assertEqual(self.answers(show(own, fitting + "a"))[0][:1], b"m")
+        self.assertEqual(self.answers(show(own, fitting + "a", login="")), PASSED)
 
     def test_addresses_of_others_are_refused_and_not_counted(self) -> None:
         own = f"From: {ANN}"

@@ -53,6 +53,13 @@ _VERDICTS: Final = """\
 # From `sora-admin quickstart`. Filters read the score in these fields, so those of senders are removed.
 use = ["x-spamd-result", "x-spam-status"];
 """
+_OWN_MAIL: Final = f"""\
+# From `sora-admin quickstart`. Mail of users never leaves marked as spam. Clear spam is still refused.
+sora_users {{
+  header {{ "{SIGNING_FIELD}" = "/./"; }}
+  apply {{ actions {{ greylist = null; "add header" = null; }} }}
+}}
+"""
 _FILES: Final = {
     "local.d/dkim_signing.conf": _KEYS,
     # In a file of its own, so that it also applies on hosts that have the first one already.
@@ -63,6 +70,7 @@ _FILES: Final = {
     # The classifier needs 200 good messages, and users teach it only those that they move out of Junk.
     "local.d/classifier-bayes.conf": "# From `sora-admin quickstart`.\nautolearn = true;\n",
     "local.d/milter_headers.conf": _VERDICTS,
+    "local.d/settings.conf": _OWN_MAIL,
 }
 
 
