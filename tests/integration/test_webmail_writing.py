@@ -3,6 +3,7 @@
 import json
 from email import message_from_bytes, policy
 from typing import Any
+from urllib.parse import quote
 
 from tests.faults.test_case_relay import Sink
 from tests.integration.test_webmail import ONE, make_message
@@ -34,6 +35,12 @@ SAVE = f"""(async () => {{
   await saveDraft(state.draft);
   await new Promise(requestAnimationFrame);
 }})()"""
+READ_COLOURS = """(() => {
+  const theirs = document.querySelector("blockquote p");
+  const [own, text, box] = [document.querySelector(".quotation"), theirs, theirs.parentElement]
+    .map((one) => getComputedStyle(one));
+  return [own.color, text.color, box.backgroundColor, document.querySelectorAll("b").length];
+})()"""
 PHOTOS = """--x
 Content-Type: text/html
 
@@ -96,6 +103,49 @@ class WritingTests(WebmailTests):
         user.click("Send")
         user.wait("!document.querySelector('.composer')")
         return message_from_bytes(self.read_all("Sent")[-1], policy=policy.default)
+
+    async def test_quoted_message_keeps_its_colours_and_does_not_style_the_answer(self) -> None:
+        pages = {
+            "Attributes": '<body bgcolor="112233"><p style="color: #fff">Theirs</p>',
+            "Rules": "<style>html body.night { background: #123 } a, body, div { color: #fff }</style>"
+            '<body class="night"><p>Theirs</p>',
+            "Queries": '<html style="background: #123"><style>@media screen { * { color: #fff } }'
+            ' i::after { content: "\\3c/style><b>" }</style><p>Theirs</p>',
+        }
+
+        def visit(user: WebmailUser) -> None:
+            for subject, page in pages.items():
+                self.answers.deliver(make_message(subject, page, more="Content-Type: text/html\r\n"))
+            user.sign_in()
+            sent = []
+            for subject in pages:
+                user.open_message(subject)
+                user.click("Reply")
+                user.wait("document.activeElement.matches('.composer .text')")
+                user.browser.write("Mine")
+                sent.append(self.send(user).get_body(("html",)).get_content())
+            for text in sent:
+                user.browser.go(f"data:text/html,{quote(text)}")
+                colours = user.browser.run(READ_COLOURS)
+                self.assertEqual(colours, ["rgb(0, 0, 0)", "rgb(255, 255, 255)", "rgb(17, 34, 51)", 0], text)
+            user.browser.said.clear()
+
+        await self.visit(visit)
+
+    async def test_page_that_opens_while_the_server_is_away_says_so_and_tries_again(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Waiting"))
+            user.sign_in()
+            user.browser.ask("Network.enable")
+            for number, pattern in enumerate(("*/.well-known/jmap", "*/jmap/api*")):
+                user.browser.ask("Network.setBlockedURLs", urls=[pattern])
+                user.browser.go(f"{user.url}?{number}")
+                user.wait_for_text("No connection")
+                user.browser.ask("Network.setBlockedURLs", urls=[])
+                user.wait_for_subjects("Waiting")
+            user.browser.said.clear()
+
+        await self.visit(visit)
 
     async def test_a_forward_has_all_texts_and_pictures_also_as_plain_text_and_after_a_reload(self) -> None:
         def visit(user: WebmailUser) -> None:

@@ -2,7 +2,7 @@
 
 import { handleKey } from "./actions/keys.js";
 import { handleMailLink, reopenDraft } from "./actions/writing.js";
-import { openSession, SignedOut } from "./jmap/connection.js";
+import { openSession, SignedOut, Unreachable } from "./jmap/connection.js";
 import { render } from "./lit.js";
 import { loadAbsence } from "./mail/absence.js";
 import { loadIdentities } from "./mail/identities.js";
@@ -19,6 +19,8 @@ import { app } from "./views/app.js";
 import { keepFocus } from "./views/focus.js";
 import { restoreCopy } from "./writing/draft.js";
 import { loadWaiting } from "./writing/sending.js";
+
+const RETRY = 3_000; // milliseconds
 
 /** Open the list that the address of the page names. */
 function showList(route) {
@@ -55,11 +57,23 @@ async function begin() {
   reopenDraft().catch(() => {});
 }
 
+/** Begin as soon as the server answers. Throws `SignedOut`. */
+async function beginWhenReachable() {
+  for (;;) {
+    try {
+      return await begin();
+    } catch (error) {
+      if (!(error instanceof Unreachable)) throw error;
+    }
+    await new Promise((resolve) => setTimeout(resolve, RETRY));
+  }
+}
+
 async function start() {
   applyScheme();
   await loadTexts();
   onRoute(showList);
-  onSignIn(begin);
+  onSignIn(beginWhenReachable);
   onChange(() => render(app(), document.body));
   onChange(showTitle);
   onChange(keepFocus);
@@ -68,7 +82,7 @@ async function start() {
   const trial = readTrialLink();
   try {
     if (!isProbablySignedIn()) throw new SignedOut();
-    await begin();
+    await beginWhenReachable();
   } catch (error) {
     if (!(error instanceof SignedOut)) return;
     if (trial) {

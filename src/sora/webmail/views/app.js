@@ -48,17 +48,22 @@ function notice() {
   </div>`;
 }
 
+function offlineBar() {
+  return state.isOnline ? nothing : html`<p class="offline" role="status">${icon("offline")} ${t("offline")}</p>`;
+}
+
 function closeMenu() {
   state.isMenuOpen = false;
   changed();
 }
 
 export function app() {
+  if (state.access === "starting") return offlineBar();
   // If a sign-in has ended, the state stays for the same user, but nothing of it is drawn.
   if (state.access !== "signed-in") return state.access === "signed-out" ? signInPage() : nothing;
   const { page } = state.route;
   return html`<div class="app ${state.route.thread ? "reading" : ""} ${state.isMenuOpen ? "with-menu" : ""}">
-      ${state.isOnline ? nothing : html`<p class="offline" role="status">${icon("offline")} ${t("offline")}</p>`}
+      ${offlineBar()}
       ${menu()}
       <div class="shade" @click=${closeMenu}></div>
       ${page in PAGES ? drawPage(page) : html`<main class="mail">${messageList()}${conversation()}</main>`}

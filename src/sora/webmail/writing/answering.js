@@ -1,5 +1,6 @@
 // Begins answers to messages, forwards them, and goes on with drafts.
 
+import { confineStyles } from "../content/confine-styles.js";
 import { listContentIds } from "../content/content-ids.js";
 import { parseHtml, toHtml } from "../content/parse-html.js";
 import { QUOTATION, toText } from "../content/simple-html.js";
@@ -7,7 +8,7 @@ import { listFiles, listShownParts, listWholeThread, loadWholeTexts } from "../m
 import { findIdentity, findRecipientIdentity, isOwnAddress, listIdentities, signatureOf } from "../mail/identities.js";
 import { t } from "../texts/texts.js";
 import { fullDate } from "../times.js";
-import { makeDraft } from "./draft.js";
+import { makeDraft, makeUniqueName } from "./draft.js";
 import { parseAddresses } from "./people.js";
 
 const PREFIXES = { reply: /^\s*(re|aw|sv|antw)\s*:/i, forward: /^\s*(fwd?|wg|vs|tr)\s*:/i };
@@ -64,9 +65,8 @@ function quoteHtml(email, kind) {
   for (const one of page.querySelectorAll(HARMFUL)) one.remove();
   const quoted = page.createElement(kind === "reply" ? "blockquote" : "div");
   if (kind === "reply") quoted.setAttribute("type", "cite");
-  for (const style of page.head.querySelectorAll("style")) quoted.append(style);
-  while (page.body.firstChild) quoted.append(page.body.firstChild);
-  if (!html) appendLines(quoted, text.replaceAll("\r\n", "\n").trimEnd().split("\n"));
+  if (html) quoted.append(confineStyles(page, `q${makeUniqueName().slice(0, 8)}`));
+  else appendLines(quoted, text.replaceAll("\r\n", "\n").trimEnd().split("\n"));
   const quotation = page.createElement("div");
   quotation.className = QUOTATION;
   appendLines(quotation, ["", ...introduce(email, kind)]);
