@@ -1,6 +1,7 @@
 """The operators' page: what it is sent with, and that it asks nobody but the API, for what there is."""
 
 import re
+from importlib.resources import files
 
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
@@ -34,6 +35,11 @@ class DashboardTests(ApiTestCase):
         return "".join(
             self.get(path).body.decode() for path, (name, _) in FILES_BY_PATH.items() if name.endswith(ending)
         )
+
+    def test_colours_and_type_are_those_of_the_webmail(self) -> None:
+        sheets = (self.text(".css"), files("sora").joinpath("webmail/styles/base.css").read_text())
+        own, webmail = (dict(re.findall(r"(?m)^  (--[\w-]+|font): (.+);$", sheet)) for sheet in sheets)
+        self.assertEqual({name for name, value in own.items() if webmail.get(name) != value}, {"--second", "--good"})
 
     def test_who_asks_for_nothing_is_led_there(self) -> None:
         for path, place in (("/", "dashboard"), ("/dashboard/", "../dashboard")):
