@@ -464,7 +464,7 @@ def _explain_format(data: bytes, fingerprint: str | None) -> str:
     if found.get("version") != LAYOUT:
         return f"the backups have layout {found.get('version')}, and this program knows {LAYOUT}"
     if fingerprint is None:
-        return "the backups are encrypted: set backup.key to their key"
+        return "the backups are encrypted: set backup.key to their key, or restore with --key-file"
     if found.get("key") is None:
         return "the backups in this place are not encrypted: choose another place, or unset backup.key"
-    return "the backups were encrypted with another key than backup.key"
+    return "the backups were encrypted with another key than backup.key or, if it is given, --key-file"
