@@ -3,7 +3,9 @@
 import os
 import re
 import sys
+import tomllib
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, Final
 
@@ -32,6 +34,8 @@ from sora.service.storage import Closers
 
 ENVIRONMENT_FILE: Final = SETTINGS_FOLDER / "environment"
 _DOMAINS_SETTING: Final = re.compile(r"^virtual_mailbox_domains\s*=(.*(?:\n[ \t].*)*)", re.MULTILINE)
+_EMBEDDED_HEADING: Final = re.compile(r"^\[embedded\].*\n", re.MULTILINE)
+_STATE_SETTING: Final = re.compile(r"^state[ \t]*=[^\r\n]*", re.MULTILINE)
 _VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _DATA_FOLDER: Final = re.compile(
     r"/(?:var/lib/sora.*|(?:var/(?:backups|local|mail)|srv|mnt|media)/.+|(?:data|backup).*)"
@@ -160,6 +164,7 @@ async def prepare_nightly_backups(configuration: Configuration, reactor: Any, cl
 def plan_new_host(saved: HostFiles) -> NewHost:
     """Return the changes for the files of a backup. Raises `BackupFailed` and `ConfigurationInvalid`."""
     files = saved.relocate_files()
+    files[HOST_FILE] = _name_state_directory(files[HOST_FILE].decode()).encode()
     parsed = parse_configuration(
         files[HOST_FILE].decode(), HOST_FILE, saved.environment, secrets=SecretRequirement.WHEN_NEEDED
     )
@@ -167,6 +172,28 @@ def plan_new_host(saved: HostFiles) -> NewHost:
         raise BackupFailed("the backup has an environment variable with a forbidden name")
     configuration = parsed.with_state_directory(None, HOST_FILE)
     return NewHost(saved, files, configuration, _list_domains(saved, configuration))
+
+
+def _name_state_directory(text: str) -> str:
+    """Return a configuration with the usual state directory, if the present one would be below `/etc`.
+
+    A text whose section is written in an unusual form stays as it is.
+    """
+    setting = f'state = "{unit.STATE}"'
+    with suppress(ValueError, TypeError):
+        values = tomllib.loads(text)
+        section = values.get("embedded", {})
+        if "state" in section and section["state"][:1] in ("/", "~"):
+            return text
+        for changed in (
+            _STATE_SETTING.sub(setting, text, count=1),
+            _EMBEDDED_HEADING.sub(rf"\g<0>{setting}\n", text, count=1),
+            f"{text}\n[embedded]\n{setting}\n",
+        ):
+            with suppress(ValueError):
+                if tomllib.loads(changed) == values | {"embedded": section | {"state": str(unit.STATE)}}:
+                    return changed
+    return text
 
 
 def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:

@@ -103,6 +103,15 @@ class HostFileTests(unittest.SynchronousTestCase):
     def list_obstacles(self, text: str) -> list[str]:
         return list(plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()})).find_obstacles(replace=True))
 
+    def test_configuration_without_an_absolute_state_directory_gets_the_usual_one(self) -> None:
+        database = '[database]\nhosts = ["db"]'
+        for text in (database, f'[embedded] # own\naccount = "sora"\n{database}', '[embedded]\r\nstate = "var"\r\n'):
+            planned = plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()}))
+            self.assertEqual(list(planned.find_obstacles(replace=True)), [])
+            self.assertEqual(parse_configuration(planned.files[HOST_FILE].decode()).embedded.state, unit.STATE)
+        own = b'[embedded]\nstate = "/srv/mail"'
+        self.assertEqual(plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: own})).files[HOST_FILE], own)
+
     def test_backup_cannot_write_lines_into_a_unit(self) -> None:
         for state in (r"/var/lib/sora\rExecStartPre=+/bin/id", r"/srv/a\" \"/etc", "/srv/a\\\\", r"/data\tb"):
             self.assertEqual(len(self.list_obstacles(f'[embedded]\nstate = "{state}"')), 1, state)
