@@ -19,7 +19,7 @@ from sora.store.accounts import AccountRow, AccountStatus
 _FAILURE_STEPS: Final = (
     (r"Relay access denied|User unknown in local|virtual alias table", "run `sora-admin quickstart {domain}`"),
     (r"Connection refused|timed out", "see the findings about ports and the server first"),
-    (r"queue", "`postqueue -p` shows why it waits"),
+    (r"queue", "`postqueue -p` shows why it waits; if it is not there, a filter of the account may forward it"),
 )
 """Next steps by what the reason of a failure contains."""
 

@@ -359,7 +359,7 @@ def _try_mail(invocation: Invocation, planned: QuickstartPlan, given: dict[str, 
         else:
             print_text(f"account {wanted.email}: is there already, with its password")
         if opened.new_aliases:
-            print_text(f"    it also gets the mail for {', '.join(opened.new_aliases)}")
+            print_text(f"    it also gets the mail for {', '.join(sorted(opened.new_aliases))}")
         await _print_pages(planned, storage, reactor)
         await run_with_password(
             storage, opened.row, passing, lambda: deferToThread(_run_trials, trial, send_to, failures)
