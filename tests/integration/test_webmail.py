@@ -145,7 +145,8 @@ class ReadingTests(WebmailTests):
             user.sign_in()
             user.open_message("before")
             user.browser.run(END_SIGN_IN)
-            user.browser.run("document.querySelector('.mailboxes a[href*=F]:not([aria-current=page])').click()")
+            # A request in the background may have met the end first.
+            user.browser.run("document.querySelector('.mailboxes a[href*=F]:not([aria-current=page])')?.click()")
             user.sign_in_again()
             user.browser.press("g")
             user.browser.press("i")
