@@ -3,10 +3,12 @@
 import tempfile
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 from twisted.internet.protocol import Factory
 
 from sora.core.config.load import parse_configuration
+from sora.proxy import pool
 from sora.service.proxy_listeners import ProxyOnlyServer
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.runner import Run
@@ -46,7 +48,9 @@ class ProxiedWorld(TcpWorld):
             trusted=["127.0.0.0/8"] if self.settings.trusted else [],
         )
         self.node = ProxyOnlyServer(parse_configuration(text, Path(self._state.name)), self._reactor)
-        await self.node.start()
+        # On a busy machine the proxy would give up waiting, and offer none of the backend's capabilities.
+        with mock.patch.object(pool, "FIRST_ANSWER_TIMEOUT", 60.0):
+            await self.node.start()
 
     async def connect(self) -> TcpClient:
         """Connect a client to the proxy."""

@@ -66,7 +66,7 @@ class ReleasedTests(unittest.TestCase):
         self.assertEqual(self.sql(INSERT, stored), [("inserted",)])
 
     async def test_stored_mail_is_described_anew_and_stays_what_it_is(self) -> None:
-        self.sql(migrate._CREATE)
+        self.sql(migrate.CREATE_VERSIONS)
         for delta in migrate.load_deltas()[:RELEASED]:
             self.sql(delta.sql)
             self.sql(migrate._RECORD, {"version": delta.version, "compat": delta.compat_version})

@@ -170,7 +170,7 @@ class MigrateTests(unittest.TestCase):
         )
 
     async def test_a_database_of_the_first_release_gets_the_functions_of_the_files(self) -> None:
-        self.sql(migrate._CREATE)
+        self.sql(migrate.CREATE_VERSIONS)
         for delta in migrate.load_deltas()[:RELEASED]:
             self.sql(delta.sql)
             self.sql(migrate._RECORD, {"version": delta.version, "compat": delta.compat_version})

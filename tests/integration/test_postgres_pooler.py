@@ -75,9 +75,9 @@ class PoolerTests(DatabaseTests):
             self.sql("SELECT pg_terminate_backend(%s, 5000)", (process,))
         self.assertGreater(store.pool.counters.lost, 0)
 
-    async def test_it_costs_one_round_trip_to_begin(self) -> None:
+    async def test_a_new_connection_takes_one_round_trip_for_the_timeline_and_one_for_the_session(self) -> None:
         store = await self.store_behind(Mode.SESSION)
-        self.assertEqual({connection.statement_count for connection in store.pool.connections}, {1})
+        self.assertEqual({connection.statement_count for connection in store.pool.connections}, {2})
 
     async def test_a_statement_is_cancelled_in_the_server_though_the_pooler_hides_the_process(self) -> None:
         store = await self.store_behind(Mode.SESSION)

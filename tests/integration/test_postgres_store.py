@@ -49,11 +49,11 @@ class RoundTripTests(StoreTests):
     """House rule: one round trip per operation."""
 
     async def trips(self, operation: Callable[[], Awaitable[Any]]) -> int:
-        """Count what connections send; opening another sends one statement of its own."""
+        """Count what connections send; opening another sends two statements of its own."""
         before, opened = self._sent()
         await operation()
         after, now_open = self._sent()
-        return (after - before) - (now_open - opened)
+        return (after - before) - 2 * (now_open - opened)
 
     def _sent(self) -> tuple[int, int]:
         connections = self.store.pool.connections
