@@ -12,7 +12,13 @@ class BackupsContract(StoreContract):
     async def test_the_last_backup_is_the_one_with_the_latest_moment(self) -> None:
         backups = self.store.backups
         self.assertIsNone(await backups.last())
-        late, early = [BackupRecord(datetime(2026, 5, day, tzinfo=UTC), "/srv/backup", day) for day in (9, 8)]
+        late, early = [BackupRecord(datetime(2020, 5, day, tzinfo=UTC), "/srv/backup", day) for day in (9, 8)]
         for record in (late, early, late):
             await backups.record(record)
         self.assertEqual(await backups.last(), late)
+
+    async def test_backup_dated_in_the_future_does_not_hide_the_last_one(self) -> None:
+        right, wrong = [BackupRecord(datetime(year, 5, 1, tzinfo=UTC), "/srv/backup", 1) for year in (2020, 2999)]
+        for record in (wrong, right):
+            await self.store.backups.record(record)
+        self.assertEqual(await self.store.backups.last(), right)

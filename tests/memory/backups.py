@@ -1,5 +1,7 @@
 """The record of backups in memory."""
 
+from datetime import UTC, datetime, timedelta
+
 from sora.store.backups import BackupRecord
 from tests.memory.state import returns_fired_deferred
 
@@ -16,4 +18,5 @@ class MemoryBackups:
 
     @returns_fired_deferred
     def last(self) -> BackupRecord | None:
-        return max(self._records, key=lambda record: record.moment, default=None)
+        limit = datetime.now(UTC) + timedelta(days=1)
+        return max((one for one in self._records if one.moment < limit), key=lambda record: record.moment, default=None)

@@ -26,7 +26,7 @@ from sora.core.errors import ObjectStoreUnavailable, SoraError, StorageFull
 from sora.disk.file_threads import FileThreads
 from sora.disk.file_writing import inherit_owner, make_folders, sync_path
 from sora.disk.labels import DirectoryLabels
-from sora.disk.root_access import FileOwner, hand_over_tree
+from sora.disk.root_access import FileOwner, find_directory_owner, hand_over_tree
 
 T = TypeVar("T")
 P = ParamSpec("P")
@@ -285,6 +285,29 @@ class DirectoryObjectStore:
             # Folders sort as "name/", which is how their keys continue.
             below = sorted((_decode_entry(text, entry) for entry in _list_folder(path)), reverse=True)
             stack.extend((name, path / file, folder) for name, file, folder in below)
+
+
+def find_store_owner(path: Path) -> FileOwner | None:
+    """Return the account whose rights root must use in a store; None: our own rights.
+
+    The store's folders may belong to another account than the directory around them.
+    """
+    return next(filter(None, map(find_directory_owner, (path, *(path / name for name in STORE_FOLDERS)))), None)
+
+
+def find_link_in_store(path: Path) -> Path | None:
+    """Return a symbolic link among the files and folders of a store, which never makes one. Raises `OSError`."""
+    folders = [str(path)]
+    for folder in folders:
+        with suppress(FileNotFoundError), os.scandir(folder) as entries:
+            for entry in entries:
+                if folder == folders[0] and entry.name not in STORE_FOLDERS:
+                    continue
+                if entry.is_symlink():
+                    return Path(entry.path)
+                if entry.is_dir():
+                    folders.append(entry.path)
+    return None
 
 
 def hand_over_store(folder: int, owner: FileOwner) -> None:

@@ -13,7 +13,9 @@ _RECORD: Final = SqlStatement("""
 WITH former AS (DELETE FROM backups WHERE moment < now() - interval '1 year')
 INSERT INTO backups (moment, place, size) VALUES (%(moment)s, %(place)s, %(size)s) ON CONFLICT DO NOTHING
 """)
-_LAST: Final = SqlStatement("SELECT moment, place, size FROM backups ORDER BY moment DESC LIMIT 1")
+_LAST: Final = SqlStatement("""
+SELECT moment, place, size FROM backups WHERE moment < now() + interval '1 day' ORDER BY moment DESC LIMIT 1
+""")
 
 
 class PostgresBackups(SqlStore):

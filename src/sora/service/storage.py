@@ -19,8 +19,7 @@ from sora.core.config.storage import DatabaseSection, S3Section
 from sora.core.errors import ConfigurationInvalid
 from sora.disk.cache import SegmentCache
 from sora.disk.file_writing import make_folders
-from sora.disk.object_store import DirectoryObjectStore
-from sora.disk.root_access import find_directory_owner
+from sora.disk.object_store import DirectoryObjectStore, find_store_owner
 from sora.mail.body_reader import CachedBodyReader
 from sora.postgres.change_page import ChangePage
 from sora.postgres.forwarded_feed import ForwardedFeed
@@ -279,7 +278,7 @@ def open_stored_objects(
         inner = _open_s3(settings, reactor)
     else:
         path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
-        inner = DirectoryObjectStore(path, reactor=reactor, owner=None if serving else find_directory_owner(path))
+        inner = DirectoryObjectStore(path, reactor=reactor, owner=None if serving else find_store_owner(path))
     closers.append(inner.close)
     return inner
 

@@ -27,4 +27,7 @@ class Backups(Protocol):
         """Remember a backup that is complete."""
 
     def last(self) -> "Deferred[BackupRecord | None]":
-        """Return the backup with the latest moment; None if there has been no backup."""
+        """Return the backup with the latest moment; None if there has been no backup.
+
+        Moments more than a day ahead come from a wrong clock, and are passed over.
+        """

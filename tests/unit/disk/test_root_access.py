@@ -8,9 +8,11 @@ from pathlib import Path
 from twisted.internet import reactor
 from twisted.trial import unittest
 
+from sora.admin.backup.place import open_place
 from sora.admin.quickstart import host
+from sora.core.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
-from sora.disk.object_store import DirectoryObjectStore
+from sora.disk.object_store import DirectoryObjectStore, find_store_owner
 from sora.disk.root_access import FileOwner, find_directory_owner, read_file_safely, write_file_safely
 from sora.service.embedded_home import refuse_foreign_entries
 from sora.service.embedded_lock import open_lock_file
@@ -107,3 +109,19 @@ class RootAccessTests(unittest.TestCase):
 
     def test_copy_that_its_owner_cannot_reach_is_read_as_root(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))
+
+    def test_store_in_a_directory_of_root_is_used_with_the_rights_of_its_folders(self) -> None:
+        self.assertIsNone(find_store_owner(self.top))
+        for name in ("objects", "arriving"):
+            self.theirs = self.theirs.rename(self.top / name)
+            self.assertEqual(find_store_owner(self.top), OTHER)
+
+    def test_links_in_a_copy_of_backups_that_root_has_made_are_refused(self) -> None:
+        write_file_safely(self.top / "objects/chunks+/file", b"", 0o600)
+        (self.top / "other").symlink_to(self.closed)
+        for name, target in (("objects/chunks+/a+", self.closed), ("objects/b", self.secret), ("labels", self.closed)):
+            (self.top / name).symlink_to(target)
+            with self.assertRaises(ConfigurationInvalid) as caught:
+                open_place(parse_configuration(""), str(self.top), reactor, [])
+            self.assertIn(name, str(caught.exception))
+            (self.top / name).unlink()

@@ -115,7 +115,8 @@ async def _make_backup(
         missing_files=tuple(files.problems) if files is not None else (),
     )
     run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=section.verify_days)
-    async with hold_lease(storage.store.leases, reactor):
+    async with hold_lease(storage.store.leases, reactor) as confirm_lease:
+        repository.confirm_lease = confirm_lease
         try:
             await repository.open(create=True)
             outcome = await run.run()

@@ -6,12 +6,13 @@ longer and objects are gone, the database is dumped again; only what the next du
 
 import io
 import zlib
-from collections.abc import AsyncIterator, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import attrs
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from twisted.python.failure import Failure
 
 from sora import aio
@@ -26,10 +27,9 @@ from sora.admin.backup.inventory import (
     read_inventory,
 )
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository, list_all_objects, read_chunk
-from sora.admin.terminal import print_note
-from sora.core.errors import StorageFull
+from sora.core.errors import StorageFull, Temporary
 from sora.postgres.settings import DatabaseSettings
-from sora.store.leases import LeaseStore
+from sora.store.leases import LeaseLost, LeaseStore
 from sora.store.objects import ObjectStore
 
 T = TypeVar("T")
@@ -147,6 +147,11 @@ class BackupRun:
             lost=len(lost),
             missing_files=self._source.missing_files,
         )
+        copied = [key for key in inventory.objects if self._verified.get(key)]
+        if absent := await self._repository.count_absent(backup.chunks, copied):
+            raise BackupFailed(
+                f"{absent:,} files of this backup were deleted while it ran: does another host use the place?"
+            )
         await self._repository.add_backup(backup)
         warnings = [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
         warnings += [
@@ -227,26 +232,40 @@ class BackupRun:
 
 
 @asynccontextmanager
-async def hold_lease(leases: LeaseStore, clock: Any) -> AsyncIterator[None]:
-    """Hold the lease for backups of this database while the context lasts. Raises `BackupFailed` if it is taken."""
-    turn = await leases.acquire(_LEASE, "sora-admin backup", seconds=_LEASE_SECONDS)
-    if turn is None:
+async def hold_lease(leases: LeaseStore, clock: Any) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Hold the lease for backups of this database while the context lasts. Raises `BackupFailed` if it is taken.
+
+    Yields a function that extends the lease, and raises `BackupFailed` if another run has had it meanwhile.
+    """
+    acquire = partial(leases.acquire, _LEASE, "sora-admin backup", seconds=_LEASE_SECONDS)
+    first = await acquire()
+    if first is None:
         raise BackupFailed("another backup of this database is running, or was ended by force in the last minute")
+    turn, renewal = first, DeferredLock()
+
+    async def confirm() -> None:
+        nonlocal turn
+        async with renewal:
+            try:
+                await leases.extend(_LEASE, turn, seconds=_LEASE_SECONDS)
+            except LeaseLost:
+                # A pause or a jump of the clock is harmless if no other run took a turn.
+                if (later := await acquire()) != turn + 1:
+                    if later is not None:
+                        await leases.release(_LEASE, later)
+                    raise BackupFailed("another backup began while this one was held up: run it again") from None
+                turn += 1
 
     async def extend() -> None:
         while True:
             await aio.sleep(clock, _LEASE_SECONDS / 4)
-            await leases.extend(_LEASE, turn, seconds=_LEASE_SECONDS)
+            with suppress(Temporary):
+                await confirm()
 
     extending = aio.start(extend())
-    extending.addErrback(_ignore_cancelled)
+    extending.addErrback(Failure.trap, CancelledError, BackupFailed)
     try:
-        yield
+        yield confirm
     finally:
         extending.cancel()
         await leases.release(_LEASE, turn)
-
-
-def _ignore_cancelled(failure: Failure) -> None:
-    if not failure.check(CancelledError):  # type: ignore[no-untyped-call]
-        print_note(f"warning: another backup may begin while this one runs: {failure.getErrorMessage()}")

@@ -1,11 +1,16 @@
 """Deletes old backups, and the data that no remaining backup needs."""
 
 from datetime import datetime, timedelta
+from itertools import pairwise
+from typing import Final
 
 import attrs
 
 from sora.admin.backup.inventory import read_inventory
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
+
+_USUAL_INTERVAL_MAX: Final = timedelta(days=8)
+"""Weekly backups are not further apart."""
 
 
 @attrs.frozen
@@ -22,10 +27,12 @@ async def expire_backups(repository: BackupRepository, now: datetime, keep: floa
     The newest backup stays, and so does the newest one that is complete and whose database can be read. Backups with
     another key are never deleted.
     """
-    first = now - timedelta(seconds=min(keep, now.timestamp()))
     listing = await repository.list_backups()
-    protected = {backup.name for backup in listing.backups[-1:]}
-    for backup in reversed(listing.backups):
+    # A backup that a wrong clock has dated in the future is not the newest one.
+    past = [backup for backup in listing.backups if backup.moment <= now]
+    first = _find_first_moment([backup.moment for backup in past], now, keep)
+    protected = {backup.name for backup in past[-1:]}
+    for backup in reversed(past):
         if not (backup.lost or backup.missing_files) and await _can_read_dump(repository, backup):
             protected.add(backup.name)
             break
@@ -45,6 +52,21 @@ async def expire_backups(repository: BackupRepository, now: datetime, keep: floa
     chunks = {name for backup in kept for name in backup.chunks}
     await repository.remove_unused(chunks, objects, only_own=len(damaged) < len(listing.unreadable))
     return BackupExpiry(len(old), [])
+
+
+def _find_first_moment(moments: list[datetime], now: datetime, keep: float) -> datetime:
+    """Return the moment before which backups expire.
+
+    The latest interval without backups that is longer than `keep` does not count. It may be a jump of the clock, which
+    would otherwise let all backups expire at once.
+    """
+    period = timedelta(seconds=min(keep, now.timestamp()))
+    for later, earlier in pairwise([now, *reversed(moments)]):
+        if now - later > period:
+            break
+        if later - earlier > max(period, _USUAL_INTERVAL_MAX):
+            return earlier - (period - (now - later))
+    return now - period
 
 
 async def _can_read_dump(repository: BackupRepository, backup: Backup) -> bool:

@@ -131,7 +131,7 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
     config = Path(os.path.abspath(config))
     found = HostFiles(config)
     found.files[config] = config.read_bytes()
-    named = {Path(os.path.abspath(path)) for path in _list_paths(configuration)}
+    named = {Path(os.path.abspath(path)) for path in list_paths(configuration)}
     for name, value in _list_values(tomllib.loads(decode_file_text(found.files[config]))):
         path = _resolve_value(value, config)
         if value.startswith("env:") and value[4:] in os.environ:
@@ -158,7 +158,7 @@ def list_outside_files(configuration: Configuration, text: bytes) -> list[Path]:
     A backup has all files that its configuration reads, and they are restored below that folder. Any other one would
     be a file of this host, which root might send to a server of the configuration's choice.
     """
-    named = {Path(os.path.abspath(path)) for path in _list_paths(configuration)}
+    named = {Path(os.path.abspath(path)) for path in list_paths(configuration)}
     found = set()
     for name, value in _list_values(tomllib.loads(decode_file_text(text))):
         path = _resolve_value(value, HOST_FILE)
@@ -192,12 +192,12 @@ def _list_values(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
             yield from _list_values(item, name)
 
 
-def _list_paths(value: Any) -> Iterator[Path]:
+def list_paths(value: Any) -> Iterator[Path]:
     """Yield all paths in a configuration."""
     if isinstance(value, Path):
         yield value
     elif attrs.has(type(value)):
-        yield from _list_paths([getattr(value, field.name) for field in attrs.fields(type(value))])
+        yield from list_paths([getattr(value, field.name) for field in attrs.fields(type(value))])
     elif isinstance(value, dict | list | tuple):
         for item in value.values() if isinstance(value, dict) else value:
-            yield from _list_paths(item)
+            yield from list_paths(item)

@@ -17,6 +17,7 @@ from sora.admin.backup.host_files import (
     HostFiles,
     is_beside_postfix,
     list_outside_files,
+    list_paths,
 )
 from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed
@@ -29,6 +30,7 @@ from sora.admin.terminal import print_text
 from sora.core.config.load import SecretRequirement, parse_configuration
 from sora.core.config.location import HOST_FILE, has_state
 from sora.core.config.model import Configuration
+from sora.disk.object_store import STORE_FOLDERS
 from sora.disk.root_access import FileOwner, write_file_safely
 from sora.service.storage import Closers
 
@@ -42,9 +44,12 @@ _DATA_FOLDER: Final = re.compile(
 )
 """Folders from which the system executes nothing."""
 _PLAIN_PATH: Final = re.compile(r"[\w/.+@ -]+")
-"""A path without characters that have a meaning in systemd's units, such as line ends and quotes."""
-_PLACE_ENTRIES: Final = frozenset(("format", "backups", "spare-backups"))
-"""Names by which a directory of backups is recognised."""
+"""A path without characters that have a meaning to other programs.
+
+systemd's units have line ends and quotes, and libpq loads a library if the name of a key has a colon.
+"""
+_PLACE_MARK: Final = "objects/format"
+"""The file by which backups are recognised in a directory with other data."""
 
 
 @attrs.frozen
@@ -69,8 +74,14 @@ class NewHost:
             "sora",
         ):
             yield f"the saved configuration chooses the programs or the account of PostgreSQL: {by_hand}"
-        for path in (self.configuration.embedded.state, self.configuration.storage.objects):
-            if path is not None and not _may_hold_data(path):
+        for name in sorted(set(map(str, list_paths(self.configuration)))):
+            if not _PLAIN_PATH.fullmatch(name):
+                yield f"the saved configuration has special characters in the path {name!r}: {by_hand}"
+        for path, entries in (
+            (self.configuration.embedded.state, ()),
+            (self.configuration.storage.objects, STORE_FOLDERS),
+        ):
+            if path is not None and not _may_hold_data(path, *entries):
                 yield f"the saved configuration keeps data in {str(path)!r}, which is no empty data folder: {by_hand}"
         place = self.configuration.backup.place or ""
         if place.startswith("/") and not _may_hold_backups(Path(place)):
@@ -218,23 +229,29 @@ def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:
 
 def _is_data_folder(path: Path) -> bool:
     """Tell whether a folder can be given to the server's account without giving it power over the host."""
-    return all(pattern.fullmatch(str(path)) for pattern in (_DATA_FOLDER, _PLAIN_PATH)) and ".." not in path.parts
+    # A copy of the backups may have links that now belong to root.
+    names = (path,) if path in (unit.STATE, unit.BACKUPS) else (path, os.path.realpath(path))
+    return ".." not in path.parts and all(_DATA_FOLDER.fullmatch(str(name)) for name in names)
 
 
-def _is_unused(path: Path) -> bool:
-    return not path.exists() or set(os.listdir(path)) <= {"lost+found"}
+def _has_only(path: Path, *names: str) -> bool:
+    return not path.exists() or set(os.listdir(path)) <= {"lost+found", *names}
 
 
 def _may_hold_backups(path: Path) -> bool:
     """Tell whether a folder is a data folder that is empty or has backups."""
-    return _is_data_folder(path) and (_is_unused(path) or not _PLACE_ENTRIES.isdisjoint(os.listdir(path)))
+    if not (_PLAIN_PATH.fullmatch(str(path)) and _is_data_folder(path)):
+        return False
+    return _has_only(path, *STORE_FOLDERS) or (path / _PLACE_MARK).is_file()
 
 
-def _may_hold_data(path: Path) -> bool:
-    """Tell whether a folder is a data folder without data of other programs."""
+def _may_hold_data(path: Path, *names: str) -> bool:
+    """Tell whether a folder is a data folder that has only some entries, or is a state directory of the account."""
     if not _is_data_folder(path):
         return False
-    return path == unit.STATE or _is_unused(path) or has_state(path)
+    if path == unit.STATE or _has_only(path, *names):
+        return True
+    return has_state(path) and host.has_account() and path.stat().st_uid == host.find_owner(unit.ACCOUNT, "root").uid
 
 
 def _install_file(path: Path, data: bytes, owner: FileOwner) -> None:

@@ -13,8 +13,8 @@ from sora.core.config.model import Configuration
 from sora.core.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
 from sora.disk.file_writing import inherit_owner
-from sora.disk.object_store import DirectoryObjectStore, hand_over_store
-from sora.disk.root_access import find_directory_owner, open_folder_safely
+from sora.disk.object_store import DirectoryObjectStore, find_link_in_store, find_store_owner, hand_over_store
+from sora.disk.root_access import open_folder_safely
 from sora.service.storage import OBJECTS_DIRECTORY, Closers, make_s3_settings, open_stored_objects
 from sora.store.objects import ObjectStore
 
@@ -54,11 +54,16 @@ def open_place(configuration: Configuration, place: str, reactor: Any, closers: 
     configuration.require_references("backup")
     key = decode_key(configuration.backup.key) if configuration.backup.key is not None else None
     if not place.startswith(BUCKET_SCHEME):
+        owner = find_store_owner(Path(place))
         try:
             os.listdir(place)
+            # A copy that root has made has the links of the account that wrote the original.
+            link = find_link_in_store(Path(place)) if owner is None and os.geteuid() == 0 else None
         except OSError as error:
             raise ConfigurationInvalid([f"{place}: {error.strerror}"]) from None
-        if (owner := find_directory_owner(Path(place))) is not None:
+        if link is not None:
+            raise ConfigurationInvalid([f"{str(link)!r} is a link, which root does not follow in backups: remove it"])
+        if owner is not None:
             # Root may have copied backups into the directory. If this fails, reading them reports the reason.
             with suppress(OSError), open_folder_safely(Path(place)) as folder:
                 hand_over_store(folder, owner)

@@ -20,7 +20,7 @@ from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
 
 import attrs
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 
 from sora import aio
 from sora.core.errors import Corrupt, ObjectStoreUnavailable, SoraError
@@ -159,6 +159,8 @@ class BackupRepository:
         """The objects of all backups, by their keys in the original object store."""
         self.damaged_files: dict[str, str] = {}
         """Why files could not be read that have an undamaged second copy, by their keys."""
+        self.confirm_lease: Callable[[], Awaitable[None]] = lambda: succeed(None)
+        """Called before a backup is added and before files are deleted; raises if another run may have worked here."""
         self._written = 0
 
     @property
@@ -277,6 +279,7 @@ class BackupRepository:
 
     async def add_backup(self, backup: Backup) -> None:
         """Store the description of a backup whose chunks and objects are stored already."""
+        await self.confirm_lease()
         values = attrs.asdict(backup) | {"moment": backup.moment.isoformat()}
         data = json.dumps(values | {"digest": _hash_description(values)}).encode()
         for prefix in ("", _SPARE):
@@ -300,7 +303,7 @@ class BackupRepository:
 
     async def remove_descriptions(self, names: Collection[str]) -> None:
         """Delete backups, but not their data."""
-        await self._plain.delete([prefix + _BACKUPS + name for name in names for prefix in (_SPARE, "")])
+        await self._delete_files([prefix + _BACKUPS + name for name in names for prefix in (_SPARE, "")])
 
     async def remove_unused(self, chunks: Iterable[str], objects: Collection[str], *, only_own: bool) -> int:
         """Delete all chunks and objects except the given ones; returns the number of deleted files.
@@ -317,10 +320,22 @@ class BackupRepository:
                 and not (prefix == _OBJECTS and key.removeprefix(_OBJECTS) in objects)
                 and not (only_own and await self._has_other_key(key))
             ]
-            for start in range(0, len(unused), _PAGE):
-                await self._plain.delete(unused[start : start + _PAGE])
+            await self._delete_files(unused)
             deleted += len(unused)
         return deleted
+
+    async def _delete_files(self, keys: list[str]) -> None:
+        for start in range(0, len(keys), _PAGE):
+            await self.confirm_lease()
+            await self._plain.delete(keys[start : start + _PAGE])
+
+    async def count_absent(self, chunks: Iterable[str], objects: Iterable[str]) -> int:
+        """Return how many of some chunks and objects the place does not list."""
+        absent = {*map(_make_chunk_key, chunks), *(_OBJECTS + key for key in objects)}
+        for prefix in (_CHUNKS, _OBJECTS):
+            async for key, _ in list_all_objects(self._plain, prefix):
+                absent.discard(key)
+        return len(absent)
 
     async def _has_other_key(self, key: str) -> bool:
         try:

@@ -2,17 +2,20 @@
 
 import json
 from datetime import timedelta
+from types import SimpleNamespace
 from typing import Any
 
 import attrs
 from twisted.internet.defer import fail, succeed
+from twisted.internet.task import Clock
 
 from sora import aio
-from sora.admin.backup.create import BackupOutcome
+from sora.admin.backup.create import BackupOutcome, hold_lease
 from sora.admin.backup.inventory import SEALED
 from sora.admin.backup.repository import BackupFailed, BackupRepository
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.s3.seal import KeyRing, seal_object
+from sora.store.leases import LeaseLost
 from tests.unit.admin.backup.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet
 
 LATER = FIRST + timedelta(seconds=1)
@@ -182,6 +185,45 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(self.back_up(3, keep=DAY * 2).deleted, 1)
         self.assertIsNone(self.read_copy(key))
 
+    def test_clock_that_jumps_ahead_does_not_let_all_backups_expire(self) -> None:
+        for day in (0, 1, 2, 3, 4000, 4001):
+            self.back_up(day, keep=DAY * 3)
+        self.assertEqual(self.list_days(), [1, 2, 3, 4000, 4001])
+        self.back_up(4004, keep=DAY * 3)
+        self.assertEqual(self.list_days(), [4001, 4004])
+
+    def test_backups_with_long_intervals_expire(self) -> None:
+        for day in (0, 30, 60, 90):
+            self.back_up(day, keep=DAY * 14)
+        self.assertEqual(self.list_days(), [60, 90])
+
+    def test_full_place_keeps_the_last_backup_beside_one_dated_in_the_future(self) -> None:
+        for day in (0, 4000, 1):
+            self.back_up(day)
+        self.patch(self.place, "put", lambda *_: fail(StorageFull("full")))
+        self.assertRaises(StorageFull, self.back_up, 3, keep=1.0)
+        self.assertEqual(self.list_days(), [1, 4000])
+
+    def test_run_without_its_lease_neither_adds_nor_deletes_a_backup(self) -> None:
+        self.back_up(0)
+        self.repository.confirm_lease = lambda: fail(BackupFailed("lost"))
+        self.assertRaises(BackupFailed, self.back_up, 1, keep=1.0)
+        self.assertEqual(self.list_days(), [0])
+        self.repository.confirm_lease = iter((succeed(None), fail(BackupFailed("lost")))).__next__
+        self.assertRaises(BackupFailed, self.back_up, 2, keep=1.0)
+        self.assertEqual(self.list_days(), [0, 2])
+
+    def test_backup_whose_files_are_deleted_meanwhile_is_not_added(self) -> None:
+        key, put = self.add_body(b"mail"), self.place.put
+        for lost in (f"objects/{key}", "chunks/"):
+            self.patch(
+                self.place, "put", lambda name, *more, lost=lost: succeed(None) if lost in name else put(name, *more)
+            )
+            self.remove_files("")
+            with self.assertRaisesRegex(BackupFailed, "were deleted while it ran"):
+                self.back_up(0)
+            self.assertEqual(self.list_days(), [])
+
     def test_full_place_loses_old_backups_except_the_last_complete_one(self) -> None:
         self.back_up(0)
         self.back_up(1)
@@ -202,6 +244,34 @@ class CreateTests(MemoryBackupCase):
 
 class EncryptedCreateTests(CreateTests):
     key = KEY
+
+
+class BackupLeaseTests(MemoryBackupCase):
+    """The lease runs out after turn 1."""
+
+    def confirm(self, next_turn: int | None) -> None:
+        turns = iter((1, next_turn))
+        self.released: list[int] = []
+        leases: Any = SimpleNamespace(
+            acquire=lambda *_, seconds: succeed(next(turns)),
+            extend=lambda *_, seconds: fail(LeaseLost()),
+            release=lambda _, turn: succeed(self.released.append(turn)),
+        )
+
+        async def work() -> None:
+            async with hold_lease(leases, Clock()) as confirm:
+                await confirm()
+
+        self.wait(work())
+
+    def test_lease_that_no_other_run_has_taken_is_acquired_again(self) -> None:
+        self.confirm(2)
+        self.assertEqual(self.released, [2])
+
+    def test_lease_that_another_run_has_or_had_ends_the_backup(self) -> None:
+        self.assertRaises(BackupFailed, self.confirm, None)
+        self.assertRaises(BackupFailed, self.confirm, 3)
+        self.assertEqual(self.released, [3, 1])
 
 
 class FormerPlaceTests(MemoryBackupCase):

@@ -1,20 +1,25 @@
 """A backup has the files of its host, and cannot choose where root writes them."""
 
 import os
+import re
 from pathlib import Path
+from typing import Any
 
+from twisted.internet import reactor
 from twisted.trial import unittest
 
 from sora import aio
 from sora.admin.backup import host_files, new_host
 from sora.admin.backup.host_files import HostFiles, collect_host_files
 from sora.admin.backup.new_host import plan_new_host
+from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed, BackupRepository
 from sora.admin.quickstart import host, spam_filter, unit
 from sora.core.config.load import load_configuration, parse_configuration
 from sora.core.config.location import HOST_FILE
 from sora.core.config.model import Configuration
 from sora.core.config.secret import Secret, decode_key
+from sora.disk.root_access import FileOwner
 from tests.inline_threads import InlineThreads
 from tests.memory.store import MemoryObjects
 
@@ -68,13 +73,13 @@ class HostFileTests(unittest.SynchronousTestCase):
         stores, clock = {}, InlineThreads()
         place = self.folder / "backups"
 
-        def open_place(configuration: Configuration, *_: object) -> BackupRepository:
+        def open_in_memory(configuration: Configuration, *_: object) -> BackupRepository:
             store = stores.setdefault(place.stat().st_ino, MemoryObjects(clock))
             return BackupRepository(store, clock, key=decode_key(configuration.backup.key or Secret("")))
 
         self.patch(unit, "BACKUPS", place)
         self.patch(host, "give_backups_to_server", lambda path: path.mkdir(exist_ok=True))
-        self.patch(new_host, "open_place", open_place)
+        self.patch(new_host, "open_place", open_in_memory)
         self.patch(new_host, "print_text", lambda _: None)
         for key, count in (("07", 1), ("07", 1), ("08", 2)):
             configuration = parse_configuration(f'[backup]\nkey = "{key * 32}"')
@@ -138,5 +143,48 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.patch(new_host, "_is_data_folder", lambda _: True)
         text = f'{STATE}[backup]\nplace = "{self.folder}"'
         self.assertEqual(len(self.list_obstacles(text)), 1)
-        (self.folder / "format").touch()
-        self.assertEqual(self.list_obstacles(text), [])
+        (self.folder / "backups").mkdir()
+        self.assertEqual(len(self.list_obstacles(text)), 1)
+
+    def test_links_do_not_lead_out_of_the_data_folders(self) -> None:
+        self.patch(new_host, "_DATA_FOLDER", re.compile(f"/var/lib/sora|{re.escape(str(self.folder))}/copy.*"))
+        (self.folder / "copy").symlink_to("dkim")
+        for setting in (f"{STATE}[storage]\nobjects", f"{STATE}[backup]\nplace", "[embedded]\nstate"):
+            self.assertEqual(len(self.list_obstacles(f'{setting} = "{self.folder}/copy"')), 1, setting)
+            self.assertEqual(self.list_obstacles(f'{setting} = "{self.folder}/copy2"'), [])
+
+    def test_folder_of_another_program_does_not_get_the_mail(self) -> None:
+        self.patch(new_host, "_is_data_folder", lambda _: True)
+        self.patch(host, "has_account", lambda: True)
+        self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid() + 1, 0))
+        (self.folder / "objects").mkdir()
+        objects, state = f'{STATE}[storage]\nobjects = "{self.folder}"', f'[embedded]\nstate = "{self.folder}"'
+        self.assertEqual([len(self.list_obstacles(text)) for text in (objects, state)], [1, 1])
+        (self.folder / "dkim").rmdir()
+        self.assertEqual([len(self.list_obstacles(text)) for text in (objects, state)], [0, 1])
+        self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid(), 0))
+        self.assertEqual(self.list_obstacles(state), [])
+
+    def test_backup_cannot_name_a_library_as_a_key(self) -> None:
+        database = '[database]\nhosts = ["db"]\n'
+        for text in (
+            f'{database}cert_file = "/etc/sora/a"\nkey_file = "/etc/sora/a.so:key"',
+            f'{database}[database.read]\nhosts = ["db"]\ncert_file = "/etc/sora/a"\nkey_file = "a.so:key"',
+        ):
+            [obstacle] = self.list_obstacles(STATE + text)
+            self.assertIn("special characters", obstacle)
+
+
+class CopiedPlaceTests(unittest.TestCase):
+    async def test_directory_with_backups_stays_the_place_of_backups(self) -> None:
+        place = Path(self.mktemp()).absolute()
+        place.mkdir()
+        self.patch(new_host, "_is_data_folder", lambda _: True)
+        closers: list[Any] = []
+        repository = open_place(parse_configuration(""), str(place), reactor, closers)
+        self.addCleanup(closers[0])
+        await repository.open(create=True)
+        planned = plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: f'{STATE}[backup]\nplace = "{place}"'.encode()}))
+        self.assertEqual(list(planned.find_obstacles(replace=True)), [])
+        (place / "other").touch()
+        self.assertEqual(list(planned.find_obstacles(replace=True)), [])
