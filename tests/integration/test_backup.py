@@ -5,6 +5,8 @@ import shutil
 import tempfile
 import time
 from collections.abc import Sequence
+from contextlib import closing
+from datetime import timedelta
 from pathlib import Path
 from typing import Any
 
@@ -17,18 +19,19 @@ from sora import aio
 from sora.admin.backup import create
 from sora.admin.backup import repository as repository_module
 from sora.admin.backup.create import BackupRun, BackupSource
-from sora.admin.backup.database_dump import DumpReader
+from sora.admin.backup.database_dump import DumpReader, connect_to_database
 from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from sora.core.config.load import parse_configuration
 from sora.core.config.model import Configuration
 from sora.core.config.storage import UploaderSection
-from sora.core.errors import ObjectStoreUnavailable
+from sora.core.errors import Busy, ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.disk.object_store import DirectoryObjectStore
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
+from sora.postgres import migrate
 from sora.postgres.store import PostgresStore
 from sora.s3.packing import PackingObjectStore
 from sora.service.storage import Closers, close_all
@@ -54,6 +57,10 @@ SELECT pg_get_indexdef(indexrelid) || indisvalid FROM pg_index JOIN pg_class AS 
  WHERE relnamespace = 'public'::regnamespace AND NOT relispartition
 UNION SELECT conname || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'f'
 UNION SELECT pg_get_triggerdef(oid) || tgenabled::text FROM pg_trigger WHERE NOT tgisinternal ORDER BY 1
+"""
+NUMBERS = """
+SELECT {0}(uid), {0}(modseq), {0}(email_id), (SELECT max(id) FROM accounts), (SELECT max(uid_validity) FROM mailboxes)
+  FROM messages
 """
 BUCKET = """
 [backup.s3]
@@ -212,6 +219,57 @@ class BackupTests(BackupCase):
         server().execute(name, "CREATE TABLE added (); ALTER TABLE added OWNER TO sora; GRANT ALL ON added TO PUBLIC")
         await self.run_restore(chosen, name, replace=True)
         self.assertEqual(sorted(server().execute(name, rights)), before)
+
+    async def test_second_restore_repeats_no_number_of_the_first(self) -> None:
+        repository, name = await self.open_repository(), self.create_database()
+        backup = await self.back_up(repository)
+        earlier = attrs.evolve(backup, moment=backup.moment - timedelta(days=30))
+        seen: list[tuple[int, ...]] = []
+        # The same database twice, and then another host a month later.
+        for chosen, target in ((backup, name), (backup, name), (earlier, self.create_database())):
+            store, _ = await self.restore(repository, chosen, target, replace=True)
+            await store.messages.insert([new_message(self.inbox) for _ in range(300)])
+            await store.accounts.create("bob@example.org", "hash", [NewMailbox("INBOX")])
+            await store.stop()
+            seen += [server().execute(target, NUMBERS.format(end))[0] for end in ("min", "max")]
+        for last, first in zip(seen[1::2], seen[2::2], strict=False):
+            self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
+
+    async def test_rows_of_other_programs_are_not_dropped_and_dropped_views_are_named(self) -> None:
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        chosen = await choose_backup(repository, None)
+        await self.run_restore(chosen, name)
+        server().execute(name, "CREATE TABLE notes AS SELECT 1 AS id; ALTER TABLE notes OWNER TO sora")
+        with self.assertRaisesRegex(BackupFailed, "move notes to another schema"):
+            await self.run_restore(chosen, name, replace=True)
+        server().execute(name, "CREATE SCHEMA own; ALTER TABLE notes SET SCHEMA own")
+        server().execute(name, "CREATE VIEW own.users AS SELECT address FROM addresses")
+        result, _ = await self.run_restore(chosen, name, replace=True)
+        self.assertEqual(result.warnings, ["the view own.users was dropped with its tables: create it again"])
+        self.assertEqual(server().execute(name, "SELECT id FROM own.notes"), [(1,)])
+
+    async def test_days_expire_after_a_dump_and_do_not_wait_for_it(self) -> None:
+        old = "deliveries_20010101"
+        server().execute(
+            self.settings.name,
+            f"CREATE TABLE {old} PARTITION OF deliveries FOR VALUES FROM ('2001-01-01') TO ('2001-01-02');"
+            f"ALTER TABLE {old} OWNER TO sora",
+        )
+        with closing(connect_to_database(self.settings)) as dump:
+            dump.cursor().execute("LOCK TABLE deliveries IN ACCESS SHARE MODE")
+            self.assertEqual(await self.store.deliveries.expire_deliveries(86_400), [])
+        self.assertEqual(await self.store.deliveries.expire_deliveries(86_400), [old])
+
+    async def test_migration_beside_a_dump_says_why_it_cannot_run(self) -> None:
+        deltas = migrate.load_deltas()
+        later = attrs.evolve(deltas[-1], version=deltas[-1].version + 1, sql="ALTER TABLE messages ADD added integer")
+        self.patch(migrate, "load_deltas", lambda: [*deltas, later])
+        self.patch(migrate, "_LOCK_TRIES", 1)
+        self.patch(migrate, "_LOCK_WAIT", "1ms")
+        with closing(connect_to_database(self.settings)) as dump, self.assertRaisesRegex(Busy, "while a backup"):
+            dump.cursor().execute("LOCK TABLE messages IN ACCESS SHARE MODE")
+            await migrate.migrate_database(self.settings, reactor)
 
     async def test_mail_is_replaced_only_on_demand_by_a_whole_backup_and_without_a_server(self) -> None:
         repository = await self.open_repository()

@@ -13,7 +13,7 @@ from typing import Any, Final
 
 import psycopg2
 
-from sora.core.errors import ConfigurationInvalid
+from sora.core.errors import Busy, ConfigurationInvalid
 from sora.core.value import value
 from sora.postgres import definitions
 from sora.postgres.adapter import DatabaseConnection
@@ -172,6 +172,9 @@ async def _apply_step(connection: DatabaseConnection, sql: str, record: str, par
         except psycopg2.errors.LockNotAvailable:
             await connection.roll_back()
             if attempt == _LOCK_TRIES - 1:
-                raise
+                raise Busy(
+                    "the schema cannot be updated while a backup or a long transaction uses its tables: "
+                    "try again when that has ended"
+                ) from None
         else:
             return

@@ -8,6 +8,7 @@ import io
 import re
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from datetime import UTC, datetime
 from typing import Any, Final
 
 import psycopg2
@@ -86,6 +87,35 @@ _END: Final = """
 UPDATE leases SET until = now() WHERE until > now();
 DELETE FROM catalogued;
 """
+# Clients know the numbers of the replaced database, which an earlier restore or a crash may have raised already.
+_READ_NUMBERS: Final = """
+SELECT (SELECT json_agg(json_build_object('id', id, 'uid', uid_next, 'modseq', highest_modseq))::text FROM mailboxes),
+       (SELECT json_object_agg(sequencename, last_value)::text FROM pg_sequences WHERE schemaname = current_schema())
+"""
+# If that database is lost too, the time tells two restores apart: one number is skipped for each second, up to a year.
+# The server adds its own gap later (`modseqs_secured`), for which numbers of 32 bits keep room.
+_SKIP_NUMBERS: Final = """
+UPDATE mailboxes AS b
+   SET uid_next = greatest(b.uid_next, least(greatest(b.uid_next + %(seconds)s, known.uid), 4000000000)),
+       lost_from = CASE b.lost_to WHEN 0 THEN b.highest_modseq ELSE b.lost_from END,
+       lost_to = greatest(b.highest_modseq + %(seconds)s, known.modseq),
+       highest_modseq = greatest(b.highest_modseq + %(seconds)s, known.modseq)
+  FROM mailboxes AS same
+  LEFT JOIN json_to_recordset(%(mailboxes)s) AS known (id bigint, uid bigint, modseq bigint) USING (id)
+ WHERE same.id = b.id;
+SELECT setval(name, greatest(own, least(greatest(own + %(seconds)s, known), max_value - 300000000)))
+  FROM (SELECT quote_ident(sequencename) AS name, max_value, coalesce(last_value, start_value) AS own,
+               (%(sequences)s::json ->> sequencename::text)::bigint AS known
+          FROM pg_sequences WHERE schemaname = current_schema() AND data_type = 'bigint'::regtype) AS ours
+"""
+_SKIPPED_SECONDS_MAX: Final = 366 * 86_400
+_TABLES: Final = """
+SELECT relname::text FROM pg_class AS c
+ WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
+   AND NOT EXISTS (SELECT FROM pg_depend WHERE objid = c.oid AND deptype = 'e') ORDER BY 1
+"""
+_VIEWS: Final = "SELECT oid::regclass::text FROM pg_class WHERE relkind IN ('v', 'm')"
+_RELATION_NAME: Final = re.compile(r"\b(?:TABLE|VIEW|RENAME TO) (?:IF NOT EXISTS )?(\w+)")
 _DAY_SUFFIX: Final = re.compile(r"_[0-9]{8}\Z")
 """The end of the name of a day's partition, which pg_dump writes as a table."""
 _FUNCTIONS_TABLE: Final = "schema_functions"
@@ -100,6 +130,12 @@ def _explain_errors() -> Iterator[None]:
         raise BackupFailed(f"the database cannot be loaded, and stays as it was: {reason}") from None
 
 
+def _list_own_relations() -> set[str]:
+    """Return the names of the tables and views that any version of sora until this one has."""
+    texts = (CREATE_VERSIONS, definitions.CREATE, *(delta.sql for delta in load_deltas()))
+    return {name for text in texts for name in _RELATION_NAME.findall(text)}
+
+
 class DumpLoader:
     """Loads one dump. The methods raise `BackupFailed`; the database is then unchanged."""
 
@@ -109,8 +145,11 @@ class DumpLoader:
         self._parser = DumpParser()
         self._kinds: dict[str, str] = {}
         self._resumptions: list[str] = []
+        self._former_numbers: tuple[str | None, str | None] = (None, None)
         self.skipped: set[str] = set()
         """Tables and sequences in the dump that are not sora's."""
+        self.dropped_views: set[str] = set()
+        """The operator's views of the replaced tables."""
 
     def create_tables(self, version: int) -> None:
         """Drop everything, and create the empty tables of a schema version with the former rights."""
@@ -118,7 +157,12 @@ class DumpLoader:
         with _explain_errors():
             run(_GRANTS)
             grants = self._cursor.fetchall()
-            run(f"SET client_min_messages = warning; SET lock_timeout = '10s'; {_DROP_ALL}")
+            run("SET client_min_messages = warning; SET lock_timeout = '10s'")
+            self._check_other_tables()
+            self._former_numbers = self._read_row(_READ_NUMBERS) or self._former_numbers
+            views = self._read_names(_VIEWS)
+            run(_DROP_ALL)
+            self.dropped_views = set(views) - set(self._read_names(_VIEWS)) - _list_own_relations()
             run(CREATE_VERSIONS + definitions.CREATE)
             for delta in load_deltas():
                 if delta.version <= version:
@@ -132,6 +176,40 @@ class DumpLoader:
             for _, before, after in self._cursor.fetchall():
                 run(before)
                 self._resumptions.append(after)
+
+    def _read_names(self, statement: str) -> list[str]:
+        self._cursor.execute(statement)
+        return [name for (name,) in self._cursor.fetchall()]
+
+    def _read_row(self, statement: str | sql.Composed) -> Any:
+        """Return a row of the replaced database; None if its table is missing or damaged."""
+        self._cursor.execute("SAVEPOINT reading")
+        try:
+            self._cursor.execute(statement)
+            row = self._cursor.fetchone()
+        except psycopg2.Error:
+            self._cursor.execute("ROLLBACK TO reading")
+            row = None
+        self._cursor.execute("RELEASE reading")
+        return row
+
+    def _check_other_tables(self) -> None:
+        """Raise `BackupFailed` if rows of another program would be dropped."""
+        (version,) = self._read_row("SELECT max(version) FROM schema_version") or (None,)
+        if (version or 0) > load_deltas()[-1].version:
+            # The tables of a later sora cannot be told from those of others.
+            return
+        own = _list_own_relations()
+        others = [
+            name
+            for name in self._read_names(_TABLES)
+            if name not in own and self._read_row(sql.SQL("SELECT 1 FROM {} LIMIT 1").format(sql.Identifier(name)))
+        ]
+        if others:
+            raise BackupFailed(
+                f"a restore would drop tables that are not sora's: move {', '.join(others)} to another schema "
+                "with ALTER TABLE … SET SCHEMA"
+            )
 
     def write_chunk(self, chunk: bytes) -> None:
         """Load the next chunk of the dump."""
@@ -158,9 +236,19 @@ class DumpLoader:
             return
         self._cursor.execute("SELECT setval(%s, %s, %s)", (sequence.name, sequence.value, sequence.is_called))
 
-    def commit(self, *, keeps_numbers: bool) -> None:
-        """Build the indexes, check the references and commit. Without `keeps_numbers`, it looks as after a crash."""
+    def commit(self, moment: datetime, *, keeps_numbers: bool) -> None:
+        """Build the indexes, check the references and commit.
+
+        Without `keeps_numbers`, the numbers that clients may have seen since `moment`, that of the dump, are skipped.
+        """
         with _explain_errors():
+            if not keeps_numbers:
+                age = round((datetime.now(UTC) - moment).total_seconds())
+                mailboxes, sequences = self._former_numbers
+                seconds = min(max(age, 1), _SKIPPED_SECONDS_MAX)
+                self._cursor.execute(
+                    _SKIP_NUMBERS, {"seconds": seconds, "mailboxes": mailboxes, "sequences": sequences}
+                )
             for statement in (*reversed(self._resumptions), _END):
                 self._cursor.execute(statement)
             if keeps_numbers:

@@ -51,10 +51,13 @@ async def load_backup(
             await aio.run_in_thread(reactor, pool, loader.write_chunk, chunk)
             size += len(chunk)
             show("octets of the database", size)
-        await aio.run_in_thread(reactor, pool, loader.commit, keeps_numbers=keeps_numbers)
+        await aio.run_in_thread(reactor, pool, loader.commit, source.backup.moment, keeps_numbers=keeps_numbers)
     finally:
         loader.close()
-    return [f"{name} is no table or sequence of sora, and was left out" for name in sorted(loader.skipped)]
+    return [
+        *(f"{name} is no table or sequence of sora, and was left out" for name in sorted(loader.skipped)),
+        *(f"the view {name} was dropped with its tables: create it again" for name in sorted(loader.dropped_views)),
+    ]
 
 
 @asynccontextmanager

@@ -1,11 +1,12 @@
 -- Tables with one partition for each day, such as the delivery trace and the audit trail.
 
 CREATE OR REPLACE FUNCTION keep_days(divided text, kept double precision, ahead integer)
-RETURNS SETOF text LANGUAGE plpgsql AS $$
+RETURNS SETOF text LANGUAGE plpgsql SET lock_timeout = '500ms' AS $$
 DECLARE
     day date;
     part text;
     ended text;
+    dropped text[] := '{}';
 BEGIN
     -- One node does this at a time. The others need not wait, because nothing is left to do.
     IF NOT pg_try_advisory_xact_lock(hashtext('sora ' || divided)) THEN
@@ -31,9 +32,13 @@ BEGIN
          ORDER BY c.relname
     LOOP
         EXECUTE format('DROP TABLE %I', ended);
-        RETURN NEXT ended;
+        dropped := dropped || ended;
     END LOOP;
     EXECUTE format('DELETE FROM %I WHERE at < $1', divided || '_other') USING now() - make_interval(secs => kept);
+    RETURN QUERY SELECT unnest(dropped);
+EXCEPTION WHEN lock_not_available THEN
+    -- A backup reads the table. All writers would wait in line behind this function, and the next run is soon enough.
+    RETURN;
 END $$;
 COMMENT ON FUNCTION keep_days IS
     'Create the daily tables from today to `ahead` days ahead, and drop those of days that ended more than `kept` seconds '
