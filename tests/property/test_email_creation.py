@@ -11,6 +11,7 @@ from twisted.trial import unittest
 
 from sora.jmap.email_creation import write_email
 from sora.jmap.email_properties import select_properties, show_parsed
+from sora.jmap.errors import SetError
 
 CASES = 150
 PIECES = (
@@ -126,3 +127,33 @@ class EmailCreationTests(unittest.SynchronousTestCase):
             )
             files = [(part.get_filename(), part.get_content()) for part in read.iter_attachments()]
             self.assertEqual(files, [(file["name"], blobs[file["blobId"]]) for file in email["attachments"]], seed)
+
+
+class MailRuleTests(unittest.SynchronousTestCase):
+    """Email objects that would break a rule of RFC 5322 or MIME."""
+
+    def write(self, email: dict[str, Any], blob: bytes = b"") -> Any:
+        raw = write_email(json.dumps(email).encode(), {"U1": blob}, datetime(2026, 1, 5, tzinfo=UTC), "1@example.org")
+        return message_from_bytes(raw)
+
+    def test_second_value_of_a_single_field_is_refused(self) -> None:
+        emails: list[dict[str, Any]] = [
+            {"header:Subject:asText:all": ["a", "b"]},
+            {"header:FROM:all": [" a@example.org", " b@example.org"]},
+            {"attachments": [{"blobId": "U1", "header:Content-ID:all": [" <a@b>", " <c@d>"]}]},
+        ]
+        for email in emails:
+            self.assertRaises(SetError, self.write, email)
+
+    def test_other_fields_may_be_repeated(self) -> None:
+        read = self.write({"header:Subject:asText:all": ["a"], "header:Comments:asText:all": ["b", "c"]})
+        self.assertEqual((read.get_all("Subject"), read.get_all("Comments")), (["a"], ["b", "c"]))
+
+    def test_8bit_content_of_a_7bit_type_becomes_a_file(self) -> None:
+        blob = "Subject: a\r\n\r\nü\r\n".encode()
+        for type in ("message/partial", "message/external-body"):
+            email = {"bodyStructure": {"blobId": "U1", "type": type}}
+            read = self.write(email, blob)
+            self.assertEqual(read.get_content_type(), "application/octet-stream")
+            self.assertEqual(read.get_payload(decode=True), blob)
+            self.assertEqual(self.write(email, b"Subject: a\r\n\r\nb\r\n").get_content_type(), type)

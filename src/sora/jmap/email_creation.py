@@ -43,6 +43,13 @@ _CID_URL: Final = re.compile(r"""cid:([^\s"'<>)]++)""", re.IGNORECASE)
 _PARAMETERS_SIZE_MAX: Final = 2_000
 """Characters of a file's name, or of a type with its parameters. Encoded, they stay within what readers parse."""
 _FILE_TYPE: Final = "application/octet-stream"
+_SINGLE_FIELDS: Final = frozenset(
+    b"date from sender reply-to to cc bcc message-id in-reply-to references subject mime-version "
+    b"content-id content-description content-disposition".split()
+)
+"""The fields that a header has at most once (RFC 5322 3.6, RFC 2045 3)."""
+_ASCII_MESSAGE_TYPES: Final = ("message/partial", "message/external-body")
+"""Their transfer encoding must be 7bit (RFC 2046 5.2.2, 5.2.3)."""
 
 
 @attrs.frozen
@@ -113,6 +120,8 @@ def _read_header(values: Mapping[str, Any]) -> tuple[bytes, frozenset[bytes]]:
         written = _FIELD_NAMES.get(name) or name.split(":")[1]
         try:
             given = _read_list(value) if property.is_all else [value]
+            if len(given) > 1 and property.field in _SINGLE_FIELDS:
+                raise ValueError("has several values, but the field may appear only once")
             fields = b"".join([_WRITERS[property.form](written, each) for each in given])
             if compose.has_long_line(fields):
                 raise ValueError(f"has a line of more than {compose.LINE_MAX} octets that cannot be folded")
@@ -415,7 +424,8 @@ def _write_part(pieces: list[bytes], part: NewPart, blobs: Mapping[str, bytes], 
         pieces.append(compose.write_text_entity(part.text, type=type, more=list(part.parameters.items())))
         return False
     data = blobs[part.blob_id or ""] if part.text is None else part.text.encode("utf-8", "replace")
-    content = _prepare_attached_message(data) if is_message else None
+    can_stay_message = is_message and (type not in _ASCII_MESSAGE_TYPES or data.isascii())
+    content = _prepare_attached_message(data) if can_stay_message else None
     if content is None:
         type = _FILE_TYPE if is_message else type
         encoding, content = b"base64", encodebytes(data).replace(b"\n", b"\r\n")

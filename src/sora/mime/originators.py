@@ -24,14 +24,22 @@ _CONTROL: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
 _ATOM: Final = rb'[^ \t()<>\[\]:;@\\,."]++'
 _QUOTED: Final = rb'"(?:[^"\\]|\\.)*+"'
-_SPACE: Final = rb"(?:[ \t]++|\((?:[^()\\]|\\.)*+\))*+"
-"""Spaces and comments. Comments within comments are refused, because few programs read them correctly."""
+_HARMLESS: Final = rb'[^()<>\[\]:;@\\,"]'
+_NESTED_COMMENT: Final = rb"\((?:%b|\((?:%b|\(%b*+\))*+\))*+\)" % (_HARMLESS, _HARMLESS, _HARMLESS)
+"""Many programs end a comment at its first `)`. So one with inner comments must have nothing that makes an address."""
+_SPACE: Final = rb"(?:[ \t]++|\((?:[^()\\]|\\.)*+\)|%b)*+" % _NESTED_COMMENT
+"""Spaces and comments."""
 _ADDRESS: Final = rb"(?:%b(?:\.%b)*+|%b)@%b(?:\.%b)*+" % (_ATOM, _ATOM, _QUOTED, _ATOM, _ATOM)
 _MAILBOX: Final = re.compile(
-    rb"%b(?:(?P<plain>%b)(?:[ \t]*+<(?P=plain)>)?|(?:(?:%b|%b|\.)%b)*+<(?P<bracketed>%b)>)%b(?P<comma>,|\Z)"
+    rb"%b(?:(?P<plain>%b)(?:[ \t]*+<(?P=plain)>)?|(?:(?:%b|%b|\.)%b)*+<[ \t]*+(?P<bracketed>%b)[ \t]*+>)"
+    rb"%b(?P<comma>,|\Z)"
     % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _SPACE)
 )
 """Scripts and devices repeat the address as the name, without quotes. Either reading then gives the same address."""
+_ENCODED_WORD: Final = re.compile(rb"=\?[^?]*+\?[bq]\?.*?(?:\?(?==)|\Z)", re.IGNORECASE)
+"""Some programs let an encoded word without an end reach to the end of the field."""
+_SELF_CONTAINED: Final = re.compile(rb'(?:[^"()<>\\]|\([^"()<>\\?]*+\)|"[^"()<>\\?]*+")*+')
+"""Text that closes the quotes and comments that it opens, and no others."""
 
 
 class OriginatorsInvalid(SoraError):
@@ -114,11 +122,16 @@ def parse_originator_fields(fields: Iterable[tuple[str, bytes]]) -> Originators:
     return Originators(tuple(found["from"][0]), senders[0], tuple(resenders))
 
 
+def _has_syntax_in_encoded_word(value: bytes) -> bool:
+    """Tell whether programs that take encoded words out first would find other quotes, comments or addresses."""
+    return not all(map(_SELF_CONTAINED.fullmatch, _ENCODED_WORD.findall(value)))
+
+
 def _parse_mailboxes(name: str, value: bytes) -> list[str]:
     """Return the addresses of a field that has nothing except mailboxes. Raises `OriginatorsInvalid`."""
     value = _FOLD.sub(b"", value)
     invalid = OriginatorsInvalid(f'{name.title()} is not written as `"Name" <local@domain>`', name)
-    if _CONTROL.search(value):
+    if _CONTROL.search(value) or _has_syntax_in_encoded_word(value):
         raise invalid
     addresses, position = [], 0
     while (mailbox := _MAILBOX.match(value, position)) is not None:

@@ -21,6 +21,11 @@ class OriginatorTests(SynchronousTestCase):
             f"Zoë 山田<{ANN}>",
             f"{ANN} (Cron Daemon)",
             f"{ANN} <{ANN}>",
+            f"Ann < {ANN}\t>",
+            f"{ANN} (Ann (at work (London)) Q. Public)",
+            f"Ann (Sales (North)) <{ANN}>",
+            f'=?utf-8?Q?"Zo=C3=AB"_(Sales)?= <{ANN}>',
+            f'"=?utf-8?B?Wm/Dqw==?=" <{ANN}>',
         ):
             found = read_originators(f"Subject: x\r\nFROM : {value}\r\n\r\nFrom: boss@example.org\r\n".encode())
             self.assertEqual(found.addresses, {ANN}, value)
@@ -40,12 +45,27 @@ class OriginatorTests(SynchronousTestCase):
             f"<@example.net:{ANN}>",
             f'"open <{ANN}>',
             f"((a) boss@example.org) {ANN}",
+            f"(a (b) <boss@example.org>) <{ANN}>",
+            f"{ANN} (a (b), boss)",
+            f"{ANN} (a (b)",
+            "<boss ann@example.org>",
             '"ann+boss@example.net"@example.org',
             "ann+=?utf-8?q?=00boss=40example.net?=@example.org",
             f"A\x0bB <{ANN}>",
         ):
             with self.subTest(value), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: {value}\r\n\r\n".encode())
+
+    def test_encoded_word_that_opens_or_closes_quotes_or_comments_is_refused(self) -> None:
+        for name in (
+            '=?utf-8?q?"?= <boss@example.org> =?utf-8?q?"?=',
+            "=?utf-8?Q?a (?= <boss@example.org> )",
+            '=?"?q?a?= <boss@example.org> "',
+            '" <boss@example.org> "=?utf-8?q?=41',
+            '=?a?q?" =?utf-8?q?"?= a',
+        ):
+            with self.subTest(name), self.assertRaises(OriginatorsInvalid):
+                read_originators(f"From: {name} <{ANN}>\r\n\r\n".encode())
 
     def test_header_that_programs_could_read_differently_is_refused(self) -> None:
         own = f"From: {ANN}\r\n"
@@ -78,5 +98,5 @@ class OriginatorTests(SynchronousTestCase):
         def read(text: str) -> None:
             self.assertRaises(OriginatorsInvalid, read_originators, text.encode())
 
-        for piece in ("a.", "(a) ", '"', "a@b,", "\r\n ", "\r\nX: y"):
+        for piece in ("a.", "(a) ", "(a (b) ", "=?a?q?", '"', "a@b,", "\r\n ", "\r\nX: y"):
             self.assertIsNone(measure_growth(read, HostileText("From: ", (piece,), "")), piece)
