@@ -7,7 +7,7 @@ import attrs
 
 from sora.core.ids import ThreadId
 
-VERSION: Final = 1
+VERSION: Final = 2
 """Increased with each change of `mime` that changes descriptions; `jobs/describe` then renews those of stored mail.
 """
 NO_THREAD: Final = ThreadId(0)

@@ -32,8 +32,7 @@ _SPACE: Final = rb"(?:[ \t]++|\((?:[^()\\]|\\.)*+\)|%b)*+" % _NESTED_COMMENT
 _ADDRESS: Final = rb"(?:%b(?:\.%b)*+|%b)@%b(?:\.%b)*+" % (_ATOM, _ATOM, _QUOTED, _ATOM, _ATOM)
 _MAILBOX: Final = re.compile(
     rb"%b(?:(?P<plain>%b)(?:[ \t]*+<(?P=plain)>)?|(?:(?:%b|%b|\.)%b)*+<[ \t]*+(?P<bracketed>%b)[ \t]*+>)"
-    rb"%b(?P<comma>,|\Z)"
-    % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _SPACE)
+    rb"%b(?P<comma>,|\Z)" % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _SPACE)
 )
 """Scripts and devices repeat the address as the name, without quotes. Either reading then gives the same address."""
 _ENCODED_WORD: Final = re.compile(rb"=\?[^?]*+\?[bq]\?.*?(?:\?(?==)|\Z)", re.IGNORECASE)
