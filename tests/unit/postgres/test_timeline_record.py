@@ -12,8 +12,9 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
         self.file = Path(self.mktemp())
         self.record = TimelineRecord(str(self.file))
 
-    def test_another_process_reads_the_saved_timeline(self) -> None:
-        self.record.save_timeline("7", 3)
+    def test_another_process_reads_the_latest_saved_timeline(self) -> None:
+        for timeline in (2, 3):
+            self.record.save_timeline("7", timeline)
         self.assertEqual(TimelineRecord(str(self.file)).read_timelines(), {"7": 3})
 
     def test_a_timeline_never_falls_and_the_last_system_comes_first(self) -> None:
