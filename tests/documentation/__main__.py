@@ -5,11 +5,13 @@ no network, no systemd and no other mail server: `SKIPPED` names the blocks that
 """
 
 import os
+import pty
 import re
 import subprocess
 import sys
 import tempfile
 from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -40,6 +42,11 @@ SKIPPED: Final = {
     "openssl rand -hex 32 | install": "quickstart has made the key",
 }
 """The beginnings of blocks that cannot run on this host, and why."""
+TYPED: Final = {
+    "sora-admin quickstart example.net": "\ny\n",
+    "sora-admin accounts create --email you@": "a long password\n" * 2,
+}
+"""The beginnings of blocks that ask questions, and the answers. Only these have a terminal."""
 SET_UP: Final = """
 set -eu
 mount -t tmpfs tmpfs /srv
@@ -49,9 +56,7 @@ quickstart || [ $? = 75 ]
 twistd -n --pidfile= sora --config /etc/sora.toml > /var/log/sora.log 2>&1 &
 for _ in $(seq 240); do sora-admin health 2> /dev/null && break; sleep 0.5; done
 quickstart
-for name in anna you; do
-    echo "a long password" | sora-admin accounts create --email $name@example.org --password-stdin
-done
+echo "a long password" | sora-admin accounts create --email anna@example.org --password-stdin
 mkdir -p /etc/dovecot
 for part in cur new tmp; do mkdir -p /var/vmail/anna/Maildir/$part; done
 touch /etc/sora/environment
@@ -74,14 +79,30 @@ def list_blocks(page: str) -> Iterator[str]:
             yield block
 
 
+@contextmanager
+def open_input(script: str) -> Iterator[int]:
+    """Provide the standard input of a script: a terminal with the answers to its questions, if it asks any."""
+    answers = next((answers for start, answers in TYPED.items() if script.startswith(start)), None)
+    if answers is None:
+        yield subprocess.DEVNULL
+        return
+    keyboard, terminal = pty.openpty()
+    try:
+        os.write(keyboard, answers.encode())
+        yield terminal
+    finally:
+        os.close(keyboard)
+        os.close(terminal)
+
+
 def run_shell(script: str, folder: Path) -> "subprocess.CompletedProcess[str]":
     """Run a script as if it was pasted into root's shell."""
     values = {**environment(folder), "SORA_CONFIG": "/etc/sora.toml"}
     values["PATH"] = f"{BIN}{os.pathsep}{values['PATH']}"
-    with tempfile.TemporaryFile("w+") as output:
+    with tempfile.TemporaryFile("w+") as output, open_input(script) as typed:
         done = subprocess.run(
             ["bash", "-ec", script],
-            stdin=subprocess.DEVNULL,
+            stdin=typed,
             stdout=output,
             stderr=subprocess.STDOUT,
             timeout=TIME_MAX,
