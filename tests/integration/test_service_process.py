@@ -154,6 +154,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIn("demo-password", run("/bin/sh", "-c", look).stdout)
         [(_, data)] = self.inbox()
         self.assertIn(b"It works", data)
+        self.assertIn(b"From: you@example.org\r\nTo: demo@example.org\r\n", data)
         run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
         (_, first), (_, second) = self.inbox()
         self.assertEqual(first, data)

@@ -84,7 +84,7 @@ def _print_commands(addresses: ServerAddresses, file: Path, state: Path) -> None
     if lmtp is None or imap is None:
         return
     # Equal messages are stored once, so each message contains its time.
-    mail = "f'Subject: hello\\n\\nIt works, at {time.time()}.'"
+    mail = f"f'From: you@example.org\\nTo: {DEMO_ADDRESS}\\nSubject: hello\\n\\nIt works, at {{time.time()}}.'"
     host, port = lmtp.host or "127.0.0.1", lmtp.port
     send = f"import smtplib, time; smtplib.LMTP('{host}', {port}).sendmail('you@example.org', '{DEMO_ADDRESS}', {mail})"
     webmail = addresses.find_plain_address("http_user_api")
