@@ -4,6 +4,7 @@ Exit codes: 0 success; 1 refused, or a check found errors; 2 wrong usage or conf
 which the same command may succeed later (EX_TEMPFAIL); 130 ended by Ctrl-C.
 """
 
+import signal
 import sys
 from collections.abc import Awaitable, Callable
 from pathlib import Path
@@ -110,7 +111,11 @@ def run_in_reactor(main: Callable[[Any], "Work[T]"]) -> T:
 
     running.addSystemEventTrigger("before", "shutdown", stop)
     running.callWhenRunning(begin)
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
     running.run()
+    # The reactor leaves its handlers installed, so that the rest of the command could not be interrupted.
+    for number, handler in handlers.items():
+        signal.signal(number, handler)
     if not ended:
         raise KeyboardInterrupt
     result = ended[0]
