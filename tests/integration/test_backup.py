@@ -24,6 +24,7 @@ from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from sora.core.config.load import parse_configuration
+from sora.core.config.location import HOST_FILE
 from sora.core.config.model import Configuration
 from sora.core.config.storage import UploaderSection
 from sora.core.errors import Busy, ObjectStoreUnavailable
@@ -390,3 +391,14 @@ class BackupCommandTests(unittest.TestCase):
         words = ("--from", str(directory / "backup"), "--key-file", str(directory / "key"), "--state", str(state))
         warm.run("sora-admin", "restore", *words, "--files", str(directory / "files"))
         self.assertEqual((directory / "files" / config.relative_to("/")).read_text(), config.read_text())
+        self.check_mistakes(directory)
+
+    def check_mistakes(self, directory: Path) -> None:
+        """Restore the backups of a directory on a host without configuration, and with wrong places."""
+        restore = ("sora-admin", "restore", "--key-file", "key", "--from")
+        for wrong in (".", "backup/objects"):
+            refused = warm.run(*restore, wrong, "--list", cwd=directory, expect=1)
+            self.assertIn(f"there are backups in {directory / 'backup'}:", refused.stderr)
+        if not HOST_FILE.exists():
+            self.assertIn("--new-host", warm.run(*restore, "backup", cwd=directory, expect=1).stderr)
+            self.assertFalse((directory / "var").exists())

@@ -19,7 +19,7 @@ from sora.admin.backup.host_files import (
     list_outside_files,
     list_paths,
 )
-from sora.admin.backup.place import open_place
+from sora.admin.backup.place import PLACE_MARK, open_place
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.quickstart import host, spam_filter, unit
 from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
@@ -48,8 +48,6 @@ _PLAIN_PATH: Final = re.compile(r"[\w/.+@ -]+")
 
 systemd's units have line ends and quotes, and libpq loads a library if the name of a key has a colon.
 """
-_PLACE_MARK: Final = "objects/format"
-"""The file by which backups are recognised in a directory with other data."""
 
 
 @attrs.frozen
@@ -242,7 +240,7 @@ def _may_hold_backups(path: Path) -> bool:
     """Tell whether a folder is a data folder that is empty or has backups."""
     if not (_PLAIN_PATH.fullmatch(str(path)) and _is_data_folder(path)):
         return False
-    return _has_only(path, *STORE_FOLDERS) or (path / _PLACE_MARK).is_file()
+    return _has_only(path, *STORE_FOLDERS) or (path / PLACE_MARK).is_file()
 
 
 def _may_hold_data(path: Path, *names: str) -> bool:

@@ -20,6 +20,8 @@ from sora.store.objects import ObjectStore
 
 BUCKET_SCHEME: Final = "s3://"
 FILE_SYSTEM_TABLE: Final = Path("/etc/fstab")
+PLACE_MARK: Final = "objects/format"
+"""The file by which backups are recognised in a directory with other data."""
 _REMOTE: Final = re.compile(r"[^/]*:|//|\\\\")
 """The start of `host:path`, of a URL, or of the name of a network share."""
 
@@ -83,6 +85,16 @@ def open_place(configuration: Configuration, place: str, reactor: Any, closers: 
     store = S3ObjectStore(settings, reactor)
     closers.append(store.close)
     return BackupRepository(store, reactor, key=key)
+
+
+def find_place_nearby(place: str) -> Path | None:
+    """Return a directory with backups that is just above or below a directory without any."""
+    path = Path(place)
+    with suppress(OSError):
+        if path.is_absolute() and not (path / PLACE_MARK).is_file():
+            nearby = (path.parent, *sorted(path.iterdir()))
+            return next((folder for folder in nearby if os.path.isfile(folder / PLACE_MARK)), None)
+    return None
 
 
 def prepare_place(configuration: Configuration, place: str, *, must_exist: bool) -> None:

@@ -181,7 +181,7 @@ class RestoreRun:
         database = await pin_primary(settings, self._reactor)
         facts = await self._wait_until_unused(database)
         if may_survive and facts.accounts and not replace and await self._is_original(database):
-            kept = "the database of the backup still exists, and stays as it is"
+            kept = "the database of the backup still exists, and stays as it is; --replace sets it back to the backup"
             return BackupRestoreResult((await self.restore_bodies(closers)).losses, [kept])
         self._check_target(facts, replace=replace)
         mark_state(configuration)

@@ -23,6 +23,7 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
+from sora.core.config.location import HOST_FILE, has_state
 from sora.core.errors import ConfigurationInvalid, SoraError
 
 if TYPE_CHECKING:
@@ -158,16 +159,21 @@ class _RestoreRequest:
         progress = TerminalProgress("restore")
 
         async def main(reactor: Any) -> T:
-            from sora.admin.backup.place import open_place
+            from sora.admin.backup.place import find_place_nearby, open_place
+            from sora.admin.backup.repository import BackupFailed
             from sora.service.storage import close_all
 
             closers: Closers = []
             try:
                 configuration = self._load_configuration()
-                repository = open_place(
-                    configuration, choose_place(configuration, self.place, "--from"), reactor, closers
-                )
-                await repository.open()
+                place = choose_place(configuration, self.place, "--from")
+                repository = open_place(configuration, place, reactor, closers)
+                try:
+                    await repository.open()
+                except BackupFailed as error:
+                    if (nearby := find_place_nearby(place)) is None:
+                        raise
+                    raise BackupFailed(f"{error}; there are backups in {nearby}: name that with --from") from None
                 return await work(_OpenBackups(configuration, repository, self.at, reactor, closers, progress))
             finally:
                 progress.clear_line()
@@ -269,12 +275,24 @@ def _restore_bodies(request: _RestoreRequest) -> None:
 
 
 def _restore_everything(request: _RestoreRequest, *, replace: bool) -> None:
+    uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
+    state = request.invocation.load_configuration().embedded.state
+
     async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
+        from sora.admin.backup.repository import BackupFailed
+
         chosen = await backups.choose()
+        if uses_defaults and chosen.source.backup.files is not None and not has_state(state):
+            # Later commands in this directory would use that state directory, even when the host has a configuration.
+            raise BackupFailed(
+                f"there is no {HOST_FILE}: --new-host brings the lost host back, "
+                "and --state DIRECTORY restores only its mail"
+            )
         return chosen.source.backup, await backups.make_run(chosen).restore_everything(backups.closers, replace=replace)
 
     backup, result = request.run(work)
-    _report_restore(request, backup, result, f"backup {backup.name} is restored", ": start the server")
+    where = f" into {state}" if uses_defaults else ""
+    _report_restore(request, backup, result, f"backup {backup.name} is restored{where}", ": start the server")
 
 
 def _extract_files(request: _RestoreRequest, folder: Path) -> None:
