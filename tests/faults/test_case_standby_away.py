@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.postgres.binary import BinaryConnection
+from sora.postgres.database_client import DatabaseClient
 from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.standby import PRIMARY_SETTINGS
 from tests.integration.database import Server
@@ -108,3 +109,12 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual((await self._cancelled(aio.start(self.read_uids())))[0], [3, 4])
         self.nobody()
         await self.check_session(session, [3, 4])
+
+    async def test_subscription_that_writes_nothing_waits_for_the_standby(self) -> None:
+        # A server learns this from a commit that waits longer than those here.
+        self.patch(DatabaseClient, "needs_standby", True)
+        await self.start_server()
+        session = await self.open_imap()
+        await self.away()
+        for command in ("SUBSCRIBE New", "SUBSCRIBE New", "UNSUBSCRIBE Never"):
+            self.assertEqual((await self.impatient(session.command(command))).status, "NO", command)

@@ -43,3 +43,7 @@ class MemoryObjectChanges:
             state=told[-1][0] if has_more else state,
             has_more=has_more,
         )
+
+    @returns_fired_deferred
+    def wait_for_standby(self, *, is_for_flags: bool) -> None:
+        pass

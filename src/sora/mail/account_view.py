@@ -309,8 +309,8 @@ class AccountViews:
         self._reader = reader
         self._thread_links = thread_links
         self._linker = ThreadLinker(thread_links)
-        self._last_linked = BoundedCache[_ViewKey, int](_LINKED_ACCOUNTS_MAX, lambda _: 1)
-        """The newest Email of each view when its messages were last linked."""
+        self._last_linked = BoundedCache[_ViewKey, tuple[int, int]](_LINKED_ACCOUNTS_MAX, lambda _: 1)
+        """The newest Email and the number of messages of each view when its messages were last linked."""
         self._views = BoundedCache[tuple[MailboxId, AccountId], MailboxView](
             size_max, lambda view: view.size, keeps_newest=True
         )
@@ -363,13 +363,17 @@ class AccountViews:
     async def _read_linked_view(self, key: _ViewKey) -> AccountView:
         """Return a view in which new messages have the threads of their conversations."""
         view = await self._read_consistent_view(key)
-        # A copied or moved message keeps its thread, so only a new Email needs linking at once.
+        # A moved message keeps its thread. A restored one has an old id, and a thread that may have joined another.
         newest = max((box.columns.last_email for box in view.mailboxes.values()), default=0)
-        if newest <= (self._last_linked.get(key) or 0):
+        count = sum(len(box.columns.uids) for box in view.mailboxes.values())
+        linked_email, linked_count = self._last_linked.get(key) or (0, 0)
+        if newest <= linked_email and count <= linked_count:
+            if count < linked_count:
+                self._last_linked.put(key, (linked_email, count))
             return view
         is_complete, has_moved = await self._linker.link_messages(key[0])
         if is_complete:
-            self._last_linked.put(key, newest)
+            self._last_linked.put(key, (newest, count))
         if not has_moved:
             return view
         await self._catch_up(*key)

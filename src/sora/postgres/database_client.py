@@ -130,6 +130,11 @@ class DatabaseClient:
         """Commit a transaction that changes nothing but waits for disk and standby. Raises as `change`."""
         await self._commit_statement(_PROBE, None)
 
+    async def wait_for_standby(self) -> None:
+        """Wait until a required standby has all earlier commits. A statement that writes nothing does not wait."""
+        if self.needs_standby:
+            await self.commit_probe()
+
     async def _commit_statement(self, statement: SqlStatement | str, params: Parameters | None) -> Rows:
         requirement, began_at = self.pool.primary_watch.standby_requirement, self.pool.reactor.seconds()
         if requirement.needs_checks:

@@ -253,10 +253,12 @@ class PostgresMailboxes(SqlStore):
         )
         if rows[0][0]:
             raise LimitReached("too many subscriptions")
+        await self._database.wait_for_standby()
 
     @returns_deferred
     async def unsubscribe(self, account: AccountId, name: str) -> None:
         await self._database.change(_UNSUBSCRIBE, {"account": account, "name": name})
+        await self._database.wait_for_standby()
 
     @returns_deferred
     async def open(

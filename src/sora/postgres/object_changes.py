@@ -69,3 +69,8 @@ class PostgresObjectChanges(SqlStore):
             state=reported[-1][1] if has_more else state,
             has_more=has_more,
         )
+
+    @returns_deferred
+    async def wait_for_standby(self, *, is_for_flags: bool) -> None:
+        if self._policy.flags_wait_for_disk or not is_for_flags:
+            await self._database.wait_for_standby()

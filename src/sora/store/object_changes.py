@@ -43,3 +43,9 @@ class ObjectChangeLog(Protocol):
 
         None: some changes since then are no longer in the log, or there was no such state.
         """
+
+    def wait_for_standby(self, *, is_for_flags: bool) -> "Deferred[None]":
+        """Wait until a synchronous standby has all changes that can be read. Raises `CommitUnknown`.
+
+        `is_for_flags`: wait only if changes of flags do.
+        """

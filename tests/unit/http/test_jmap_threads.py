@@ -36,3 +36,18 @@ class ThreadTests(JmapTestCase):
         ]
         self.assertEqual(followed, self.method("Email/query", collapseThreads=True)["ids"])
         self.assertEqual(len(followed), 1)
+
+    def test_restored_email_joins_the_thread_that_its_own_has_joined_meanwhile(self) -> None:
+        first, third = self.receive(1), self.receive(3, 2)
+        self.method("Email/set", destroy=[third])
+        self.receive(2, 1)
+        self.method("DeletedEmail/restore", ids=self.method("DeletedEmail/query")["ids"])
+        self.assertEqual(self.find_thread(third), self.find_thread(first))
+
+    def test_restored_mailbox_joins_the_threads_also_after_a_later_deletion(self) -> None:
+        box = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
+        first, third = self.receive(1), self.receive(3, 2, "Work")
+        self.method("Mailbox/set", destroy=[box], onDestroyRemoveEmails=True)
+        self.method("Email/set", destroy=[self.receive(2, 1)])
+        self.method("DeletedMailbox/restore", ids=[self.method("DeletedMailbox/get")["list"][0]["id"]])
+        self.assertEqual(self.find_thread(third), self.find_thread(first))

@@ -36,7 +36,7 @@ class UploadBlobs:
 async def upload_blobs(context: JmapContext, command: UploadBlobs) -> dict[str, Any]:
     """Answer Blob/upload. A blob can contain those before it."""
     check_create(context, command.create)
-    result = SetResult()
+    result = SetResult(context.progress)
     for creation_id, value in command.create.items():
         try:
             result.created[creation_id] = await _upload_blob(context, value)

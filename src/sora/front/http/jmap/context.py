@@ -116,6 +116,30 @@ class JmapServices:
         return EmailEditor(self.user.live, self.user.messages, self.user.changer)
 
 
+@attrs.define
+class CallProgress:
+    """Whether the running call has changed anything. Its failure is then a partial one (RFC 8620 3.6.2)."""
+
+    _checks: list[Callable[[], bool]] = attrs.Factory(list)
+
+    @property
+    def has_changes(self) -> bool:
+        """Whether something was changed."""
+        return any(check() for check in self._checks)
+
+    def watch_changes(self, check: Callable[[], bool]) -> None:
+        """Add a function that tells whether something was changed."""
+        self._checks.append(check)
+
+    def record_change(self) -> None:
+        """Record a change that is in no `SetResult` yet."""
+        self._checks.append(lambda: True)
+
+    def reset(self) -> None:
+        """Begin the next call."""
+        self._checks.clear()
+
+
 @attrs.define(kw_only=True)
 class JmapContext:
     """The context of one request by a signed-in user, for methods that work with one account."""
@@ -124,6 +148,7 @@ class JmapContext:
     services: JmapServices
     budget: RequestBudget = attrs.Factory(lambda self: self.services.make_budget(self.user.account), takes_self=True)
     """What the request may still spend, in all accounts together."""
+    progress: CallProgress = attrs.Factory(CallProgress)
     using: frozenset[str] = frozenset()
     """The capabilities that the request names."""
     capabilities: frozenset[str] = frozenset()

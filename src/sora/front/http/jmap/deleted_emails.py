@@ -159,7 +159,7 @@ async def restore_deleted_emails(context: JmapContext, command: RestoreObjects) 
     if found:
         choice = ExpungedChoice(ids=tuple((message.mailbox, message.uid) for message in found.values()))
         async for _ in context.services.user.recovery.restore(context.account, choice):
-            pass
+            context.progress.record_change()
     return _answer_restore(
         context, command, {id: write_id(ObjectKind.EMAIL, message.email) for id, message in found.items()}
     )
@@ -197,6 +197,7 @@ async def restore_deleted_mailboxes(context: JmapContext, command: RestoreObject
     for id in command.ids:
         if id in found:
             part = await context.services.user.recovery.restore_mailbox(context.account, found[id])
+            context.progress.record_change()
             names[id] = part.into
     context.forget_view()
     view = await context.get_view()

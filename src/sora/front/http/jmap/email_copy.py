@@ -63,7 +63,7 @@ class _EmailCopier:
         self._source = source
         self._target = target
         self._command = command
-        self._result = SetResult()
+        self._result = SetResult(target.progress)
 
     async def run(self) -> tuple[dict[str, Any], list[str]]:
         """Return the response, and the ids of the originals of all copies."""
@@ -129,6 +129,8 @@ class _EmailCopier:
             except SoraError as error:
                 self._result.not_created[creation_id] = make_set_error(error)
         places, failures = await self._target.services.editor.copy_emails(originals, view, targets, user.actor)
+        if places:
+            self._target.progress.record_change()
         for creation_id, copy in copies.items():
             if copy.email in places:
                 storer.remember(creation_id, *places[copy.email])

@@ -88,7 +88,7 @@ class EmailSetter:
         """`destroyed` has the Emails of `command.destroy` that were removed already."""
         self._context = context
         self._command = command
-        self._result = SetResult(destroyed=list(destroyed))
+        self._result = SetResult(context.progress, destroyed=list(destroyed))
         self._touched: set[str] = set()
 
     async def run(self, before: AccountView | None = None) -> dict[str, Any]:
@@ -191,6 +191,8 @@ class EmailSetter:
             else:
                 changes[update.email] = EmailChange(update.edits, update.mailboxes)
         failures = await editor.change_emails(view, changes, context.user.actor)
+        if changes.keys() - failures.keys():
+            context.progress.record_change()
         self._touched.update(write_id(ObjectKind.EMAIL, change.email) for change in updates.values())
         for id, change in list(updates.items()):
             if change.email in failures:
@@ -267,6 +269,8 @@ class EmailSetter:
             else:
                 emails[id] = number
         failures = await context.services.editor.remove_emails(view, emails.values(), context.user.actor)
+        if set(emails.values()) - failures.keys():
+            context.progress.record_change()
         for id, number in emails.items():
             self._touched.add(write_id(ObjectKind.EMAIL, number))
             if number in failures:
@@ -366,7 +370,7 @@ async def import_emails(context: JmapContext, command: ImportEmails) -> dict[str
     check_create(context, command.emails)
     before = await context.get_view()
     check_state(before, command.if_in_state)
-    storer, result = EmailStorer(context, before), SetResult()
+    storer, result = EmailStorer(context, before), SetResult(context.progress)
     async for creation_id, value in context.budget.iterate(command.emails.items()):
         try:
             unknown = sorted(value.keys() - {"blobId", "mailboxIds", "keywords", "receivedAt"})

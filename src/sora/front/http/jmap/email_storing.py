@@ -99,6 +99,7 @@ class EmailStorer:
         else:
             source = replaces.mailbox.row.id
             inserted = await services.appender.replace(source, replaces.uid, target, mail, user.actor, **whose)
+        self._context.progress.record_change()
         await services.changer.record_append([inserted], user.address)
         services.wake_uploader()
         services.quota_watch.record_arrival(user.account, inserted.quota_fill)

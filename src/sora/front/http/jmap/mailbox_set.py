@@ -67,7 +67,7 @@ class _MailboxSetter:
         self._context = context
         self._command = command
         self._services = context.services.user
-        self._result = SetResult()
+        self._result = SetResult(context.progress)
         self._touched: set[str] = set()
         self._properties = frozenset(list_properties(context)) | ({MAY_SHARE} if context.shows_sharing else set())
 

@@ -136,7 +136,7 @@ class ObjectSetter:
         self.objects = objects
         self.context = context
         self.command = command
-        self.result = SetResult()
+        self.result = SetResult(context.progress)
         self.found: dict[str, JsonObject] = {}
         """The objects that are changed or deleted."""
 

@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.front.http.jmap.context import JmapContext
+from sora.front.http.jmap.context import CallProgress, JmapContext
 from sora.jmap.arguments import (
     argument,
     read_boolean,
@@ -127,12 +127,16 @@ class SetObjects:
 class SetResult:
     """The results of a /set call, by ids and creation ids."""
 
+    _progress: CallProgress
     created: dict[str, dict[str, Any]] = attrs.field(factory=dict)
     updated: dict[str, dict[str, Any] | None] = attrs.field(factory=dict)
     destroyed: list[str] = attrs.field(factory=list)
     not_created: dict[str, SetError] = attrs.field(factory=dict)
     not_updated: dict[str, SetError] = attrs.field(factory=dict)
     not_destroyed: dict[str, SetError] = attrs.field(factory=dict)
+
+    def __attrs_post_init__(self) -> None:
+        self._progress.watch_changes(lambda: bool(self.created or self.updated or self.destroyed))
 
     def to_json(self, context: JmapContext, old_state: str | None, new_state: str) -> dict[str, Any]:
         """Return the response of /set."""

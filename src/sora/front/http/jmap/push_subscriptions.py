@@ -185,7 +185,7 @@ async def set_push_subscriptions(context: JmapContext, command: SetPushSubscript
     limit = context.services.limits.max_objects_in_set
     if len(command.create) + len(command.update) + len(command.destroy) > limit:
         raise MethodError("requestTooLarge", f"more than {limit} objects")
-    web_push, result = context.services.web_push, SetResult()
+    web_push, result = context.services.web_push, SetResult(context.progress)
     if web_push is None:
         raise MethodError("forbidden", "this server sends no Web Push")
     store, owner, now = (

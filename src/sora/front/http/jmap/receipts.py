@@ -73,7 +73,7 @@ async def send_receipts(context: JmapContext, command: SendReceipts) -> list[Met
         raise MethodError("unknownMethod", "MDN/send needs the capability of mail as well")
     check_create(context, command.send)
     identity, before = await find_identity(context, {"identityId": command.identity_id}), await context.get_view()
-    result, patches = SetResult(), dict[str, dict[str, Any]]()
+    result, patches = SetResult(context.progress), dict[str, dict[str, Any]]()
     async for creation_id, value in context.budget.iterate(command.send.items()):
         patch = command.on_success_update_email.get(f"#{creation_id}", {})
         try:

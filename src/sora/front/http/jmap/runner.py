@@ -1,7 +1,7 @@
 """Runs the method calls of a request one after the other, and converts errors to those of JMAP."""
 
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
 
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
@@ -56,6 +56,7 @@ class MethodRunner:
         self, call: MethodCall, context: JmapContext, resolver: ReferenceResolver, size: int
     ) -> list[bytes]:
         """Run a call and return the text of its responses; `size` is that of the responses before."""
+        context.progress.reset()
         try:
             await context.budget.pause()
             if size:
@@ -69,7 +70,10 @@ class MethodRunner:
         except CancelledError:
             raise
         except Exception as error:  # noqa: BLE001  the boundary: one call that fails must not end the others
-            responses = [MethodCall("error", self._describe(error, call.name).to_json(), call.call_id)]
+            failure = self._describe(error, call.name)
+            if context.progress.has_changes:
+                failure = MethodError("serverPartialFail", failure.description)
+            responses = [MethodCall("error", failure.to_json(), call.call_id)]
             pieces = await _write_responses(responses, context, is_refusable=False)
         resolver.add_response(responses[0])
         return pieces
@@ -84,6 +88,10 @@ class MethodRunner:
         await context.budget.pause()
         account_id = getattr(command, "account_id", context.account_id)
         result = await method.handler(await context.enter_account(account_id, method.capability), command)
+        if context.progress.has_changes and arguments.get("update"):
+            # An update that finds its work done commits nothing. That work may be a commit that no standby has.
+            is_for_flags = call.name == "Email/set" and not _names_mailboxes(arguments["update"])
+            await context.services.object_changes.wait_for_standby(is_for_flags=is_for_flags)
         if isinstance(result, dict):
             return [MethodCall(call.name, result, call.call_id)]
         return [MethodCall(response.name, response.arguments, call.call_id) for response in result]
@@ -97,6 +105,11 @@ class MethodRunner:
             return make_method_error(error)
         self.log.failure("the JMAP method {name} broke", name=name)
         return MethodError("serverFail", "internal error")
+
+
+def _names_mailboxes(patches: Mapping[str, Any]) -> bool:
+    """Tell whether any patch of an Email/set has `mailboxIds`."""
+    return any(name.startswith("mailboxIds") for patch in patches.values() for name in patch)
 
 
 async def _write_responses(responses: list[MethodCall], context: JmapContext, *, is_refusable: bool) -> list[bytes]:
