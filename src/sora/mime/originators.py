@@ -22,21 +22,31 @@ _ORIGINATOR_FIELD: Final = re.compile(
 _FOLD: Final = re.compile(rb"\r?\n(?=[ \t]|\Z)|\r\Z")
 _CONTROL: Final = re.compile(rb"[\x00-\x08\x0a-\x1f\x7f]")
 
+_FIELD_MAX: Final = 900
+"""Octets of an unfolded value. Mail servers break lines of about 1,000 anywhere, even between `\\` and `"`."""
+
 _ATOM: Final = rb'[^ \t()<>\[\]:;@\\,."]++'
+_DOT_ATOM: Final = rb"%b(?:\.%b)*+" % (_ATOM, _ATOM)
 _QUOTED: Final = rb'"(?:[^"\\]|\\.)*+"'
+_ADDRESS: Final = rb'(?:%b|"(?:%b|\.)++")@%b' % (_DOT_ATOM, _ATOM, _DOT_ATOM)
+"""Programs disagree about a local part that has spaces or special characters between its quotes."""
 _HARMLESS: Final = rb'[^()<>\[\]:;@\\,"]'
 _NESTED_COMMENT: Final = rb"\((?:%b|\((?:%b|\(%b*+\))*+\))*+\)" % (_HARMLESS, _HARMLESS, _HARMLESS)
 """Many programs end a comment at its first `)`. So one with inner comments must have nothing that makes an address."""
-_SPACE: Final = rb"(?:[ \t]++|\((?:[^()\\]|\\.)*+\)|%b)*+" % _NESTED_COMMENT
+_TEXT_COMMENT: Final = rb'\((?:[^()<>@\\"]|\\[()]|"[^()<>@\\"]*+")*+\)'
+"""Rspamd reads quotes in a comment as quotes, and finds addresses in some comments."""
+_SPACE: Final = rb"(?:[ \t]++|%b|%b|\(%b\))*+" % (_TEXT_COMMENT, _NESTED_COMMENT, _ADDRESS)
 """Spaces and comments."""
-_ADDRESS: Final = rb"(?:%b(?:\.%b)*+|%b)@%b(?:\.%b)*+" % (_ATOM, _ATOM, _QUOTED, _ATOM, _ATOM)
 _MAILBOX: Final = re.compile(
-    rb"%b(?:(?P<plain>%b)(?:[ \t]*+<(?P=plain)>)?|(?:(?:%b|%b|\.)%b)*+<[ \t]*+(?P<bracketed>%b)[ \t]*+>)"
-    rb"%b(?P<comma>,|\Z)" % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _SPACE)
+    rb"%b(?:(?:%b[ \t]*+|(?:(?:%b|%b|\.)%b)*+)<[ \t]*+(?P<bracketed>%b)[ \t]*+>|(?P<plain>%b))%b(?P<comma>,|\Z)"
+    % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _ADDRESS, _SPACE)
 )
-"""Scripts and devices repeat the address as the name, without quotes. Either reading then gives the same address."""
+"""Scripts and devices write an address as the name, without quotes."""
+_ADDRESS_OR_WORD: Final = re.compile(rb"(%b)|%b|%b" % (_ADDRESS, _QUOTED, _DOT_ATOM))
+_QUOTED_PIECE: Final = re.compile(rb"(%b)" % _QUOTED)
 _ENCODED_WORD: Final = re.compile(rb"=\?[^?]*+\?[bq]\?.*?(?:\?(?==)|\Z)", re.IGNORECASE)
 """Some programs let an encoded word without an end reach to the end of the field."""
+_ENCODED_WORD_START: Final = re.compile(rb"=(?=\?[^?]*+\?[bq]\?)", re.IGNORECASE)
 _SELF_CONTAINED: Final = re.compile(rb'(?:[^"()<>\\]|\([^"()<>\\?]*+\)|"[^"()<>\\?]*+")*+')
 """Text that closes the quotes and comments that it opens, and no others."""
 
@@ -59,11 +69,13 @@ class Originators:
     """Sender, or From if there is none."""
     resenders: tuple[str, ...] = ()
     """Resent-From and Resent-Sender."""
+    mentioned: frozenset[str] = frozenset()
+    """All that these fields have outside quoted names. Some programs take a name or a comment for the address."""
 
     @property
     def addresses(self) -> frozenset[str]:
         """All addresses."""
-        return frozenset((*self.authors, self.sender, *self.resenders))
+        return frozenset((*self.authors, self.sender, *self.resenders, *self.mentioned))
 
 
 def is_originator_field(name: str) -> bool:
@@ -103,12 +115,15 @@ def find_originator_fields(header: bytes) -> Iterator[tuple[str, bytes]]:
 def parse_originator_fields(fields: Iterable[tuple[str, bytes]]) -> Originators:
     """Return the originators in fields, given by lower-case name and folded value. Raises `OriginatorsInvalid`."""
     found: dict[str, list[list[str]]] = {name: [] for name in _FIELD_NAMES}
+    mentioned: set[str] = set()
     size = 0
     for name, value in fields:
         size += len(value)
         if size > limits.ORIGINATOR_FIELDS_MAX:
             raise OriginatorsInvalid(f"From and Sender have more than {limits.ORIGINATOR_FIELDS_MAX} octets", name)
-        found[name].append(_parse_mailboxes(name, value))
+        mailboxes, addresses = _parse_mailboxes(name, value)
+        found[name].append(mailboxes)
+        mentioned.update(addresses)
     if not found["from"]:
         raise OriginatorsInvalid("the message does not say whom it is from")
     for name in ("from", "sender"):
@@ -118,31 +133,49 @@ def parse_originator_fields(fields: Iterable[tuple[str, bytes]]) -> Originators:
     if len(senders) > 1:
         raise OriginatorsInvalid("a message from several people needs one Sender", "sender")
     resenders = [address for name in ("resent-from", "resent-sender") for field in found[name] for address in field]
-    return Originators(tuple(found["from"][0]), senders[0], tuple(resenders))
+    return Originators(tuple(found["from"][0]), senders[0], tuple(resenders), frozenset(mentioned))
 
 
 def _has_syntax_in_encoded_word(value: bytes) -> bool:
     """Tell whether programs that take encoded words out first would find other quotes, comments or addresses."""
-    return not all(map(_SELF_CONTAINED.fullmatch, _ENCODED_WORD.findall(value)))
+    words = _ENCODED_WORD.findall(value)
+    # Of two words that overlap, a program may take either.
+    return len(words) != len(_ENCODED_WORD_START.findall(value)) or not all(map(_SELF_CONTAINED.fullmatch, words))
 
 
-def _parse_mailboxes(name: str, value: bytes) -> list[str]:
-    """Return the addresses of a field that has nothing except mailboxes. Raises `OriginatorsInvalid`."""
+def _has_comment_and_quoted_address(value: bytes) -> bool:
+    """Tell whether Rspamd, which can miss a quotation mark after a comment, could take a name for the address."""
+    pieces = _QUOTED_PIECE.split(value)
+    return b"(" in b"".join(pieces[::2]) and any(b"@" in quoted or b"<" in quoted for quoted in pieces[1::2])
+
+
+def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
+    """Return the addresses of a field's mailboxes, and all its addresses that are not within a quoted name.
+
+    Raises `OriginatorsInvalid` if the field has anything except mailboxes.
+    """
     value = _FOLD.sub(b"", value)
-    invalid = OriginatorsInvalid(f'{name.title()} is not written as `"Name" <local@domain>`', name)
-    if _CONTROL.search(value) or _has_syntax_in_encoded_word(value):
-        raise invalid
+    if len(value) > _FIELD_MAX:
+        raise OriginatorsInvalid(f"{name.title()} has more than {_FIELD_MAX} octets", name)
+    if _CONTROL.search(value) or _has_syntax_in_encoded_word(value) or _has_comment_and_quoted_address(value):
+        raise _make_syntax_error(name)
     addresses, position = [], 0
     while (mailbox := _MAILBOX.match(value, position)) is not None:
-        address = mailbox["plain"] or mailbox["bracketed"]
-        # Some programs decode encoded words in addresses, or end an address at its first `@`.
-        if b"=?" in address or address.count(b"@") > 1:
-            break
-        try:
-            addresses.append(address.decode())
-        except UnicodeDecodeError:
-            break
+        addresses.append(_decode_address(name, mailbox["plain"] or mailbox["bracketed"]))
         if not mailbox["comma"]:
-            return addresses
+            return addresses, [_decode_address(name, each) for each in _ADDRESS_OR_WORD.findall(value) if each]
         position = mailbox.end()
-    raise invalid
+    raise _make_syntax_error(name)
+
+
+def _decode_address(name: str, address: bytes) -> str:
+    """Return an address of a field as text. Raises `OriginatorsInvalid`."""
+    text = address.decode("utf-8", "surrogateescape")
+    # Some programs decode encoded words in addresses, or begin an address after any of Unicode's spaces.
+    if "=?" in text or not text.isprintable():
+        raise _make_syntax_error(name)
+    return text
+
+
+def _make_syntax_error(name: str) -> OriginatorsInvalid:
+    return OriginatorsInvalid(f'{name.title()} is not written as `"Name" <local@domain>`', name)

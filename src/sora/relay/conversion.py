@@ -15,6 +15,8 @@ import idna
 
 from sora.core.errors import SoraError
 from sora.mime import decode, headers, parameters
+from sora.mime.compose import has_long_line
+from sora.mime.originators import is_originator_field
 from sora.mime.parameters import parse_declaration_block
 from sora.mime.parse import MimePart, parse_message
 
@@ -214,7 +216,11 @@ def _encode_field(piece: bytes) -> bytes:
         value = _encode_parameters(value)
     else:
         value = _encode_words(value)
-    return b"%b: %b\r\n" % (name, value)
+    field = b"%b: %b\r\n" % (name, value)
+    # The next server would break the line anywhere, which can make another address the author.
+    if is_originator_field(lowered.decode()) and has_long_line(field):
+        raise ConversionImpossible(f"the next server takes only ASCII, in which {name.decode()} is too long", "5.6.3")
+    return field
 
 
 def _make_encoded_words(octets: bytes) -> bytes:

@@ -21,6 +21,10 @@ class OriginatorTests(SynchronousTestCase):
             f"Zoë 山田<{ANN}>",
             f"{ANN} (Cron Daemon)",
             f"{ANN} <{ANN}>",
+            f"{ANN} ({ANN})",
+            f'{ANN} (Ann "Nan" Public,,, \\(Sales\\))',
+            f'"{ANN} (boss@example.org)" <{ANN}>',
+            f'Ann\u00a0Public "[Sales]" <{ANN}>',
             f"Ann < {ANN}\t>",
             f"{ANN} (Ann (at work (London)) Q. Public)",
             f"Ann (Sales (North)) <{ANN}>",
@@ -35,10 +39,7 @@ class OriginatorTests(SynchronousTestCase):
             "",
             "Ann",
             f"<{ANN}> boss@example.org",
-            f"boss@example.org <{ANN}>",
             f"<boss@example.org> <{ANN}>",
-            f"{ANN} <boss@example.org>",
-            f"{ANN} <{ANN}.example.net>",
             f"boss@example.org:;, {ANN}",
             f"Team: {ANN};",
             f"{ANN},",
@@ -62,10 +63,43 @@ class OriginatorTests(SynchronousTestCase):
             "=?utf-8?Q?a (?= <boss@example.org> )",
             '=?"?q?a?= <boss@example.org> "',
             '" <boss@example.org> "=?utf-8?q?=41',
+            '"=?utf-8?q? " "=?utf-8?q?=3Cboss=40example.org=3E"',
             '=?a?q?" =?utf-8?q?"?= a',
         ):
             with self.subTest(name), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: {name} <{ANN}>\r\n\r\n".encode())
+
+    def test_address_as_a_name_or_comment_counts_as_an_originator(self) -> None:
+        for form in ("{} <{}>", "{}<{}>", "Ann ({}) <{}>", '(a "b") ({}) {}', '"a\\"" ({}) <{}>'):
+            for other in ("boss@example.org", "Ann@Example.org", '"boss"@example.org'):
+                found = read_originators(f"From: {form.format(other, ANN)}\r\n\r\n".encode())
+                self.assertEqual((found.authors, found.addresses), ((ANN,), {ANN, other}), form)
+
+    def test_comment_in_which_programs_find_an_address_is_refused(self) -> None:
+        for value in (
+            f'{ANN}("<boss@example.org>)',
+            f'("boss@example.org  ){ANN}',
+            f'("a")"<boss@example.org>"<{ANN}>',
+            f'(a(b))"<boss@example.org>"<{ANN}>',
+            f"(.)(<boss@example.org>)<{ANN}>",
+            f'(") "<boss@example.org>" <{ANN}>',
+        ):
+            with self.subTest(value), self.assertRaises(OriginatorsInvalid):
+                read_originators(f"From: {value}\r\n\r\n".encode())
+
+    def test_address_that_programs_could_split_is_refused(self) -> None:
+        for local in ("ann+\u00a0boss", "ann+\u2028boss", "ann+\ufeffboss", "\u202eann", '"ann+ boss"', '"ann+<boss"'):
+            with self.subTest(local), self.assertRaises(OriginatorsInvalid):
+                read_originators(f"From: <{local}@example.org>\r\n\r\n".encode())
+
+    def test_field_that_a_mail_server_could_break_is_refused(self) -> None:
+        for field in (
+            f'From: "{"a" * 990}\\" <boss@example.org> (" <{ANN}> (x)',
+            f"From: {'a' * 986} <ann+boss@example.org>",
+            f"From: {ANN}\r\nSender:" + " name\r\n" * 200 + f" <{ANN}>",
+        ):
+            with self.subTest(field[-40:]), self.assertRaisesRegex(OriginatorsInvalid, "more than 900 octets"):
+                read_originators(f"{field}\r\n\r\n".encode())
 
     def test_header_that_programs_could_read_differently_is_refused(self) -> None:
         own = f"From: {ANN}\r\n"

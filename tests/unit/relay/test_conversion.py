@@ -47,6 +47,11 @@ class ConversionTests(SynchronousTestCase):
         self.assertEqual(convert(TEXT, eight_bit=True, utf8=True), TEXT)
         self.assertEqual(convert(b"Subject: x\r\n\r\ny", eight_bit=False, utf8=False), b"Subject: x\r\n\r\ny")
 
+    def test_originator_field_that_gets_an_overlong_line_is_refused(self) -> None:
+        for name in ("From", "Sender", "resent-from"):
+            self.fails(f"{name}: {'(é) ' * 100}<a@example.org>\r\n\r\n".encode(), "5.6.3")
+        self.assertEqual(self.seven(f"From: {'é' * 400} <a@example.org>\r\n\r\n".encode()).keys(), ["From"])
+
     def test_a_text_says_the_same_in_ascii(self) -> None:
         message = self.seven(TEXT)
         self.assertEqual(message["content-transfer-encoding"], "quoted-printable")

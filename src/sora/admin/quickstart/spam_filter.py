@@ -38,6 +38,7 @@ use_esld = false;
 _SIGNING_RULE: Final = f"""\
 # From `sora-admin quickstart`. Only mail that sora's milter has checked is signed, for the domain that it names.
 allow_hdrfrom_mismatch = true;
+allow_hdrfrom_multiple = true;
 allow_username_mismatch = true;
 use_domain_custom = <<EOD
 return function(task)

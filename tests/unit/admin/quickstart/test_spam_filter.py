@@ -46,6 +46,10 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         self.assertIn(rule, spam_filter.make_files())
         self.assertEqual(spam_filter.list_remarks(), [])
 
+    def test_mail_with_several_authors_reaches_the_signing_rule(self) -> None:
+        _, rule, *_ = spam_filter.make_files()
+        self.assertIn("allow_hdrfrom_multiple = true;", rule.text)
+
     def test_operator_is_told_if_his_file_replaces_the_signing_rule(self) -> None:
         _, rule, *_ = spam_filter.make_files()
         rule.path.parent.mkdir()
