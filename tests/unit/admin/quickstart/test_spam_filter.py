@@ -33,7 +33,7 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         self.assertEqual(list(spam_filter.make_key_record("example.org")), [line], "a key was replaced")
 
     def test_settings_of_the_operator_stay(self) -> None:
-        self.assertEqual(len(spam_filter.make_files()), 6)
+        self.assertEqual(len(spam_filter.make_files()), 7)
         changed, *_ = spam_filter.make_files()
         changed.path.parent.mkdir()
         changed.path.write_text('selector = "2024";\n')
