@@ -50,6 +50,7 @@ TYPED: Final = {
 SET_UP: Final = """
 set -eu
 mount -t tmpfs tmpfs /srv
+mount -t tmpfs tmpfs /usr/local/share
 postconf -e 'maillog_file = /var/log/mail.log'
 quickstart() { sora-admin quickstart example.org --email ann --no-spam-filter --yes; }
 quickstart || [ $? = 75 ]
