@@ -11,7 +11,9 @@ from twisted.internet.interfaces import IReactorTime
 from sora.auth.new_password import PasswordHasher
 from sora.auth.sessions import TokenHolder, TokenSessions
 from sora.auth.sign_in_gate import SignInGate
+from sora.auth.tokens import TokenRefused
 from sora.core.bounded_cache import BoundedCache
+from sora.core.errors import AuthenticationFailed
 from sora.core.ids import AccountId, MailboxId
 from sora.front.http.user.room import ReadingMemory
 from sora.mail.append import Appender
@@ -171,6 +173,12 @@ class SignedInCaller(AnonymousCaller):
     async def confirm_sign_in(self) -> None:
         """Raise `AuthenticationFailed` if the sign-in has ended since it was checked. Whatever lasts calls this."""
         await self.services.sessions.confirm_holder(self.holder, peer=self.peer)
+        verifier = self.services.gate.authenticator.tokens
+        if verifier is not None and self.token and self.holder.credential is None:
+            try:
+                await verifier.verify(self.token)
+            except TokenRefused:
+                raise AuthenticationFailed("the identity provider no longer accepts the token") from None
 
 
 def make_user(visitor: AnonymousCaller, holder: TokenHolder) -> SignedInCaller:
