@@ -12,6 +12,7 @@ import attrs
 
 from sora.core import limits
 from sora.core.errors import SoraError
+from sora.mime import decode
 
 _FIELD_NAMES: Final = ("from", "sender", "resent-from", "resent-sender")
 _HEADER_END: Final = re.compile(rb"\n\r?\n")
@@ -49,6 +50,9 @@ _ENCODED_WORD: Final = re.compile(rb"=\?[^?]*+\?[bq]\?.*?(?:\?(?==)|\Z)", re.IGN
 _ENCODED_WORD_START: Final = re.compile(rb"=(?=\?[^?]*+\?[bq]\?)", re.IGNORECASE)
 _SELF_CONTAINED: Final = re.compile(rb'(?:[^"()<>\\]|\([^"()<>\\?]*+\)|"[^"()<>\\?]*+")*+')
 """Text that closes the quotes and comments that it opens, and no others."""
+_PLAIN_MAILBOX: Final = re.compile(rb'[ \t]*+"(?:[^"\\=]|=(?!\?))*+"[ \t]*+<%b@%b>[ \t]*+' % (_DOT_ATOM, _DOT_ATOM))
+"""One quoted name and one address, which all programs read alike."""
+_ADDRESS_IN_NAME: Final = re.compile(r"""(?<![^\s"'<(])[^\s"'<>()@]++@[^\s"'<>()@,;]++""")
 
 
 class OriginatorsInvalid(SoraError):
@@ -70,7 +74,7 @@ class Originators:
     resenders: tuple[str, ...] = ()
     """Resent-From and Resent-Sender."""
     mentioned: frozenset[str] = frozenset()
-    """All that these fields have outside quoted names. Some programs take a name or a comment for the address."""
+    """All addresses in these fields, except in a plain quoted name. Some programs take a name for the address."""
 
     @property
     def addresses(self) -> frozenset[str]:
@@ -150,7 +154,7 @@ def _has_comment_and_quoted_address(value: bytes) -> bool:
 
 
 def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
-    """Return the addresses of a field's mailboxes, and all its addresses that are not within a quoted name.
+    """Return the addresses of a field's mailboxes, and all its addresses that are not within a plain quoted name.
 
     Raises `OriginatorsInvalid` if the field has anything except mailboxes.
     """
@@ -163,9 +167,27 @@ def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
     while (mailbox := _MAILBOX.match(value, position)) is not None:
         addresses.append(_decode_address(name, mailbox["plain"] or mailbox["bracketed"]))
         if not mailbox["comma"]:
-            return addresses, [_decode_address(name, each) for each in _ADDRESS_OR_WORD.findall(value) if each]
+            return addresses, [
+                *(_decode_address(name, each) for each in _ADDRESS_OR_WORD.findall(value) if each),
+                *_list_addresses_in_names(name, value),
+            ]
         position = mailbox.end()
     raise _make_syntax_error(name)
+
+
+def _list_addresses_in_names(name: str, value: bytes) -> list[str]:
+    """Return the addresses in quoted and encoded names, unless the field has the plain form.
+
+    A program that misreads such a field can then find only addresses that were checked. Raises `OriginatorsInvalid` if
+    a name has something else that may pass for an address.
+    """
+    if _PLAIN_MAILBOX.fullmatch(value):
+        return []
+    texts = [decode.decode_words(quoted[1:-1]) for quoted in _QUOTED_PIECE.findall(value)]
+    texts.append(decode.decode_words(b" ".join([word + b"=" for word in _ENCODED_WORD.findall(value)])))
+    if any("." in _ADDRESS_IN_NAME.sub("", text).partition("@")[2] for text in texts):
+        raise _make_syntax_error(name)
+    return [address for text in texts for address in _ADDRESS_IN_NAME.findall(text)]
 
 
 def _decode_address(name: str, address: bytes) -> str:

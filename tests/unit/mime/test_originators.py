@@ -16,7 +16,8 @@ class OriginatorTests(SynchronousTestCase):
             ANN,
             f"<{ANN}>",
             f"Ann Q. Public <{ANN}>",
-            f'"Public, Ann \\"Q\\" boss@example.org" <{ANN}>',
+            f'"Public, Ann \\"Q\\"" <{ANN}>',
+            f'"Public, Ann boss@example.org" <{ANN}>',
             f"=?utf-8?Q?Zo=C3=AB?=\r\n\t<{ANN}> ",
             f"Zoë 山田<{ANN}>",
             f"{ANN} (Cron Daemon)",
@@ -134,3 +135,27 @@ class OriginatorTests(SynchronousTestCase):
 
         for piece in ("a.", "(a) ", "(a (b) ", "=?a?q?", '"', "a@b,", "\r\n ", "\r\nX: y"):
             self.assertIsNone(measure_growth(read, HostileText("From: ", (piece,), "")), piece)
+
+
+class AddressesInNamesTests(SynchronousTestCase):
+    """An address in a name is checked too, unless all programs read the field alike."""
+
+    def read_addresses(self, value: str) -> set[str]:
+        return set(read_originators(f"From: {value}\r\n\r\n".encode()).addresses)
+
+    def test_a_plain_quoted_name_may_have_any_address(self) -> None:
+        self.assertEqual(self.read_addresses('"boss@example.org" <ann@example.org>'), {"ann@example.org"})
+
+    def test_an_address_in_any_other_name_is_returned_for_the_check(self) -> None:
+        for name in (
+            '"\\" <boss@example.org>"',
+            'Ann "boss@example.org"',
+            "=?utf-8?b?Ym9zc0BleGFtcGxlLm9yZw==?=",
+            "=?utf-8?q?boss?= =?utf-8?q?=40example.org?=",
+            '"=?utf-8?q?boss=40example.org?="',
+        ):
+            self.assertIn("boss@example.org", self.read_addresses(f"{name} <ann@example.org>"), name)
+
+    def test_a_spaced_address_in_such_a_name_is_refused_and_a_mere_at_sign_is_not(self) -> None:
+        self.assertRaises(OriginatorsInvalid, self.read_addresses, 'Ann "boss @ example.org" <ann@example.org>')
+        self.assertEqual(self.read_addresses("=?utf-8?q?J=C3=B6rg_=40_home?= <ann@example.org>"), {"ann@example.org"})
