@@ -1,7 +1,9 @@
 """Writing mail in the webmail page: answers, attachments, undo, and drafts that outlive the server."""
 
 import json
+from datetime import UTC, datetime
 from email import message_from_bytes, policy
+from email.utils import parsedate_to_datetime
 from typing import Any
 from urllib.parse import quote
 
@@ -213,6 +215,49 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
+    async def test_message_whose_answer_was_lost_is_neither_sent_again_nor_destroyed(self) -> None:
+        def lose_answer(user: WebmailUser) -> None:
+            user.click("Reply")
+            user.wait("document.activeElement.matches('.text')")
+            user.hold_answer("EmailSubmission/set")
+            user.click("Send")
+            user.wait_until_held()
+            user.release_answer(is_lost=True)
+            user.wait_for_text("it will not leave twice")
+
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Thursday?", more=ONE))
+            user.sign_in()
+            user.open_message("Thursday?")
+            lose_answer(user)
+            user.click("Send")
+            user.wait_for_text("This message was sent already.")
+            lose_answer(user)
+            user.click("Delete the draft")
+            lose_answer(user)
+            user.browser.run("document.querySelector('.composer .text').focus()")
+            user.browser.write("More")
+            user.browser.run(SAVE)
+            user.wait_for_text("An earlier version was sent already.")
+            stored = [*self.read_all("Sent"), *self.read_all("Drafts")]
+            self.assertEqual(len({message_from_bytes(raw)["Message-ID"] for raw in stored}), 4)
+
+        await self.visit(visit)
+
+    async def test_old_draft_of_another_program_leaves_with_a_new_date_and_its_reply_address(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            head = "From: anna@example.org\r\nTo: bob@example.net\r\nReply-To: club@example.net\r\nSubject: Old\r\n"
+            with self.answers.connect() as client:
+                client.append("INBOX", "(\\Draft)", None, f"{head}Date: 5 Jan 2015 10:00 +0100\r\n\r\nHi\r\n".encode())
+            user.sign_in()
+            user.open_message("Old")
+            user.click("Continue writing")
+            sent = self.send(user)
+            self.assertGreater(sent["Date"].datetime.year, 2015)
+            self.assertEqual(sent["Reply-To"], "club@example.net")
+
+        await self.visit(visit)
+
     async def test_back_closes_the_editor_on_a_telephone_and_the_draft_continues_behind_its_text(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Thursday?", more=ONE))
@@ -334,6 +379,7 @@ class WritingTests(WebmailTests):
             (sent,) = self.read_all("Sent")
             self.assertIn(b"Content-Type: text/plain", sent)
             self.assertIn(b"Line one\r\nLine two", sent)
+            self.assertGreater(parsedate_to_datetime(message_from_bytes(sent)["Date"]), datetime.now(UTC))
             self.assertEqual(self.sink.taken, {})
 
         await self.visit(visit)

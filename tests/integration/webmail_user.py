@@ -30,9 +30,11 @@ _FIND = """(() => {
 _HOLD = """(() => {
   const ask = window.fetch;
   const released = new Promise((resolve) => (window.release = resolve));
+  window.isHeld = false;
   window.fetch = async (url, options) => {
     const answer = await ask(url, options);
     if (window.isHeld || !options?.body?.includes?.(%s)) return answer;
+    window.fetch = ask;
     window.isHeld = true;
     if (await released) throw new TypeError("the connection was lost");
     return answer;

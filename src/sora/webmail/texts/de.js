@@ -147,6 +147,9 @@ export default {
   "write.not-uploaded": "Ein Anhang konnte nicht hochgeladen werden. Entfernen Sie ihn, oder hängen Sie ihn noch einmal an.",
   "write.pictures-left-out": "Bilder aus dem Internet wurden nicht eingefügt. Kopieren Sie jedes Bild einzeln.",
   "write.not-saved": "Der Entwurf ist noch nicht gespeichert. {reason}",
+  "write.already-sent": "Diese Nachricht wurde schon gesendet.",
+  "write.earlier-sent": "Eine frühere Fassung wurde schon gesendet. Dies ist eine neue Nachricht.",
+  "write.perhaps-sent": "Der Server hat nicht geantwortet. Bitte unverändert noch einmal senden: Sie geht nicht doppelt hinaus.",
   "write.not-sent": "Die Nachricht wurde nicht gesendet. {reason}",
 
   "format.title": "Formatierung",

@@ -148,6 +148,9 @@ export default {
   "write.not-uploaded": "An attachment could not be uploaded. Remove it or attach it again.",
   "write.pictures-left-out": "Pictures from the internet were not pasted. Copy each picture by itself.",
   "write.not-saved": "The draft is not saved yet. {reason}",
+  "write.already-sent": "This message was sent already.",
+  "write.earlier-sent": "An earlier version was sent already. This is a new message.",
+  "write.perhaps-sent": "The server did not answer. Send it again as it is: it will not leave twice.",
   "write.not-sent": "The message was not sent. {reason}",
 
   "format.title": "Format",

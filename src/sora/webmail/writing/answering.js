@@ -167,6 +167,7 @@ export async function openSavedDraft(saved) {
     to: email.to ?? [],
     cc: email.cc ?? [],
     bcc: email.bcc ?? [],
+    replyTo: describePeople(email.replyTo) === describePeople(identity.replyTo) ? null : email.replyTo,
     subject: email.subject ?? "",
     isPlain: !html,
     text: html ? "" : text.replaceAll("\r\n", "\n"),

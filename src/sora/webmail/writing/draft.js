@@ -31,6 +31,7 @@ const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaa
  * @property {import("../jmap/types.js").Address[]} to
  * @property {import("../jmap/types.js").Address[]} cc
  * @property {import("../jmap/types.js").Address[]} bcc
+ * @property {import("../jmap/types.js").Address[] | null} replyTo what another program has set for this message
  * @property {string} subject
  * @property {boolean} isPlain whether it is plain text, which is in `text`; else it is in `html`
  * @property {string} text
@@ -42,6 +43,8 @@ const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaa
  * @property {{emailId: string, keyword: string} | null} origin the Email that gets a keyword when this one is sent
  * @property {number} version grows with each change
  * @property {number} savedVersion the version that the server has
+ * @property {number} savedAt when this page saved it last, in milliseconds since 1970
+ * @property {string | null} sentAt the Date field while it is being scheduled; otherwise the server writes the present
  * @property {"" | "saving" | "sending"} activity
  * @property {string} failure why it could not be saved or sent
  */
@@ -59,6 +62,11 @@ export function makeUniqueName() {
   return Array.from(crypto.getRandomValues(new Uint32Array(4)), (number) => number.toString(36)).join("");
 }
 
+/** Return a new Message-ID for a sender. */
+export function makeMessageId(identity) {
+  return `${makeUniqueName()}@${identity.email.split("@")[1]}`;
+}
+
 /** Return a message to be written. @param {Partial<Draft>} [given] @returns {Draft} */
 export function makeDraft(given = {}) {
   const identity = findIdentity(given.identityId);
@@ -66,12 +74,13 @@ export function makeDraft(given = {}) {
   const draft = {
     key: 0,
     emailId: null,
-    messageId: `${makeUniqueName()}@${identity.email.split("@")[1]}`,
+    messageId: makeMessageId(identity),
     isUncertain: false,
     identityId: identity.id,
     to: [],
     cc: [],
     bcc: identity.bcc ?? [],
+    replyTo: null,
     subject: "",
     isPlain,
     text: isPlain ? signatureOf(identity, true) : "",
@@ -83,6 +92,8 @@ export function makeDraft(given = {}) {
     origin: null,
     version: 0,
     savedVersion: 0,
+    savedAt: 0,
+    sentAt: null,
     activity: "",
     failure: "",
     ...given,
@@ -170,7 +181,7 @@ function describeParts(attachments) {
 /** Return the Email that a draft is, for Email/set. @param {Draft} draft @param {string} mailboxId */
 export function toEmail(draft, mailboxId) {
   const identity = findIdentity(draft.identityId);
-  const lists = { to: draft.to, cc: draft.cc, bcc: draft.bcc, replyTo: identity.replyTo ?? [] };
+  const lists = { to: draft.to, cc: draft.cc, bcc: draft.bcc, replyTo: draft.replyTo ?? identity.replyTo ?? [] };
   const email = {
     mailboxIds: { [mailboxId]: true },
     keywords: { $draft: true, $seen: true },
@@ -180,6 +191,7 @@ export function toEmail(draft, mailboxId) {
     messageId: [draft.messageId],
     inReplyTo: draft.inReplyTo,
     references: draft.references,
+    ...(draft.sentAt ? { sentAt: draft.sentAt } : {}),
     textBody: [{ partId: "text", type: "text/plain" }],
   };
   if (draft.isPlain) {

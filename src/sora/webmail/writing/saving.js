@@ -2,11 +2,12 @@
 
 import { call, MethodError } from "../jmap/connection.js";
 import { describeFailure, destroyEmails } from "../mail/changes.js";
+import { findIdentity } from "../mail/identities.js";
 import { loadMailboxes, findRole, mailboxName } from "../mail/mailboxes.js";
 import { notify } from "../notices.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
-import { forgetCopy, isUntouched, keepCopy, toEmail } from "./draft.js";
+import { forgetCopy, isUntouched, keepCopy, makeMessageId, toEmail } from "./draft.js";
 
 const PAUSE = 2_000; // milliseconds without a change, after which a draft is saved
 const RETRY = 10_000;
@@ -73,13 +74,28 @@ async function findVersions(draft, mailboxId) {
   return answer.ids;
 }
 
+/**
+ * Return whether the saved Email of a draft was sent: by another tab, or by a request whose answer was lost. It keeps
+ * its id then, and must be neither replaced nor sent again.
+ */
+export async function isSent({ emailId }) {
+  if (!emailId) return false;
+  const [{ list }] = await call(["Email/get", { ids: [emailId], properties: ["keywords"] }]);
+  return list.some((email) => !email.keywords.$draft);
+}
+
 async function store(draft) {
   if (draft.emailId && draft.version === draft.savedVersion) return true;
-  const { version, emailId, isUncertain } = draft;
   draft.activity ||= "saving";
   changed();
   try {
     const drafts = await provideRole("drafts");
+    if (await isSent(draft)) {
+      // Programs of recipients hide a second message with the same Message-ID.
+      Object.assign(draft, { emailId: null, messageId: makeMessageId(findIdentity(draft.identityId)) });
+      notify({ text: t("write.earlier-sent") });
+    }
+    const { version, emailId, isUncertain } = draft;
     const email = toEmail(draft, drafts.id);
     const replaced = draft.isUncertain ? await findVersions(draft, drafts.id) : [emailId].filter(Boolean);
     draft.isUncertain = true;
@@ -90,6 +106,7 @@ async function store(draft) {
     if (refused) throw new MethodError(refused.type, refused.description);
     draft.emailId = answer.created.draft.id;
     draft.savedVersion = version;
+    draft.savedAt = Date.now();
     draft.failure = "";
     if (draft.version === version) forgetCopy();
     return true;
@@ -132,7 +149,11 @@ export async function discardDraft() {
       notify({ text: t("write.back") });
     },
   });
-  await queueWork(async () => draft.emailId && destroyEmails([draft.emailId]));
+  try {
+    await queueWork(async () => !(await isSent(draft)) && draft.emailId && destroyEmails([draft.emailId]));
+  } catch (error) {
+    notify({ text: describeFailure(error) });
+  }
 }
 
 // The browser may end a hidden page without a word.

@@ -1,6 +1,6 @@
 // Sends messages, now or later, and takes them back.
 
-import { call, from, MethodError, offers } from "../jmap/connection.js";
+import { call, from, MethodError, offers, Unreachable } from "../jmap/connection.js";
 import { changeEmails, describeFailure } from "../mail/changes.js";
 import { learnThreads, loadThread } from "../mail/emails.js";
 import { findIdentity } from "../mail/identities.js";
@@ -11,9 +11,10 @@ import { t } from "../texts/texts.js";
 import { mediumDate } from "../times.js";
 import { openSavedDraft } from "./answering.js";
 import { forgetCopy, listRecipients } from "./draft.js";
-import { finishUploads, provideRole, queueWork, saveDraft } from "./saving.js";
+import { finishUploads, isSent, provideRole, queueWork, saveDraft } from "./saving.js";
 
 const ADDRESS = /^("[^"]+"|[^\s@"<>,;]+)@[^\s@"<>,;()]+$/;
+const DATE_AGE_MAX = 60_000; // milliseconds that the Date field may lie before the sending
 
 /** Messages that wait to be sent: the submission and its time, by Email. @type {Map<string, {id: string, sendAt: string}>} */
 let waiting = new Map();
@@ -57,16 +58,35 @@ export async function sendDraft(sendAt = null) {
   changed();
   try {
     if (!(await finishUploads(draft))) draft.failure = t("write.not-uploaded");
+    else if (draft.version === draft.savedVersion && (await isSent(draft))) closeSent(draft);
     else await saveAndSubmit(draft, sendAt);
   } catch (error) {
-    draft.failure = t("write.not-sent", { reason: describeFailure(error) });
+    // Without an answer, the server may have accepted the message.
+    if (error instanceof Unreachable) draft.failure = t("write.perhaps-sent");
+    else draft.failure = t("write.not-sent", { reason: describeFailure(error) });
   } finally {
+    if (draft.sentAt) Object.assign(draft, { sentAt: null, savedAt: 0 });
     draft.activity = "";
     changed();
   }
 }
 
+/** Close a draft that turns out to be sent already. */
+function closeSent(draft) {
+  if (state.draft === draft) state.draft = null;
+  forgetCopy();
+  notify({ text: t("write.already-sent") });
+  markOrigin(draft);
+}
+
+function markOrigin({ origin }) {
+  if (origin) changeEmails([origin.emailId], { keywords: { [origin.keyword]: true } });
+}
+
 async function saveAndSubmit(draft, sendAt, isAgain = false) {
+  // Recipients sort by the Date field, so it must tell when the message leaves.
+  draft.sentAt = sendAt && sendAt.toISOString().replace(/\.\d+/, "");
+  if (sendAt || Date.now() - draft.savedAt > DATE_AGE_MAX) draft.version += 1;
   try {
     if (await saveDraft(draft)) await queueWork(() => submit(draft, sendAt));
   } catch (error) {
@@ -105,7 +125,7 @@ async function submit(draft, sendAt) {
     label: t("action.undo"),
     act: () => takeBack(id, emailId, origin),
   });
-  if (origin) changeEmails([origin.emailId], { keywords: { [origin.keyword]: true } });
+  markOrigin(draft);
 }
 
 /**
