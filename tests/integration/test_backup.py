@@ -236,6 +236,33 @@ class BackupTests(BackupCase):
         for last, first in zip(seen[1::2], seen[2::2], strict=False):
             self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
 
+    async def test_restore_ends_sign_ins_and_names_what_is_valid_again(self) -> None:
+        server().execute(
+            self.settings.name,
+            "INSERT INTO sessions SELECT 's', account_id, id, '', '', now(), now() + '1 day' FROM secrets;"
+            "INSERT INTO api_keys (name, hash, access) VALUES ('panel', 'x', 'read')",
+        )
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        chosen = await choose_backup(repository, None)
+        for _ in range(2):
+            self.assertEqual((await self.run_restore(chosen, name, replace=True))[0].warnings, [])
+        self.assertEqual(server().execute(name, "SELECT id FROM sessions"), [])
+        server().execute(
+            name,
+            "UPDATE secrets SET hash = 'other'; UPDATE accounts SET status = 'suspended'; DELETE FROM api_keys;"
+            "INSERT INTO holds SELECT id, now(), '' FROM accounts",
+        )
+        self.assertEqual(
+            (await self.run_restore(chosen, name, replace=True))[0].warnings,
+            [
+                f"a former password of {ANN} is valid again",
+                f"the account {ANN} is active again",
+                f"the account {ANN} is no longer on hold",
+                "the former API key panel is valid again",
+            ],
+        )
+
     async def test_rows_of_other_programs_are_not_dropped_and_dropped_views_are_named(self) -> None:
         repository, name = await self.open_repository(), self.create_database()
         await self.back_up(repository)

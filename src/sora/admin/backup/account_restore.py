@@ -64,8 +64,14 @@ class AccountRestore:
         appender: Appender,
         describe: Callable[[Sequence[bytes]], Awaitable[list[DescribedBody]]],
         show: Callable[[str, int], None],
+        *,
+        skipped: int,
     ) -> None:
-        """`bodies` reads bodies from the backup. `describe` parses messages in other processes."""
+        """`bodies` reads bodies from the backup. `describe` parses messages in other processes.
+
+        `skipped`: further UIDs to skip in a lost mailbox, more in each later restore of a backup.
+        """
+        self._skipped_uids = SKIPPED_UIDS + skipped
         self._source = source
         self._bodies = bodies
         self._target = target
@@ -89,19 +95,25 @@ class AccountRestore:
             address=account.address,
         )
         missing = await self._find_missing(former, account, importer, result)
+        deleted = await self._target.recoveries.list_former_mailboxes(account.id)
         uses = {}
-        for mailbox, messages in missing:
+        for mailbox, place, messages in missing:
+            # A later mailbox of this name may come from an earlier restore, and have assigned any of the UIDs.
+            may_adopt = not any(gone.name == mailbox.name and gone.id != mailbox.id for gone in deleted)
             try:
-                name = await self._restore_mailbox(importer, mailbox, messages, account, former, result)
+                row = await importer.find_or_create_mailbox(place, subscribed=mailbox.subscribed)
+                await self._restore_mailbox(
+                    importer, mailbox, row, messages, account, former, result, may_adopt=may_adopt
+                )
             except SoraError as error:
                 if error.temporary:
                     raise
                 result.problems.append(f"{mailbox.name}: {error}")
                 continue
             if mailbox.special_use is not None:
-                uses[mailbox.special_use] = name
+                uses[mailbox.special_use] = row.name
         await importer.assign_special_uses(uses)
-        await self._restore_scripts(former, account)
+        await self._restore_scripts(former, account, is_new=result.created or account.id != former.id)
         return result
 
     # ------------------------------------------------------------ the account
@@ -152,28 +164,29 @@ class AccountRestore:
                 await self._target.credentials.add(account.id, new, count_max=_MANY)
         return account
 
-    async def _restore_scripts(self, former: AccountRow, account: AccountRow) -> None:
+    async def _restore_scripts(self, former: AccountRow, account: AccountRow, *, is_new: bool) -> None:
+        """Add missing scripts. They stay inactive in the original account, whose user has removed them."""
         present = {existing.name for existing in await self._target.scripts.list_script_rows(account.id)}
         for script in await self._source.scripts.list_script_rows(former.id):
             if script.name not in present:
                 text = await self._source.scripts.read_script(former.id, script.name)
                 await self._target.scripts.store_script(account.id, script.name, text, count_max=_MANY)
-                if script.active and not present:
+                if script.active and is_new and not present:
                     await self._target.scripts.activate(account.id, script.name)
 
     # ------------------------------------------------------------ messages
 
     async def _find_missing(
         self, former: AccountRow, account: AccountRow, importer: MailboxImporter, result: AccountRestoreResult
-    ) -> list[tuple[MailboxRow, list[_MissingMessage]]]:
-        """Return the mailboxes of the backup, each with the messages that the account no longer has."""
-        live = {
-            mailbox.name: await importer.find_present_messages(mailbox, traced=True)
-            for mailbox in (await self._target.mailboxes.read_listing(account.id)).mailboxes
-        }
+    ) -> list[tuple[MailboxRow, str, list[_MissingMessage]]]:
+        """Return the mailboxes of the backup, each with its present name and the messages that the account lacks."""
+        rows = (await self._target.mailboxes.read_listing(account.id)).mailboxes
+        live = {row.name: await importer.find_present_messages(row, traced=True) for row in rows}
+        names = {(row.id, row.uid_validity): row.name for row in rows}
         found = []
         for mailbox in (await self._source.mailboxes.read_listing(former.id)).mailboxes:
-            present = live.get(mailbox.name, {})
+            name = names.get((mailbox.id, mailbox.uid_validity), mailbox.name)
+            present = live.get(name, {})
             missing = []
             async for row in self._read_rows(former, mailbox):
                 fingerprint = _make_fingerprint(row)
@@ -184,12 +197,12 @@ class AccountRestore:
                     result.present += 1
                 else:
                     missing.append(_MissingMessage(row.uid, fingerprint))
-            found.append((mailbox, missing))
+            found.append((mailbox, name, missing))
         # The remaining messages were moved or copied to these mailboxes after the backup.
         moved = Counter({mark: len(uids) for present in live.values() for mark, uids in present.items() if uids})
         return [
-            (mailbox, [message for message in missing if not self._is_elsewhere(message, moved, result)])
-            for mailbox, missing in found
+            (mailbox, name, [message for message in missing if not self._is_elsewhere(message, moved, result)])
+            for mailbox, name, missing in found
         ]
 
     @staticmethod
@@ -214,14 +227,16 @@ class AccountRestore:
         self,
         importer: MailboxImporter,
         mailbox: MailboxRow,
+        row: MailboxRow,
         missing: Sequence[_MissingMessage],
         account: AccountRow,
         former: AccountRow,
         result: AccountRestoreResult,
-    ) -> str:
-        """Restore the missing messages of a mailbox, which is created if necessary, and return its name."""
-        row = await importer.find_or_create_mailbox(mailbox.name, subscribed=mailbox.subscribed)
-        was_lost = row.uid_validity != mailbox.uid_validity or row.uid_next < mailbox.uid_next
+        *,
+        may_adopt: bool,
+    ) -> None:
+        """Restore the missing messages of a mailbox into `row`. `may_adopt`: it may get the former UIDVALIDITY."""
+        was_lost = row.uid_next < mailbox.uid_next if row.uid_validity == mailbox.uid_validity else may_adopt
         if was_lost:
             # None: the mailbox was created again and has messages with other UIDs, which stay.
             renumbered = await importer.number_mailbox(row, MailboxNumbering(mailbox.uid_validity, 1))
@@ -246,8 +261,8 @@ class AccountRestore:
             await importer.clear_recent(row.id)
             # After the backup, clients may have seen messages and changes with higher numbers.
             await self._target.mailboxes.raise_highest_modseq(row.id, mailbox.highest_modseq + SKIPPED_MODSEQS)
-            await importer.number_mailbox(row, MailboxNumbering(mailbox.uid_validity, mailbox.uid_next + SKIPPED_UIDS))
-        return row.name
+            uid_next = mailbox.uid_next + self._skipped_uids
+            await importer.number_mailbox(row, MailboxNumbering(mailbox.uid_validity, uid_next))
 
     async def _read_messages(
         self, account: AccountRow, mailbox: MailboxRow, rows: Sequence[FetchRow], result: AccountRestoreResult

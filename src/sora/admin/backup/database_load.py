@@ -109,6 +109,20 @@ SELECT setval(name, greatest(own, least(greatest(own + %(seconds)s, known), max_
           FROM pg_sequences WHERE schemaname = current_schema() AND data_type = 'bigint'::regtype) AS ours
 """
 _SKIPPED_SECONDS_MAX: Final = 366 * 86_400
+# What gives access, and what protects mail: pairs of a digest and of the words for a warning.
+_READ_SAFEGUARDS: Final = """
+WITH names AS (SELECT account_id, address FROM addresses WHERE is_primary)
+SELECT (SELECT coalesce(json_object_agg(md5(what || proof), what), '{}') FROM (
+            SELECT format('a former password of %s is valid again', address), hash
+              FROM secrets JOIN names USING (account_id)
+            UNION ALL SELECT format('the account %s is active again', address), ''
+              FROM accounts JOIN names ON account_id = id WHERE status = 'active'
+            UNION ALL SELECT format('a former password of the master %s is valid again', name), hash FROM masters
+            UNION ALL SELECT format('the former API key %s is valid again', name), hash::text FROM api_keys
+        ) AS access (what, proof)),
+       array(SELECT format('the account %s is no longer on hold', address) FROM holds JOIN names USING (account_id))
+ WHERE EXISTS (SELECT FROM accounts)
+"""
 _TABLES: Final = """
 SELECT relname::text FROM pg_class AS c
  WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition
@@ -136,6 +150,11 @@ def _list_own_relations() -> set[str]:
     return {name for text in texts for name in _RELATION_NAME.findall(text)}
 
 
+def count_skipped_numbers(moment: datetime) -> int:
+    """Return how many numbers to skip after a backup of a moment, so that two restores do not assign the same."""
+    return min(max(round((datetime.now(UTC) - moment).total_seconds()), 1), _SKIPPED_SECONDS_MAX)
+
+
 class DumpLoader:
     """Loads one dump. The methods raise `BackupFailed`; the database is then unchanged."""
 
@@ -146,6 +165,9 @@ class DumpLoader:
         self._kinds: dict[str, str] = {}
         self._resumptions: list[str] = []
         self._former_numbers: tuple[str | None, str | None] = (None, None)
+        self._former_safeguards: tuple[dict[str, str], list[str]] | None = None
+        self.undone: list[str] = []
+        """Revocations, suspensions and holds of the replaced database that the dump does not have."""
         self.skipped: set[str] = set()
         """Tables and sequences in the dump that are not sora's."""
         self.dropped_views: set[str] = set()
@@ -160,6 +182,7 @@ class DumpLoader:
             run("SET client_min_messages = warning; SET lock_timeout = '10s'")
             self._check_other_tables()
             self._former_numbers = self._read_row(_READ_NUMBERS) or self._former_numbers
+            self._former_safeguards = self._read_row(_READ_SAFEGUARDS)
             views = self._read_names(_VIEWS)
             run(_DROP_ALL)
             self.dropped_views = set(views) - set(self._read_names(_VIEWS)) - _list_own_relations()
@@ -243,9 +266,8 @@ class DumpLoader:
         """
         with _explain_errors():
             if not keeps_numbers:
-                age = round((datetime.now(UTC) - moment).total_seconds())
                 mailboxes, sequences = self._former_numbers
-                seconds = min(max(age, 1), _SKIPPED_SECONDS_MAX)
+                seconds = count_skipped_numbers(moment)
                 self._cursor.execute(
                     _SKIP_NUMBERS, {"seconds": seconds, "mailboxes": mailboxes, "sequences": sequences}
                 )
@@ -253,11 +275,22 @@ class DumpLoader:
                 self._cursor.execute(statement)
             if keeps_numbers:
                 self._cursor.execute("INSERT INTO unbroken DEFAULT VALUES")
+            elif "sessions" in self._kinds:
+                # Their users may have signed out since, for example on a lost telephone.
+                self._cursor.execute("DELETE FROM sessions")
+            self.undone = self._list_undone_safeguards()
             self._connection.commit()
         # Statistics only make the first queries faster.
         with suppress(psycopg2.Error):
             self._cursor.execute("ANALYZE")
             self._connection.commit()
+
+    def _list_undone_safeguards(self) -> list[str]:
+        restored = self._former_safeguards and self._read_row(_READ_SAFEGUARDS)
+        if not self._former_safeguards or not restored:
+            return []
+        (former_access, former_holds), (access, holds) = self._former_safeguards, restored
+        return sorted({access[digest] for digest in access.keys() - former_access} | (set(former_holds) - set(holds)))
 
     def close(self) -> None:
         """Close the connection. What was not committed is rolled back."""

@@ -16,6 +16,7 @@ from twisted.internet.defer import Deferred
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult
 from sora.admin.backup.database_dump import DatabaseFacts, find_messages, pin_primary, read_facts, read_history
+from sora.admin.backup.database_load import count_skipped_numbers
 from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
 from sora.admin.backup.place import open_mail_objects
 from sora.admin.backup.repository import BackupFailed, BackupRepository, list_all_objects
@@ -258,7 +259,9 @@ class RestoreRun:
             def describe(messages: Sequence[bytes]) -> "Deferred[list[DescribedBody]]":
                 return run.workers.run(examine_all, messages)
 
-            restore = AccountRestore(source, bodies, storage.store, run.make_appender(), describe, self._show)
+            skipped = count_skipped_numbers(self._source.backup.moment)
+            appender = run.make_appender()
+            restore = AccountRestore(source, bodies, storage.store, appender, describe, self._show, skipped=skipped)
             try:
                 results = [await restore.run(address) for address in addresses]
             finally:

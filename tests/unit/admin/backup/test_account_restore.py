@@ -36,6 +36,7 @@ def describe(messages: Sequence[bytes]) -> "Deferred[list[DescribedBody]]":
 class AccountRestoreTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.reactor = InlineThreads()
+        self.age = 0
         self.backup, self.bodies = self.make_store()
         self.live, self.live_bodies = self.make_store()
 
@@ -71,7 +72,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
     def start_restore(self, address: str) -> Awaitable[AccountRestoreResult]:
         objects: Any = None
         appender = Appender(self.live.messages, self.live.mailboxes, objects=objects, background=describe)
-        work = AccountRestore(self.backup, self.bodies, self.live, appender, describe, lambda *_: None)
+        work = AccountRestore(self.backup, self.bodies, self.live, appender, describe, lambda *_: None, skipped=self.age)
         return work.run(address)
 
     async def read(self, store: MailStore, reader: BodyReader, address: str = ANN) -> dict[str, Any]:
@@ -153,6 +154,40 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(change())
         self.restore()
         self.assertEqual(self.wait(self.read(self.live, self.live_bodies)), before)
+
+    def test_filter_that_the_user_has_deleted_comes_back_inactive(self) -> None:
+        account, _ = self.wait(self.find("INBOX"))
+        self.wait(self.live.scripts.activate(account, None))
+        self.wait(self.live.scripts.delete(account, "main"))
+        self.restore()
+        [script] = self.wait(self.live.scripts.list_script_rows(account))
+        self.assertEqual((script.name, script.active), ("main", False))
+
+    def test_renamed_mailbox_gets_its_messages_under_its_new_name(self) -> None:
+        account, work = self.wait(self.find("Work"))
+        self.wait(self.live.messages.remove(work.id, [1], ACTOR))
+        self.wait(self.live.mailboxes.rename(account, "Work", "Done"))
+        self.restore()
+        found = self.wait(self.read(self.live, self.live_bodies))
+        self.assertEqual((sorted(found), found["Done"][2]), (["Done", "INBOX", "aliases"], [2]))
+
+    def test_mailbox_that_is_restored_twice_gets_a_new_uid_validity(self) -> None:
+        validities = []
+        for _ in range(2):
+            account, work = self.wait(self.find("Work"))
+            self.wait(self.live.mailboxes.delete(account, "Work", ACTOR))
+            self.assertEqual(self.restore().messages, 1)
+            validities.append(self.wait(self.find("Work"))[1].uid_validity)
+        self.assertEqual(validities[0], work.uid_validity)
+        self.assertGreater(validities[1], validities[0])
+
+    def test_account_that_is_restored_again_later_assigns_higher_uids(self) -> None:
+        uids = []
+        for self.age in (60, 3_600):
+            self.live, _, self.live_bodies = make_memory_storage(self.reactor)
+            self.restore()
+            uids.append(self.wait(self.find("INBOX"))[1].uid_next)
+        self.assertEqual(uids[1] - uids[0], 3_540)
 
     def test_an_account_that_can_be_restored_without_a_backup_is_left_to_that(self) -> None:
         async def delete() -> None:
