@@ -24,13 +24,17 @@ from sora.core.encoding import decode_file_text
 from sora.disk.root_access import read_file_safely
 
 SETTINGS_FOLDER: Final = Path("/etc/sora")
+ENVIRONMENT_FILE: Final = SETTINGS_FOLDER / "environment"
+"""Root's shell runs this file, so nothing of a backup is written to it."""
+VARIABLES_FOLDER: Final = SETTINGS_FOLDER / "restored/variables"
 POSTFIX_FILES: Final = (Path("/etc/postfix/main.cf"), Path("/etc/postfix/master.cf"))
 RSPAMD_SETTINGS: Final = (Path("/etc/rspamd/local.d"), Path("/etc/rspamd/override.d"))
 FILE_MAX: Final = 16_777_216
 """The largest file of a host in octets."""
-_FILE_REFERENCE: Final = "file:"
+FILE_REFERENCE: Final = "file:"
 _REPLACED_FILE: Final = re.compile(r"\.old[0-9]*\Z")
 """The end of the name under which quickstart keeps a file that it replaces."""
+_VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
 _POSTFIX_SOCKET: Final = re.compile(r"unix:.*/postfix/sora/lmtp")
 
 
@@ -66,6 +70,8 @@ class HostFiles:
         for path in files:
             if path.anchor != "/" or ".." in path.parts or not path.name or not str(path).isprintable():
                 raise BackupFailed(f"the backup has a file with the forbidden name {str(path)!r}")
+        if not all(map(_VARIABLE_NAME.fullmatch, found.environment)):
+            raise BackupFailed("the backup has an environment variable with a forbidden name")
         if found.config not in files:
             raise BackupFailed("the backup lacks the configuration file")
         return found
@@ -86,6 +92,7 @@ class HostFiles:
         """Return the files by their paths on a new host, without the DKIM keys.
 
         Files from outside the settings folder go to `restored` in it, and the configuration then names them there.
+        Variables become such files too, because in root's environment they could choose programs and libraries.
         """
         moved = {
             path: _relocate_path(path)
@@ -94,18 +101,22 @@ class HostFiles:
         }
         try:
             text = decode_file_text(self.files[self.config])
-            values = list(_list_values(tomllib.loads(text)))
+            values = list(list_values(tomllib.loads(text)))
         except ValueError as error:
             raise BackupFailed(f"the configuration in the backup cannot be read: {error}") from None
+        files = {new: self.files[old] for old, new in moved.items()}
+        for name, secret in self.environment.items():
+            files[VARIABLES_FOLDER / name] = f"{secret}\n".encode(errors="replace")
+            # An empty file would be an error.
+            reference = f"{FILE_REFERENCE}{VARIABLES_FOLDER / name}" if secret.strip() else ""
+            text = _replace_value(text, f"env:{name}", reference)
         for name, value in values:
             path = _resolve_value(value, self.config)
             is_folder = name == "global_path" and any(file.is_relative_to(path) for file in moved)
             if path in moved or is_folder:
-                prefix = _FILE_REFERENCE if value.startswith(_FILE_REFERENCE) else ""
-                new = _relocate_path(path)
-                for quote in "\"'" if f"{prefix}{new}" != value else "":
-                    text = text.replace(f"{quote}{value}{quote}", f"{quote}{prefix}{new}{quote}")
-        return {new: self.files[old] for old, new in moved.items()} | {HOST_FILE: text.encode()}
+                prefix = FILE_REFERENCE if value.startswith(FILE_REFERENCE) else ""
+                text = _replace_value(text, value, f"{prefix}{_relocate_path(path)}")
+        return files | {HOST_FILE: text.encode()}
 
     def format_environment(self) -> bytes:
         """Return the variables as systemd's `EnvironmentFile` takes them (systemd.exec(5))."""
@@ -131,12 +142,14 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
     config = Path(os.path.abspath(config))
     found = HostFiles(config)
     found.files[config] = config.read_bytes()
-    named = {Path(os.path.abspath(path)) for path in list_paths(configuration)}
-    for name, value in _list_values(tomllib.loads(decode_file_text(found.files[config]))):
+    named = {Path(os.path.abspath(path)) for path in _list_paths(configuration)}
+    for name, value in list_values(tomllib.loads(decode_file_text(found.files[config]))):
         path = _resolve_value(value, config)
         if value.startswith("env:") and value[4:] in os.environ:
             found.environment[value[4:]] = os.environ[value[4:]]
-        elif name == "global_path" or value.startswith(_FILE_REFERENCE) or (path in named and not os.path.isdir(path)):
+        elif value.startswith("env:"):
+            found.warnings.append(f"the variable {value[4:]} is not set, so the backup lacks it")
+        elif name == "global_path" or value.startswith(FILE_REFERENCE) or (path in named and not os.path.isdir(path)):
             found.add_path(path, is_needed=True)
     if config == HOST_FILE or config.is_relative_to(SETTINGS_FOLDER):
         for entry in sorted(SETTINGS_FOLDER.iterdir()) if os.access(SETTINGS_FOLDER, os.R_OK) else ():
@@ -152,52 +165,45 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
     return found
 
 
-def list_outside_files(configuration: Configuration, text: bytes) -> list[Path]:
-    """Return the files outside the settings folder that a restored configuration would make root read.
-
-    A backup has all files that its configuration reads, and they are restored below that folder. Any other one would
-    be a file of this host, which root might send to a server of the configuration's choice.
-    """
-    named = {Path(os.path.abspath(path)) for path in list_paths(configuration)}
-    found = set()
-    for name, value in _list_values(tomllib.loads(decode_file_text(text))):
-        path = _resolve_value(value, HOST_FILE)
-        is_read = name == "global_path" or (path in named and not os.path.isdir(path))
-        if value.startswith(_FILE_REFERENCE) or (is_read and os.path.lexists(path)):
-            found.add(path)
-    return sorted(path for path in found if not path.is_relative_to(SETTINGS_FOLDER))
-
-
 def _relocate_path(path: Path) -> Path:
-    return path if path.is_relative_to(SETTINGS_FOLDER) else SETTINGS_FOLDER / "restored" / path.relative_to("/")
+    if path.is_relative_to(SETTINGS_FOLDER) and not path.is_relative_to(ENVIRONMENT_FILE):
+        return path
+    return SETTINGS_FOLDER / "restored" / path.relative_to("/")
+
+
+def _replace_value(text: str, old: str, new: str) -> str:
+    """Return a TOML document in which one quoted text is replaced by another."""
+    for quote in "\"'":
+        text = text.replace(f"{quote}{old}{quote}", f"{quote}{new}{quote}")
+    return text
 
 
 def _resolve_value(value: str, config: Path) -> Path:
     """Return the path that a text of the configuration names if it is a path or refers to a file."""
     try:
-        return Path(os.path.abspath(ValueOrigin(config.parent, {}).resolve_path(value.removeprefix(_FILE_REFERENCE))))
+        return Path(os.path.abspath(ValueOrigin(config.parent, {}).resolve_path(value.removeprefix(FILE_REFERENCE))))
     except ValueError:
         return config.parent
 
 
-def _list_values(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
+def list_values(value: Any, name: str = "") -> Iterator[tuple[str, str]]:
     """Yield all texts in a TOML document, each with the last part of its key."""
     if isinstance(value, str):
         yield name, value
     elif isinstance(value, dict):
         for key, item in value.items():
-            yield from _list_values(item, key)
+            yield from list_values(item, key)
     elif isinstance(value, list):
         for item in value:
-            yield from _list_values(item, name)
+            yield from list_values(item, name)
 
 
-def list_paths(value: Any) -> Iterator[Path]:
+def _list_paths(value: Any) -> Iterator[Path]:
     """Yield all paths in a configuration."""
     if isinstance(value, Path):
         yield value
     elif attrs.has(type(value)):
-        yield from list_paths([getattr(value, field.name) for field in attrs.fields(type(value))])
+        yield from _list_paths([getattr(value, field.name) for field in attrs.fields(type(value))])
     elif isinstance(value, dict | list | tuple):
         for item in value.values() if isinstance(value, dict) else value:
-            yield from list_paths(item)
+            yield from _list_paths(item)

@@ -11,16 +11,10 @@ from typing import Any, Final
 
 import attrs
 
-from sora.admin.backup.host_files import (
-    POSTFIX_FILES,
-    SETTINGS_FOLDER,
-    HostFiles,
-    is_beside_postfix,
-    list_outside_files,
-    list_paths,
-)
+from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
 from sora.admin.backup.place import PLACE_MARK, open_place
 from sora.admin.backup.repository import BackupFailed
+from sora.admin.backup.saved_settings import DATA_FOLDER, PLAIN_PATH, find_unsafe_settings
 from sora.admin.quickstart import host, spam_filter, unit
 from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
 from sora.admin.quickstart.plan import UNIT_FOLDER
@@ -34,20 +28,9 @@ from sora.disk.object_store import STORE_FOLDERS
 from sora.disk.root_access import FileOwner, write_file_safely
 from sora.service.storage import Closers
 
-ENVIRONMENT_FILE: Final = SETTINGS_FOLDER / "environment"
 _DOMAINS_SETTING: Final = re.compile(r"^virtual_mailbox_domains\s*=(.*(?:\n[ \t].*)*)", re.MULTILINE)
 _EMBEDDED_HEADING: Final = re.compile(r"^\[embedded\].*\n", re.MULTILINE)
 _STATE_SETTING: Final = re.compile(r"^state[ \t]*=[^\r\n]*", re.MULTILINE)
-_VARIABLE_NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_]*")
-_DATA_FOLDER: Final = re.compile(
-    r"/(?:var/lib/sora.*|(?:var/(?:backups|local|mail)|srv|mnt|media)/.+|(?:data|backup).*)"
-)
-"""Folders from which the system executes nothing."""
-_PLAIN_PATH: Final = re.compile(r"[\w/.+@ -]+")
-"""A path without characters that have a meaning to other programs.
-
-systemd's units have line ends and quotes, and libpq loads a library if the name of a key has a colon.
-"""
 
 
 @attrs.frozen
@@ -67,14 +50,8 @@ class NewHost:
         if not replace and HOST_FILE.exists() and HOST_FILE.read_bytes() != self.files[HOST_FILE]:
             yield f"this host has another {HOST_FILE}: --replace replaces its configuration, its keys and its mail"
         by_hand = "look at it with --files, install it by hand, and restore without --new-host"
-        if self.configuration.embedded.binaries is not None or self.configuration.embedded.account not in (
-            None,
-            "sora",
-        ):
-            yield f"the saved configuration chooses the programs or the account of PostgreSQL: {by_hand}"
-        for name in sorted(set(map(str, list_paths(self.configuration)))):
-            if not _PLAIN_PATH.fullmatch(name):
-                yield f"the saved configuration has special characters in the path {name!r}: {by_hand}"
+        for reason in dict.fromkeys(find_unsafe_settings(self.configuration, self.files[HOST_FILE].decode())):
+            yield f"the saved configuration {reason}: {by_hand}"
         for path, entries in (
             (self.configuration.embedded.state, ()),
             (self.configuration.storage.objects, STORE_FOLDERS),
@@ -84,16 +61,18 @@ class NewHost:
         place = self.configuration.backup.place or ""
         if place.startswith("/") and not _may_hold_backups(Path(place)):
             yield f"the saved configuration keeps backups in {place!r}, which is no folder for them: {by_hand}"
-        for path in list_outside_files(self.configuration, self.files[HOST_FILE]):
-            yield f"the saved configuration reads {str(path)!r}, which is not in the backup: {by_hand}"
 
     def format_changes(self) -> Iterator[str]:
         """Yield a description of the changes, line by line."""
         for path in sorted([*self.files, *self.saved.list_dkim_keys()]):
             yield f"{path}: {'replaced' if os.path.lexists(path) else 'new'}"
         database = self.configuration.database
-        where = self.configuration.embedded.state if database is None else f"the database {database.name}"
-        yield f"accounts and mail: into {where}"
+        where = self.configuration.embedded.state if database is None else f"the database {database.name!r}"
+        hosts = f" on {', '.join(map(repr, database.hosts))}" if database is not None and database.hosts else ""
+        yield f"accounts and mail: into {where}{hosts}"
+        for folder in (self.configuration.storage.objects, self.configuration.backup.place):
+            if str(folder).startswith("/"):
+                yield f"{folder}: a folder of the account {unit.ACCOUNT}"
         if self.domains:
             yield f"Postfix, Rspamd and the nightly backup: as quickstart sets them up, for {', '.join(self.domains)}"
             yield f"    your own changes to these are not applied: compare the files in {SETTINGS_FOLDER}/restored"
@@ -106,15 +85,13 @@ class NewHost:
             host.make_account(self.configuration.embedded.state)
         for path, data in self.files.items():
             _install_file(path, data, host.find_owner("root", unit.ACCOUNT))
-        if self.saved.environment:
-            _install_file(ENVIRONMENT_FILE, self.saved.format_environment(), FileOwner(0, 0))
         # The group of Rspamd may not exist yet. With the keys in place, quickstart makes no new ones.
         for path, data in self.saved.list_dkim_keys().items():
             _install_file(path, data, FileOwner(0, 0))
         if (objects := self.configuration.storage.objects) is not None:
             host.make_folder(objects, owner=unit.ACCOUNT, group=unit.ACCOUNT, mode=0o700)
         text = self.files[HOST_FILE].decode()
-        installed = parse_configuration(text, HOST_FILE, self.saved.environment, secrets=SecretRequirement.WHEN_NEEDED)
+        installed = parse_configuration(text, HOST_FILE, secrets=SecretRequirement.WHEN_NEEDED)
         return installed.with_state_directory(None, HOST_FILE)
 
     def start_services(self) -> None:
@@ -174,11 +151,7 @@ def plan_new_host(saved: HostFiles) -> NewHost:
     """Return the changes for the files of a backup. Raises `BackupFailed` and `ConfigurationInvalid`."""
     files = saved.relocate_files()
     files[HOST_FILE] = _name_state_directory(files[HOST_FILE].decode()).encode()
-    parsed = parse_configuration(
-        files[HOST_FILE].decode(), HOST_FILE, saved.environment, secrets=SecretRequirement.WHEN_NEEDED
-    )
-    if not all(map(_VARIABLE_NAME.fullmatch, saved.environment)):
-        raise BackupFailed("the backup has an environment variable with a forbidden name")
+    parsed = parse_configuration(files[HOST_FILE].decode(), HOST_FILE, secrets=SecretRequirement.WHEN_NEEDED)
     configuration = parsed.with_state_directory(None, HOST_FILE)
     return NewHost(saved, files, configuration, _list_domains(saved, configuration))
 
@@ -229,7 +202,7 @@ def _is_data_folder(path: Path) -> bool:
     """Tell whether a folder can be given to the server's account without giving it power over the host."""
     # A copy of the backups may have links that now belong to root.
     names = (path,) if path in (unit.STATE, unit.BACKUPS) else (path, os.path.realpath(path))
-    return ".." not in path.parts and all(_DATA_FOLDER.fullmatch(str(name)) for name in names)
+    return ".." not in path.parts and all(DATA_FOLDER.fullmatch(str(name)) for name in names)
 
 
 def _has_only(path: Path, *names: str) -> bool:
@@ -238,7 +211,7 @@ def _has_only(path: Path, *names: str) -> bool:
 
 def _may_hold_backups(path: Path) -> bool:
     """Tell whether a folder is a data folder that is empty or has backups."""
-    if not (_PLAIN_PATH.fullmatch(str(path)) and _is_data_folder(path)):
+    if not (PLAIN_PATH.fullmatch(str(path)) and _is_data_folder(path)):
         return False
     return _has_only(path, *STORE_FOLDERS) or (path / PLACE_MARK).is_file()
 

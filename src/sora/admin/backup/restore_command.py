@@ -320,6 +320,8 @@ def _extract_files(request: _RestoreRequest, folder: Path) -> None:
 
 
 def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> None:
+    from sora.admin.quickstart.host import has_systemd
+
     if os.geteuid() != 0:
         exit_refused("only root sets up a host; --files shows what the backup has")
     if asks and not sys.stdin.isatty():
@@ -352,7 +354,11 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
             planned.start_services()
         except BaseException:
             _print_losses(result)
-            print_note("the mail is restored; when the following is corrected, run the command again without --replace")
+            # This command needs a stopped server, and without systemd quickstart needs a running one.
+            step = "the command again without --replace"
+            if planned.domains and not has_systemd():
+                step = f"`sora-admin quickstart {planned.domains[-1]}`, not this command"
+            print_note(f"the mail is restored; when the following is corrected, run {step}")
             raise
     except SoraError as error:
         exit_with_error(error)

@@ -12,6 +12,7 @@ from sora.admin.quickstart import host
 from sora.admin.quickstart.files import TextFile
 from sora.autoconfig.records import format_record
 from sora.certificates.pair import make_private_key
+from sora.disk.root_access import read_file_safely
 from sora.mail.outgoing_gate import SIGNING_FIELD
 
 PACKAGES: Final = ("rspamd", "redis-server")
@@ -27,6 +28,7 @@ KEY_FOLDER: Final = Path("/var/lib/rspamd/dkim")
 SELECTOR: Final = "sora"
 GROUP: Final = "_rspamd"
 _SETTINGS_FOLDER: Final = Path("/etc/rspamd")
+_KEY_MAX: Final = 65_536
 _TXT_STRING_MAX: Final = 255
 """Octets of one string in a TXT record (RFC 1035 3.3)."""
 _KEYS: Final = f"""\
@@ -131,7 +133,7 @@ def make_key(domain: str) -> None:
 def make_key_record(domain: str) -> Iterator[str]:
     """Yield the DNS record for the key of a domain, as a line of a zone file; nothing if there is no key."""
     try:
-        key = serialization.load_pem_private_key(find_key_file(domain).read_bytes(), None)
+        key = serialization.load_pem_private_key(read_file_safely(find_key_file(domain), _KEY_MAX)[0], None)
     except PermissionError:
         yield f"; {SELECTOR}._domainkey.{domain}. needs a record for the DKIM key, which root can print"
         return

@@ -9,8 +9,8 @@ from twisted.internet import reactor
 from twisted.trial import unittest
 
 from sora import aio
-from sora.admin.backup import host_files, new_host
-from sora.admin.backup.host_files import HostFiles, collect_host_files
+from sora.admin.backup import host_files, new_host, saved_settings
+from sora.admin.backup.host_files import ENVIRONMENT_FILE, VARIABLES_FOLDER, HostFiles, collect_host_files
 from sora.admin.backup.new_host import plan_new_host
 from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed, BackupRepository
@@ -19,6 +19,8 @@ from sora.core.config.load import load_configuration, parse_configuration
 from sora.core.config.location import HOST_FILE
 from sora.core.config.model import Configuration
 from sora.core.config.secret import Secret, decode_key
+from sora.core.config.servers import ServerSection
+from sora.core.config.setting import NestedTable, list_settings
 from sora.disk.root_access import FileOwner
 from tests.inline_threads import InlineThreads
 from tests.memory.store import MemoryObjects
@@ -48,7 +50,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         text = '[storage.sealing]\nkeys = { a = "file:key", b = "env:SECOND" }\n[sieve]\nglobal_path = "scripts"\n'
         saved = HostFiles.decode(self.collect(text, key="07" * 32, **{"scripts/a.sieve": "keep;"}).encode())
         files, there = saved.relocate_files(), Path(f"/etc/sora/restored{self.folder}")
-        self.assertEqual(set(files), {HOST_FILE, there / "key", there / "scripts/a.sieve"})
+        self.assertEqual(set(files), {HOST_FILE, there / "key", there / "scripts/a.sieve", VARIABLES_FOLDER / "SECOND"})
         self.assertIn(f'a = "file:{there}/key"'.encode(), files[HOST_FILE])
         self.assertIn(f'global_path = "{there}/scripts"'.encode(), files[HOST_FILE])
         self.assertEqual(saved.format_environment(), b'SECOND="' + b"08" * 32 + b'"\n')
@@ -101,6 +103,12 @@ class HostFileTests(unittest.SynchronousTestCase):
             '[embedded]\nstate = "/etc/cron.d"',
             f'{STATE}[storage]\nobjects = "/srv/../usr/local/sbin"',
             f'{STATE}[backup]\nplace = "/etc"',
+            f'{STATE}account = "postgres"',
+            f'{STATE}binaries = "/etc/sora/bin"',
+            f'{STATE}[storage]\nobjects = "/var/backups/dpkg.status"',
+            f'{STATE}[backup]\nplace = "/var/mail/root"',
+            f'{STATE}[local_cache]\npath = "/etc/ssl/private/later.key"',
+            f'{STATE}[relay_queue]\npath = "/srv/../root/later"',
         ):
             planned = plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()}))
             self.assertEqual(len(list(planned.find_obstacles(replace=True))), 1, text)
@@ -131,13 +139,50 @@ class HostFileTests(unittest.SynchronousTestCase):
             '[database]\nhosts = ["db"]\npassword = "file:/var/lib/sora/later-a-link"',
             f'[tls]\ncert_file = "{secret}"\nkey_file = "{secret}"',
             f'[sieve]\nglobal_path = "{self.folder}"',
+            '[database]\nhosts = ["db"]\npassword = "file:/var/lib/sora/link/../../../../etc/sora/x"',
+            '[database]\nhosts = ["db"]\npassword = "file:/etc/sora/environment"',
+            '[database]\nhosts = ["db"]\npassword = "env:AWS_SECRET_ACCESS_KEY"',
+            '[database]\nhosts = ["db"]\ncert_file = "/var/lib/sora/later"\nkey_file = "/var/lib/sora/later"',
+            '[sieve]\nbefore = ["/etc/sora/a", "/var/lib/sora/later"]',
+            '[servers.imap]\naddr = ":143"\ntls_cert_file = "/etc/sora/a"\ntls_key_file = "/srv/a/../../etc/sora/a"',
         ):
             [obstacle] = self.list_obstacles(STATE + text)
             self.assertIn("is not in the backup", obstacle)
         own = self.collect(
-            f'{STATE}[database]\nhosts = ["db"]\npassword = "file:secret"\n[local_cache]\npath = "{self.folder}"'
+            f'{STATE}[database]\nhosts = ["db"]\npassword = "file:secret"\n[local_cache]\npath = "/var/cache/sora"'
         )
         self.assertEqual(list(plan_new_host(own).find_obstacles(replace=True)), [])
+
+    def test_backup_cannot_write_the_environment_of_root(self) -> None:
+        text = f'{STATE}[database]\nhosts = ["db"]\npassword = "env:LD_PRELOAD"\n[relay]\nauth_token = "env:EMPTY"'
+        files = {HOST_FILE: text.encode(), ENVIRONMENT_FILE: b"id"}
+        planned = plan_new_host(HostFiles(HOST_FILE, files, {"LD_PRELOAD": "/etc/sora/a.so", "EMPTY": ""}))
+        self.assertEqual(list(planned.find_obstacles(replace=True)), [])
+        self.assertNotIn(ENVIRONMENT_FILE, planned.files)
+        self.assertEqual(planned.files[VARIABLES_FOLDER / "LD_PRELOAD"], b"/etc/sora/a.so\n")
+        self.assertIn(f'password = "file:{VARIABLES_FOLDER}/LD_PRELOAD"'.encode(), planned.files[HOST_FILE])
+        self.assertIn(b'auth_token = ""', planned.files[HOST_FILE])
+        for name in ("../../../cron.d/x", "id; A"):
+            self.assertRaises(BackupFailed, HostFiles.decode, HostFiles(HOST_FILE, files, {name: ""}).encode())
+
+    def test_variable_that_is_not_set_is_reported(self) -> None:
+        self.patch(os, "environ", {})
+        (self.folder / "sora.toml").write_text('[relay]\nauth_token = "env:TOKEN"')
+        saved = collect_host_files(parse_configuration(""), self.folder / "sora.toml")
+        self.assertEqual(saved.warnings, ["the variable TOKEN is not set, so the backup lacks it"])
+
+    def test_free_text_is_refused_until_it_is_listed_as_harmless(self) -> None:
+        names, sections = set(), [Configuration, ServerSection]
+        for section in sections:
+            for name, (description, _) in list_settings(section).items():
+                if isinstance(description, NestedTable):
+                    sections.append(description.section)
+                elif description.kind.name in ("text", "list of text"):
+                    names.add(name)
+        self.assertEqual(names ^ saved_settings.HARMLESS_TEXTS, {"account", "place"})
+        self.patch(saved_settings, "HARMLESS_TEXTS", frozenset())
+        [obstacle] = self.list_obstacles(f'{STATE}[metadata]\ncomment = "a"')
+        self.assertIn("sets metadata.comment", obstacle)
 
     def test_folder_of_another_program_does_not_become_the_place_of_backups(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
@@ -147,7 +192,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.list_obstacles(text)), 1)
 
     def test_links_do_not_lead_out_of_the_data_folders(self) -> None:
-        self.patch(new_host, "_DATA_FOLDER", re.compile(f"/var/lib/sora|{re.escape(str(self.folder))}/copy.*"))
+        self.patch(new_host, "DATA_FOLDER", re.compile(f"/var/lib/sora|{re.escape(str(self.folder))}/copy.*"))
         (self.folder / "copy").symlink_to("dkim")
         for setting in (f"{STATE}[storage]\nobjects", f"{STATE}[backup]\nplace", "[embedded]\nstate"):
             self.assertEqual(len(self.list_obstacles(f'{setting} = "{self.folder}/copy"')), 1, setting)
