@@ -277,6 +277,20 @@ class BackupTests(BackupCase):
         self.assertEqual(result.warnings, ["the view own.users was dropped with its tables: create it again"])
         self.assertEqual(server().execute(name, "SELECT id FROM own.notes"), [(1,)])
 
+    async def test_columns_that_the_operator_added_do_not_prevent_a_restore(self) -> None:
+        await self.add_messages(message("kept"))
+        for table, column, kind in (("accounts", "note", "text DEFAULT 'a'"), ("messages", '"My Tags"', "int[]")):
+            server().execute(self.settings.name, f"ALTER TABLE {table} ADD {column} {kind}")
+            self.addCleanup(server().execute, self.settings.name, f"ALTER TABLE {table} DROP {column}")
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        result, _ = await self.run_restore(await choose_backup(repository, None), name)
+        left_out = [warning.partition(" is no ")[0] for warning in result.warnings]
+        self.assertEqual(left_out, ["accounts.note", "messages.My Tags"])
+        self.assertEqual(server().execute(name, "SELECT count(*) FROM messages"), [(1,)])
+        added = "SELECT attname FROM pg_attribute WHERE attname = 'My Tags'"
+        self.assertEqual(server().execute(name, added), [])
+
     async def test_days_expire_after_a_dump_and_do_not_wait_for_it(self) -> None:
         old = "deliveries_20010101"
         server().execute(

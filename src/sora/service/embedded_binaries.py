@@ -176,6 +176,8 @@ def _copy_installation(binaries: PostgresBinaries, home: Path) -> PostgresBinari
     for former in (draft, target):
         shutil.rmtree(former, ignore_errors=True)
     try:
+        # This fails if the owner of the home has left a link there, through which root would write.
+        draft.mkdir()
         for part in parts:
             if part.is_dir():
                 shutil.copytree(part, draft / part.relative_to(package.parent), symlinks=True, ignore=_NEEDLESS_FILES)

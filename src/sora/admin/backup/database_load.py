@@ -169,7 +169,7 @@ class DumpLoader:
         self.undone: list[str] = []
         """Revocations, suspensions and holds of the replaced database that the dump does not have."""
         self.skipped: set[str] = set()
-        """Tables and sequences in the dump that are not sora's."""
+        """Tables, columns and sequences in the dump that are not sora's."""
         self.dropped_views: set[str] = set()
         """The operator's views of the replaced tables."""
 
@@ -249,9 +249,19 @@ class DumpLoader:
         if self._kinds.get(table) not in ("r", "p"):
             self.skipped.add(table)
         elif table != _FUNCTIONS_TABLE:
+            self._add_unknown_columns(table, rows.columns)
             columns = sql.SQL(", ").join(map(sql.Identifier, rows.columns))
             statement = sql.SQL("COPY {} ({}) FROM STDIN").format(sql.Identifier(table), columns)
             self._cursor.copy_expert(statement, io.BytesIO(rows.text), size=262_144)
+
+    def _add_unknown_columns(self, table: str, columns: tuple[str, ...]) -> None:
+        """Add the operator's own columns to a table until the commit, so that its rows can be loaded."""
+        self._cursor.execute(sql.SQL("SELECT * FROM {} LIMIT 0").format(sql.Identifier(table)))
+        for column in set(columns) - {known.name for known in self._cursor.description}:
+            names = sql.Identifier(table), sql.Identifier(column)
+            self._cursor.execute(sql.SQL("ALTER TABLE {} ADD {} text").format(*names))
+            self._resumptions.append(sql.SQL("ALTER TABLE {} DROP {}").format(*names).as_string(self._cursor))
+            self.skipped.add(f"{table}.{column}")
 
     def _set_sequence(self, sequence: DumpedSequence) -> None:
         if self._kinds.get(sequence.name) != "S":

@@ -55,7 +55,7 @@ async def load_backup(
     finally:
         loader.close()
     return [
-        *(f"{name} is no table or sequence of sora, and was left out" for name in sorted(loader.skipped)),
+        *(f"{name} is no table, column or sequence of sora, and was left out" for name in sorted(loader.skipped)),
         *(f"the view {name} was dropped with its tables: create it again" for name in sorted(loader.dropped_views)),
         *loader.undone,
     ]

@@ -1,6 +1,7 @@
 """Rspamd's settings and keys, as quickstart makes them."""
 
 import base64
+import os
 import re
 from pathlib import Path
 
@@ -8,6 +9,7 @@ from cryptography.hazmat.primitives import serialization
 from twisted.trial import unittest
 
 from sora.admin.quickstart import host, spam_filter
+from sora.disk import root_access
 
 
 class SpamFilterTests(unittest.SynchronousTestCase):
@@ -31,6 +33,14 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         self.assertEqual(public, private.public_key())
         spam_filter.make_key("example.org")
         self.assertEqual(list(spam_filter.make_key_record("example.org")), [line], "a key was replaced")
+
+    def test_record_is_made_only_from_a_regular_file_without_links_of_others(self) -> None:
+        os.mkfifo(spam_filter.find_key_file("pipe.example"))
+        self.assertEqual(list(spam_filter.make_key_record("pipe.example")), [])
+        spam_filter.make_key("example.org")
+        spam_filter.find_key_file("link.example").symlink_to(spam_filter.find_key_file("example.org").name)
+        self.patch(root_access, "_is_trusted", lambda _: False)
+        self.assertEqual(list(spam_filter.make_key_record("link.example")), [])
 
     def test_settings_of_the_operator_stay(self) -> None:
         self.assertEqual(len(spam_filter.make_files()), 7)
