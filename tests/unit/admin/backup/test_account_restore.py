@@ -72,7 +72,9 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
     def start_restore(self, address: str) -> Awaitable[AccountRestoreResult]:
         objects: Any = None
         appender = Appender(self.live.messages, self.live.mailboxes, objects=objects, background=describe)
-        work = AccountRestore(self.backup, self.bodies, self.live, appender, describe, lambda *_: None, skipped=self.age)
+        work = AccountRestore(
+            self.backup, self.bodies, self.live, appender, describe, lambda *_: None, skipped=self.age
+        )
         return work.run(address)
 
     async def read(self, store: MailStore, reader: BodyReader, address: str = ANN) -> dict[str, Any]:
