@@ -39,11 +39,11 @@ _TEXT_COMMENT: Final = rb'\((?:[^()<>@\\"]|\\[()]|"[^()<>@\\"]*+")*+\)'
 _SPACE: Final = rb"(?:[ \t]++|%b|%b|\(%b\))*+" % (_TEXT_COMMENT, _NESTED_COMMENT, _ADDRESS)
 """Spaces and comments."""
 _MAILBOX: Final = re.compile(
-    rb"%b(?:(?:%b[ \t]*+|(?:(?:%b|%b|\.)%b)*+)<[ \t]*+(?P<bracketed>%b)[ \t]*+>|(?P<plain>%b))%b(?P<comma>,|\Z)"
+    rb"%b(?!\.)(?:(?:%b[ \t]*+|(?:(?:%b|%b|\.)%b)*+)<[ \t]*+(?P<bracketed>%b)[ \t]*+>|(?P<plain>%b))%b(?P<comma>,|\Z)"
     % (_SPACE, _ADDRESS, _ATOM, _QUOTED, _SPACE, _ADDRESS, _ADDRESS, _SPACE)
 )
-"""Scripts and devices write an address as the name, without quotes."""
-_ADDRESS_OR_WORD: Final = re.compile(rb"(%b)|%b|%b" % (_ADDRESS, _QUOTED, _DOT_ATOM))
+"""Scripts and devices write an address as the name, without quotes. No name begins with a dot (RFC 5322 4.1): GMime
+would resume after the next comma, even within quotes."""
 _QUOTED_PIECE: Final = re.compile(rb"(%b)" % _QUOTED)
 _ENCODED_WORD: Final = re.compile(rb"=\?[^?]*+\?[bq]\?.*?(?:\?(?==)|\Z)", re.IGNORECASE)
 """Some programs let an encoded word without an end reach to the end of the field."""
@@ -52,7 +52,14 @@ _SELF_CONTAINED: Final = re.compile(rb'(?:[^"()<>\\]|\([^"()<>\\?]*+\)|"[^"()<>\
 """Text that closes the quotes and comments that it opens, and no others."""
 _PLAIN_MAILBOX: Final = re.compile(rb'[ \t]*+"(?:[^"\\=]|=(?!\?))*+"[ \t]*+<%b@%b>[ \t]*+' % (_DOT_ATOM, _DOT_ATOM))
 """One quoted name and one address, which all programs read alike."""
-_ADDRESS_IN_NAME: Final = re.compile(r"""(?<![^\s"'<(])[^\s"'<>()@]++@[^\s"'<>()@,;]++""")
+_LETTER: Final = r'[^\s()<>\[\]:;@\\,."]'
+_LOCAL_PART: Final = rf'(?<!{_LETTER}|[.@\\])(?:(?:{_LETTER}|\.)++|"(?:{_LETTER}|\.)++")'
+_WRITTEN_ADDRESS: Final = re.compile(rf"{_LOCAL_PART}@{_LETTER}++(?:\.{_LETTER}++)*+")
+"""An address anywhere in a field. It begins after any special character, where a program may resume after an error."""
+_DECODED_ADDRESS: Final = re.compile(rf"{_LOCAL_PART}@{_LETTER}++(?:\.{_LETTER}++)++")
+"""Its domain has a dot, so that `Zoë@Work` is a name."""
+_DOT_BEFORE_WORD: Final = re.compile(r"[.\u3002\uff0e\uff61][^\w.\u3002\uff0e\uff61]*+\w")
+"""With the dots that separate the labels of a domain (RFC 3490 3.1)."""
 
 
 class OriginatorsInvalid(SoraError):
@@ -74,7 +81,7 @@ class Originators:
     resenders: tuple[str, ...] = ()
     """Resent-From and Resent-Sender."""
     mentioned: frozenset[str] = frozenset()
-    """All addresses in these fields, except in a plain quoted name. Some programs take a name for the address."""
+    """All addresses in those fields that lack the plain form. Some programs take a name for the address."""
 
     @property
     def addresses(self) -> frozenset[str]:
@@ -122,7 +129,7 @@ def parse_originator_fields(fields: Iterable[tuple[str, bytes]]) -> Originators:
     mentioned: set[str] = set()
     size = 0
     for name, value in fields:
-        size += len(value)
+        size += len(name) + len(value)
         if size > limits.ORIGINATOR_FIELDS_MAX:
             raise OriginatorsInvalid(f"From and Sender have more than {limits.ORIGINATOR_FIELDS_MAX} octets", name)
         mailboxes, addresses = _parse_mailboxes(name, value)
@@ -154,7 +161,7 @@ def _has_comment_and_quoted_address(value: bytes) -> bool:
 
 
 def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
-    """Return the addresses of a field's mailboxes, and all its addresses that are not within a plain quoted name.
+    """Return the addresses of a field's mailboxes, and all its addresses unless it has the plain form.
 
     Raises `OriginatorsInvalid` if the field has anything except mailboxes.
     """
@@ -165,34 +172,31 @@ def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
         raise _make_syntax_error(name)
     addresses, position = [], 0
     while (mailbox := _MAILBOX.match(value, position)) is not None:
-        addresses.append(_decode_address(name, mailbox["plain"] or mailbox["bracketed"]))
+        address = mailbox["plain"] or mailbox["bracketed"]
+        addresses.append(_check_address(name, address.decode("utf-8", "surrogateescape")))
         if not mailbox["comma"]:
-            return addresses, [
-                *(_decode_address(name, each) for each in _ADDRESS_OR_WORD.findall(value) if each),
-                *_list_addresses_in_names(name, value),
-            ]
+            return addresses, [] if _PLAIN_MAILBOX.fullmatch(value) else _list_all_addresses(name, value)
         position = mailbox.end()
     raise _make_syntax_error(name)
 
 
-def _list_addresses_in_names(name: str, value: bytes) -> list[str]:
-    """Return the addresses in quoted and encoded names, unless the field has the plain form.
+def _list_all_addresses(name: str, value: bytes) -> list[str]:
+    """Return the addresses anywhere in a field, before and after decoding, without regard to quotes and comments.
 
-    A program that misreads such a field can then find only addresses that were checked. Raises `OriginatorsInvalid` if
-    a name has something else that may pass for an address.
+    A program that misreads the field can then find only addresses that were checked. Raises `OriginatorsInvalid` if
+    the field has something else that may pass for an address.
     """
-    if _PLAIN_MAILBOX.fullmatch(value):
-        return []
-    texts = [decode.decode_words(quoted[1:-1]) for quoted in _QUOTED_PIECE.findall(value)]
-    texts.append(decode.decode_words(b" ".join([word + b"=" for word in _ENCODED_WORD.findall(value)])))
-    if any("." in _ADDRESS_IN_NAME.sub("", text).partition("@")[2] for text in texts):
-        raise _make_syntax_error(name)
-    return [address for text in texts for address in _ADDRESS_IN_NAME.findall(text)]
+    addresses = []
+    written, decoded = value.decode("utf-8", "surrogateescape"), decode.decode_words(value)
+    for pattern, text in ((_WRITTEN_ADDRESS, written), (_DECODED_ADDRESS, decoded)):
+        if _DOT_BEFORE_WORD.search(pattern.sub(" ", text).partition("@")[2]):
+            raise OriginatorsInvalid(f"the name in {name.title()} looks like an address: remove its @", name)
+        addresses += [_check_address(name, address.strip("'")) for address in pattern.findall(text)]
+    return addresses
 
 
-def _decode_address(name: str, address: bytes) -> str:
-    """Return an address of a field as text. Raises `OriginatorsInvalid`."""
-    text = address.decode("utf-8", "surrogateescape")
+def _check_address(name: str, text: str) -> str:
+    """Return an address of a field if all programs read it alike. Raises `OriginatorsInvalid`."""
     # Some programs decode encoded words in addresses, or begin an address after any of Unicode's spaces.
     if "=?" in text or not text.isprintable():
         raise _make_syntax_error(name)

@@ -3,6 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core import limits
+from sora.mime.compose import write_group_field
 from sora.mime.originators import OriginatorsInvalid, read_originators, split_sent_header
 from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
@@ -88,6 +89,11 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(value), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: {value}\r\n\r\n".encode())
 
+    def test_name_that_begins_with_a_dot_is_refused(self) -> None:
+        for start in (".", " .a", f"{ANN}, ."):
+            with self.subTest(start), self.assertRaisesRegex(OriginatorsInvalid, "From is not written as"):
+                read_originators(f'From: {start}",boss. {ANN}," <{ANN}>\r\nSender: {ANN}\r\n\r\n'.encode())
+
     def test_address_that_programs_could_split_is_refused(self) -> None:
         for local in ("ann+\u00a0boss", "ann+\u2028boss", "ann+\ufeffboss", "\u202eann", '"ann+ boss"', '"ann+<boss"'):
             with self.subTest(local), self.assertRaises(OriginatorsInvalid):
@@ -159,3 +165,34 @@ class AddressesInNamesTests(SynchronousTestCase):
     def test_a_spaced_address_in_such_a_name_is_refused_and_a_mere_at_sign_is_not(self) -> None:
         self.assertRaises(OriginatorsInvalid, self.read_addresses, 'Ann "boss @ example.org" <ann@example.org>')
         self.assertEqual(self.read_addresses("=?utf-8?q?J=C3=B6rg_=40_home?= <ann@example.org>"), {"ann@example.org"})
+
+    def test_an_address_after_a_special_character_is_not_a_detail_of_the_own_address(self) -> None:
+        for start in ("ann+,", "ann+;", "ann+:", "ann+]", 'ann+\\"'):
+            self.assertIn("boss@example.org", self.read_addresses(f'A "{start}boss@example.org" <{ANN}>'), start)
+
+    def test_an_address_that_decoding_hides_or_joins_is_returned(self) -> None:
+        for name in (
+            '"=?utf-8?b?,boss@example.org,?="',
+            "=?utf-8?q?boss=40?=example.org",
+            "boss=?utf-8?q?=40?=example.org",
+        ):
+            self.assertIn("boss@example.org", self.read_addresses(f"{name} <{ANN}>"), name)
+
+    def test_an_apostrophe_is_part_of_an_address_unless_it_encloses_it(self) -> None:
+        self.assertEqual(self.read_addresses(f'Ann "o\'{ANN}" <{ANN}>'), {ANN, f"o'{ANN}"})
+        self.assertEqual(self.read_addresses(f"Ann \"o'{ANN}\" <o'{ANN}>"), {f"o'{ANN}"})
+        self.assertEqual(self.read_addresses(f"Ann \"'{ANN}'\" <{ANN}>"), {ANN})
+
+    def test_names_with_an_at_sign_pass_as_they_are_composed(self) -> None:
+        for name in ("Zoë@Work", "M@rié", "Zoë @ Example Inc.", 'Ann "Nan" @ Example Inc.', f"Zoë [{ANN}]"):
+            field = write_group_field("From", [(None, [(name, ANN)])])
+            self.assertEqual(read_originators(field).addresses, {ANN}, name)
+
+    def test_refusal_of_a_name_says_what_to_change(self) -> None:
+        for name in ("Zoë @ example.org", "Zoë boss@example .org", "Zoë boss@example\u3002org"):
+            with self.subTest(name), self.assertRaisesRegex(OriginatorsInvalid, "the name in From .* remove its @"):
+                read_originators(write_group_field("From", [(None, [(name, ANN)])]))
+
+    def test_names_of_fields_count_towards_their_size(self) -> None:
+        header = b"From: a@b\r\n" + b"Resent-From:a@b\r\n" * (limits.ORIGINATOR_FIELDS_MAX // 10)
+        self.assertRaises(OriginatorsInvalid, read_originators, header)

@@ -211,8 +211,8 @@ async def _make_envelope(
         envelope = read_envelope(value["envelope"])
     given = envelope.mail_from
     own = await find_sender_addresses(context, {*originators.addresses, given.email})
-    if not own.issuperset(originators.addresses):
-        raise SetError("forbiddenFrom", "the message is not from an address of this account")
+    if foreign := originators.addresses - own:
+        raise SetError("forbiddenFrom", f"{min(foreign)[:300]} is not an address of this account")
     if not given.email:
         raise SetError("forbiddenMailFrom", "mailFrom needs an address of this account")
     try:
