@@ -7,11 +7,13 @@ no network, no systemd and no other mail server: `SKIPPED` names the blocks that
 import os
 import pty
 import re
+import select
+import signal
 import subprocess
 import sys
 import tempfile
+import time
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Final
 
@@ -43,8 +45,8 @@ SKIPPED: Final = {
 }
 """The beginnings of blocks that cannot run on this host, and why."""
 TYPED: Final = {
-    "sora-admin quickstart example.net": "\ny\n",
-    "sora-admin accounts create --email you@": "a long password\n" * 2,
+    "sora-admin quickstart example.net": ("", "y"),
+    "sora-admin accounts create --email you@": ("a long password", "a long password"),
 }
 """The beginnings of blocks that ask questions, and the answers. Only these have a terminal."""
 SET_UP: Final = """
@@ -80,39 +82,34 @@ def list_blocks(page: str) -> Iterator[str]:
             yield block
 
 
-@contextmanager
-def open_input(script: str) -> Iterator[int]:
-    """Provide the standard input of a script: a terminal with the answers to its questions, if it asks any."""
-    answers = next((answers for start, answers in TYPED.items() if script.startswith(start)), None)
-    if answers is None:
-        yield subprocess.DEVNULL
-        return
-    keyboard, terminal = pty.openpty()
-    try:
-        os.write(keyboard, answers.encode())
-        yield terminal
-    finally:
-        os.close(keyboard)
-        os.close(terminal)
-
-
 def run_shell(script: str, folder: Path) -> "subprocess.CompletedProcess[str]":
-    """Run a script as if it was pasted into root's shell."""
+    """Run a script as if it was pasted into root's shell, and type the answers to its questions."""
     values = {**environment(folder), "SORA_CONFIG": "/etc/sora.toml"}
     values["PATH"] = f"{BIN}{os.pathsep}{values['PATH']}"
-    with tempfile.TemporaryFile("w+") as output, open_input(script) as typed:
-        done = subprocess.run(
+    answers = next((list(answers) for start, answers in TYPED.items() if script.startswith(start)), [])
+    keyboard, terminal = pty.openpty()
+    with tempfile.TemporaryFile() as output, open(keyboard, "r+b", 0) as user, open(terminal, "rb"):
+        # In a session of its own, it cannot ask for passwords at the terminal of the person who runs the test.
+        shell = subprocess.Popen(
             ["bash", "-ec", script],
-            stdin=typed,
-            stdout=output,
+            stdin=terminal if answers else subprocess.DEVNULL,
+            stdout=terminal if answers else output,
             stderr=subprocess.STDOUT,
-            timeout=TIME_MAX,
             cwd=folder,
             env=values,
-            check=False,
+            start_new_session=True,
         )
+        end, shown = time.monotonic() + TIME_MAX, b""
+        while (readable := select.select([user], [], [], 0.05)[0]) or shell.poll() is None:
+            if time.monotonic() > end and shell.poll() is None:
+                os.killpg(shell.pid, signal.SIGKILL)
+            if readable:
+                shown += user.read(4096)
+                # A question for a password discards what was typed before it.
+                if answers and shown.endswith(b": "):
+                    user.write(f"{answers.pop(0)}\n".encode())
         output.seek(0)
-        return subprocess.CompletedProcess(done.args, done.returncode, output.read())
+        return subprocess.CompletedProcess(shell.args, shell.returncode, (shown + output.read()).decode())
 
 
 def run_pages(folder: Path) -> int:
