@@ -16,6 +16,7 @@ from sora.admin.quickstart import (
     host,
     plan,
     postfix,
+    run,
     site,
     spam_filter,
     unit,
@@ -29,6 +30,7 @@ from sora.core.config import location
 from sora.core.config.letsencrypt import DIRECTORY
 from sora.core.config.load import SecretRequirement, parse_configuration
 from sora.core.config.model import Configuration
+from sora.core.errors import ConfigurationInvalid
 from sora.net.tls import ensure_self_signed
 from sora.service.autoconfig import make_offer
 from tests.unit.admin.test_cli import CliTestCase
@@ -473,6 +475,32 @@ class CommandTests(CliTestCase):
         shown = self.done("quickstart", "example.org", "--dry-run", "-c", str(self.config))
         self.assertIn("lacks [servers.lmtp]", shown)
         self.assertIn("    -state = 'x'", shown)
+
+    def test_restored_configuration_is_never_replaced(self) -> None:
+        plans: list[plan.QuickstartPlan] = []
+        self.patch(run, "_set_up", lambda planned, _: plans.append(planned))
+        self.patch(run, "print_text", lambda _: None)
+        text = configuration.make_text(SITE, SOCKETS) + '[database]\nhosts = ["db"]\n'
+        for old, new in (('cert_file = "', 'cert_file = "/own'), ('hostname = "', '# "'), ("/policy", "/other")):
+            self.config.write_text(text.replace(old, new))
+            run.set_up_restored_host(self.config, ["example.org"], wants_spam_filter=False)
+            self.assertNotIn(self.config, [file.path for file in plans[-1].files])
+            self.assertIsNotNone(plans[-1].configuration.database)
+            self.assertIn(f"{self.config} lacks ", "".join(plans[-1].remarks))
+        self.config.write_text(f"{text}unknown = 1")
+        self.assertRaises(
+            ConfigurationInvalid, run.set_up_restored_host, self.config, ["example.org"], wants_spam_filter=False
+        )
+
+    def test_adding_a_domain_changes_no_other_setting(self) -> None:
+        ordered = configuration.make_text(SITE, SOCKETS, ServiceParts(has_letsencrypt=True))
+        texts = ['[metadata]\ncomment = """\nautoconfig_domains = []"""\n']
+        # Without the quotes in the brackets, the section in the comment would be in force.
+        hidden = "[oauth]\naudience = [Q\nautoconfig_domains = [Q]\n[metadata]\ncomment = Q]\n[quota]\n# Q\n"
+        texts += [hidden.replace("Q", quote * 3) for quote in "\"'"]
+        for text in (start + ordered for start in texts):
+            standing = parse_configuration(text, secrets=SecretRequirement.WHEN_NEEDED)
+            self.assertEqual(configuration.add_autoconfig_domain(text, standing, "example.net"), text)
 
     def test_bad_answers_are_misuse(self) -> None:
         for arguments, reason in (

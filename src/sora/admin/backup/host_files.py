@@ -5,6 +5,7 @@ installed only as the configuration, below its folder and as DKIM keys, and are 
 """
 
 import base64
+import errno
 import json
 import os
 import re
@@ -68,7 +69,7 @@ class HostFiles:
         except (AttributeError, KeyError, RecursionError, TypeError, ValueError):
             raise BackupFailed("the host's files in the backup are malformed") from None
         for path in files:
-            if path.anchor != "/" or ".." in path.parts or not path.name or not str(path).isprintable():
+            if not _is_allowed_name(path):
                 raise BackupFailed(f"the backup has a file with the forbidden name {str(path)!r}")
         if not all(map(_VARIABLE_NAME.fullmatch, found.environment)):
             raise BackupFailed("the backup has an environment variable with a forbidden name")
@@ -84,9 +85,21 @@ class HostFiles:
                     if not _REPLACED_FILE.search(entry.name):
                         self.add_path(entry, is_needed=is_needed)
             elif path not in self.files and path.exists():
+                if not _is_allowed_name(path):
+                    raise OSError(errno.EINVAL, "its name has characters that cannot be printed: rename it")
                 self.files[path] = read_file_safely(path, FILE_MAX)[0]
         except OSError as error:
-            (self.problems if is_needed else self.warnings).append(f"{path} cannot be saved: {error.strerror}")
+            name = str(path) if str(path).isprintable() else ascii(str(path))
+            (self.problems if is_needed else self.warnings).append(f"{name} cannot be saved: {error.strerror}")
+
+    def add_variable(self, name: str) -> None:
+        """Add an environment variable of this process."""
+        if name not in os.environ:
+            self.warnings.append(f"the variable {name} is not set, so the backup lacks it")
+        elif not _VARIABLE_NAME.fullmatch(name):
+            self.problems.append(f"the variable {name} cannot be saved: use only letters, digits and _ in its name")
+        else:
+            self.environment[name] = os.environ[name]
 
     def relocate_files(self) -> dict[Path, bytes]:
         """Return the files by their paths on a new host, without the DKIM keys.
@@ -139,17 +152,17 @@ def is_beside_postfix(configuration: Configuration) -> bool:
 
 def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
     """Return the configuration file, the files and variables that it names, and what quickstart has made."""
-    config = Path(os.path.abspath(config))
+    config = _normalize_path(config)
     found = HostFiles(config)
     found.files[config] = config.read_bytes()
-    named = {Path(os.path.abspath(path)) for path in _list_paths(configuration)}
-    for name, value in list_values(tomllib.loads(decode_file_text(found.files[config]))):
+    named = {_normalize_path(path) for path in _list_paths(configuration)}
+    # Only the parsed configuration tells which setting a text is: a text that another one overrides may have any key.
+    scripts = configuration.sieve.global_path and _normalize_path(configuration.sieve.global_path)
+    for _, value in list_values(tomllib.loads(decode_file_text(found.files[config]))):
         path = _resolve_value(value, config)
-        if value.startswith("env:") and value[4:] in os.environ:
-            found.environment[value[4:]] = os.environ[value[4:]]
-        elif value.startswith("env:"):
-            found.warnings.append(f"the variable {value[4:]} is not set, so the backup lacks it")
-        elif name == "global_path" or value.startswith(FILE_REFERENCE) or (path in named and not os.path.isdir(path)):
+        if value.startswith("env:"):
+            found.add_variable(value.removeprefix("env:"))
+        elif path == scripts or value.startswith(FILE_REFERENCE) or (path in named and not os.path.isdir(path)):
             found.add_path(path, is_needed=True)
     if config == HOST_FILE or config.is_relative_to(SETTINGS_FOLDER):
         for entry in sorted(SETTINGS_FOLDER.iterdir()) if os.access(SETTINGS_FOLDER, os.R_OK) else ():
@@ -163,6 +176,16 @@ def collect_host_files(configuration: Configuration, config: Path) -> HostFiles:
         if any(path.name == "dkim_signing.conf" for path in found.files) or os.path.exists(spam_filter.KEY_FOLDER):
             found.add_path(spam_filter.KEY_FOLDER, is_needed=True)
     return found
+
+
+def _is_allowed_name(path: Path) -> bool:
+    """Tell whether a backup may have a file with this path. One other file makes a restore refuse them all."""
+    return path.anchor == "/" and ".." not in path.parts and bool(path.name) and str(path).isprintable()
+
+
+def _normalize_path(path: Path) -> Path:
+    # `abspath` keeps two slashes at the start, as in `file://etc/key`.
+    return Path("/", os.path.abspath(path).lstrip("/"))
 
 
 def _relocate_path(path: Path) -> Path:
@@ -181,7 +204,7 @@ def _replace_value(text: str, old: str, new: str) -> str:
 def _resolve_value(value: str, config: Path) -> Path:
     """Return the path that a text of the configuration names if it is a path or refers to a file."""
     try:
-        return Path(os.path.abspath(ValueOrigin(config.parent, {}).resolve_path(value.removeprefix(FILE_REFERENCE))))
+        return _normalize_path(ValueOrigin(config.parent, {}).resolve_path(value.removeprefix(FILE_REFERENCE)))
     except ValueError:
         return config.parent
 

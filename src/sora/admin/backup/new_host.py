@@ -14,7 +14,7 @@ import attrs
 from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
 from sora.admin.backup.place import PLACE_MARK, open_place
 from sora.admin.backup.repository import BackupFailed
-from sora.admin.backup.saved_settings import DATA_FOLDER, PLAIN_PATH, find_unsafe_settings
+from sora.admin.backup.saved_settings import DATA_FOLDER, PLAIN_PATH, find_unsafe_references, find_unsafe_settings
 from sora.admin.quickstart import host, spam_filter, unit
 from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
 from sora.admin.quickstart.plan import UNIT_FOLDER
@@ -31,6 +31,7 @@ from sora.service.storage import Closers
 _DOMAINS_SETTING: Final = re.compile(r"^virtual_mailbox_domains\s*=(.*(?:\n[ \t].*)*)", re.MULTILINE)
 _EMBEDDED_HEADING: Final = re.compile(r"^\[embedded\].*\n", re.MULTILINE)
 _STATE_SETTING: Final = re.compile(r"^state[ \t]*=[^\r\n]*", re.MULTILINE)
+_BY_HAND: Final = "look at it with --files, install it by hand, and restore without --new-host"
 
 
 @attrs.frozen
@@ -49,18 +50,17 @@ class NewHost:
         """Yield the reasons why root must not make these changes."""
         if not replace and HOST_FILE.exists() and HOST_FILE.read_bytes() != self.files[HOST_FILE]:
             yield f"this host has another {HOST_FILE}: --replace replaces its configuration, its keys and its mail"
-        by_hand = "look at it with --files, install it by hand, and restore without --new-host"
-        for reason in dict.fromkeys(find_unsafe_settings(self.configuration, self.files[HOST_FILE].decode())):
-            yield f"the saved configuration {reason}: {by_hand}"
+        for reason in dict.fromkeys(find_unsafe_settings(self.configuration)):
+            yield f"the saved configuration {reason}: {_BY_HAND}"
         for path, entries in (
             (self.configuration.embedded.state, ()),
             (self.configuration.storage.objects, STORE_FOLDERS),
         ):
             if path is not None and not _may_hold_data(path, *entries):
-                yield f"the saved configuration keeps data in {str(path)!r}, which is no empty data folder: {by_hand}"
+                yield f"the saved configuration keeps data in {str(path)!r}, which is no empty data folder: {_BY_HAND}"
         place = self.configuration.backup.place or ""
         if place.startswith("/") and not _may_hold_backups(Path(place)):
-            yield f"the saved configuration keeps backups in {place!r}, which is no folder for them: {by_hand}"
+            yield f"the saved configuration keeps backups in {place!r}, which is no folder for them: {_BY_HAND}"
 
     def format_changes(self) -> Iterator[str]:
         """Yield a description of the changes, line by line."""
@@ -150,8 +150,13 @@ async def prepare_nightly_backups(configuration: Configuration, reactor: Any, cl
 def plan_new_host(saved: HostFiles) -> NewHost:
     """Return the changes for the files of a backup. Raises `BackupFailed` and `ConfigurationInvalid`."""
     files = saved.relocate_files()
-    files[HOST_FILE] = _name_state_directory(files[HOST_FILE].decode()).encode()
-    parsed = parse_configuration(files[HOST_FILE].decode(), HOST_FILE, secrets=SecretRequirement.WHEN_NEEDED)
+    text = _name_state_directory(files[HOST_FILE].decode())
+    files[HOST_FILE] = text.encode()
+    # A text that is no TOML gets its error from the parser, which then reads nothing.
+    with suppress(tomllib.TOMLDecodeError):
+        if reasons := dict.fromkeys(find_unsafe_references(text)):
+            raise BackupFailed(f"the saved configuration {', and '.join(reasons)}: {_BY_HAND}")
+    parsed = parse_configuration(text, HOST_FILE, secrets=SecretRequirement.WHEN_NEEDED)
     configuration = parsed.with_state_directory(None, HOST_FILE)
     return NewHost(saved, files, configuration, _list_domains(saved, configuration))
 

@@ -46,18 +46,35 @@ _SERVER_FOLDERS: Final = ("local_cache.path", "auth.cache_path", "relay_queue.pa
 _OWN_VARIABLES: Final = "env:SORA_"
 
 
-def find_unsafe_settings(configuration: Configuration, text: str) -> Iterator[str]:
-    """Yield what root must not accept in a configuration and its text. Each reason begins with a verb."""
+def find_unsafe_references(text: str) -> Iterator[str]:
+    """Yield the files and variables that root must not read by parsing a configuration, as reasons."""
     for _, value in list_values(tomllib.loads(text)):
         if value.startswith(FILE_REFERENCE) and not _is_settings_file(Path(value.removeprefix(FILE_REFERENCE))):
             yield f"reads {value.removeprefix(FILE_REFERENCE)!r}, which is not in the backup"
         elif value.startswith("env:") and not value.startswith(_OWN_VARIABLES):
             yield f"reads the variable {value.removeprefix('env:')!r}, which is not in the backup"
+
+
+def find_unsafe_settings(configuration: Configuration) -> Iterator[str]:
+    """Yield what root must not accept in a configuration. Each reason begins with a verb."""
+    if (database := configuration.database) is not None and (source := _find_own_password()) is not None:
+        for section in filter(None, (database, database.read_endpoint)):
+            if section.password is None or not section.password.reveal():
+                yield f"has a database without a password, to which root would send one from {source}"
     for key, setting, value in _list_changed_settings(configuration):
         if isinstance(value, Path):
             yield from _check_path(key, setting, value)
         elif setting.kind.name in _FREE_TEXTS and not _is_harmless_text(key, value):
             yield f"sets {key}"
+
+
+def _find_own_password() -> str | None:
+    """Return where libpq would look for a password that a configuration lacks; None if there is nothing."""
+    for name in ("PGPASSWORD", "PGSERVICE"):
+        if os.environ.get(name):
+            return name
+    file = os.environ.get("PGPASSFILE") or os.path.expanduser("~/.pgpass")
+    return file if os.path.exists(file) else None
 
 
 def _is_harmless_text(key: str, value: str) -> bool:
@@ -75,7 +92,11 @@ def _check_path(key: str, setting: Setting, path: Path) -> Iterator[str]:
             yield f"sets {key} to {str(path)!r}, which is no data folder"
     elif key == "embedded.binaries":
         yield f"sets {key}"
-    elif not (key in _DATA_SETTINGS or setting.kind is kinds.PAGE_FOLDER or _is_settings_file(path)):
+    elif setting.kind is kinds.PAGE_FOLDER:
+        # After a link, the path that a backup of root saves would be another one than this folder.
+        if ".." in path.parts:
+            yield f"has .. in the path {str(path)!r}"
+    elif not (key in _DATA_SETTINGS or _is_settings_file(path)):
         yield f"reads {str(path)!r}, which is not in the backup"
 
 

@@ -1,7 +1,9 @@
 """Writes the configuration file for quickstart, and checks whether an existing one suits Postfix."""
 
 import re
+import tomllib
 from collections.abc import Iterator
+from contextlib import suppress
 from itertools import product
 from pathlib import Path
 from typing import Final
@@ -186,8 +188,16 @@ def add_autoconfig_domain(text: str, configuration: Configuration, domain: str) 
     ordered = configuration.active_letsencrypt
     if ordered is None or f"autoconfig.{domain}" in ordered.names:
         return text
-    names = ", ".join(map(_format_toml, (*ordered.autoconfig_domains, domain)))
-    return _AUTOCONFIG_LINE.sub(lambda found: f"{found[1]}[{names}]", text, count=1)
+    domains = [*ordered.autoconfig_domains, domain]
+    names = ", ".join(map(_format_toml, domains))
+    changed = _AUTOCONFIG_LINE.sub(lambda found: f"{found[1]}[{names}]", text, count=1)
+    # The line may be part of a text. Changing it could then put settings in force that a restore has not checked.
+    with suppress(tomllib.TOMLDecodeError):
+        wanted = tomllib.loads(text)
+        wanted["tls"].setdefault("letsencrypt", {})["autoconfig_domains"] = domains
+        if tomllib.loads(changed) == wanted:
+            return changed
+    return text
 
 
 def _list_order_settings(site: MailSite) -> Iterator[tuple[str, str]]:

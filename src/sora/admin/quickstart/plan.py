@@ -196,6 +196,11 @@ def _make_units(in_force: Configuration, config: Path, programs: Path, *, has_sp
     return [TextFile(path=UNIT_FOLDER / name, text=text) for name, text in units.items()]
 
 
+def _is_changed_unit(file: TextFile) -> bool:
+    standing = file.read_present()
+    return standing is not None and not unit.is_own_unit(standing, spam_filter.GROUP)
+
+
 def make_plan(
     site: MailSite,
     given: OperatorCertificate | None,
@@ -203,10 +208,12 @@ def make_plan(
     *,
     authority_ca_file: Path | None = None,
     wants_spam_filter: bool = True,
+    keeps_configuration: bool = False,
 ) -> QuickstartPlan:
     """Return the necessary changes for this host. Raises `ConfigurationInvalid` and `HostCommandFailed`.
 
     `authority_ca_file` has the certificates to trust for the connection to the site's authority, in PEM.
+    `keeps_configuration`: do not replace a changed configuration, even if it lacks something.
     """
     mail_server = Postfix()
     present = mail_server.read_settings(site.hostname)
@@ -224,14 +231,16 @@ def make_plan(
             completed = configuration.add_autoconfig_domain(completed, standing, site.domain)
             standing = parse_configuration(completed, site.config, secrets=SecretRequirement.WHEN_NEEDED)
         except ConfigurationInvalid as error:
+            if keeps_configuration:
+                raise
             remarks += [f"what is there cannot be used: {complaint}" for complaint in error.complaints]
         else:
             if lacking := configuration.find_missing(standing, site, mail_server.sockets):
                 remarks.append(f"{site.config} lacks {', '.join(lacking)}")
-            else:
-                # The operator has changed the file, and it works, so it stays.
+            if keeps_configuration or not lacking:
+                # The operator has changed the file, so it stays.
                 files, in_force = [TextFile(path=site.config, text=completed, keeps_access=True)], standing
-                is_same = completed == standing_text
+                is_same = completed == standing_text and not lacking
                 fate = "stays as it is: it has all that is needed" if is_same else "keeps your changes"
                 remarks.append(f"{site.config} {fate}")
                 if absent := configuration.list_absent_parts(standing, site, parts):
@@ -239,12 +248,12 @@ def make_plan(
                     remarks.append(f"    a new one would also have {', '.join(absent)}: {step}")
     in_force = in_force.with_state_directory(None, site.config)
     state = in_force.embedded.state
-    for file in _make_units(in_force, site.config, programs, has_spam_filter=parts.has_spam_filter):
-        standing_unit = file.read_present()
-        if standing_unit is None or unit.is_own_unit(standing_unit, spam_filter.GROUP):
-            files.append(file)
-        else:
-            remarks.append(f"{file.path} stays as it is, because it was changed; move it away to get a new one")
+    units = _make_units(in_force, site.config, programs, has_spam_filter=parts.has_spam_filter)
+    changed = [file for file in units if _is_changed_unit(file)]
+    files += [file for file in units if file not in changed]
+    remarks += [
+        f"{file.path} stays as it is, because it was changed; move it away to get a new one" for file in changed
+    ]
     if authority_ca_file is not None:
         text = read_authorities(authority_ca_file).decode("ascii", "replace")
         files.append(TextFile(path=configuration.AUTHORITY_CA_FILE, text=text))

@@ -241,7 +241,8 @@ def set_up_restored_host(config: Path, domains: Sequence[str], *, wants_spam_fil
     programs = Path(sys.executable).parent
     for domain in domains:
         wanted = _collect_answers(Invocation(config=config), domain, None, None, asks=False)
-        planned = make_plan(wanted, None, programs, wants_spam_filter=wants_spam_filter)
+        # A new configuration would not know the database, the bucket and the keys of the restored mail.
+        planned = make_plan(wanted, None, programs, wants_spam_filter=wants_spam_filter, keeps_configuration=True)
         for line in planned.remarks:
             print_text(line)
         if domain == domains[-1]:

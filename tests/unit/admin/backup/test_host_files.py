@@ -35,6 +35,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         (self.folder / "dkim").mkdir(parents=True)
         self.patch(spam_filter, "KEY_FOLDER", self.folder / "dkim")
         self.patch(host_files, "RSPAMD_SETTINGS", ())
+        self.patch(os, "environ", {"HOME": str(self.folder)})
         for module in (host_files, new_host):
             self.patch(module, "POSTFIX_FILES", (self.folder / "main.cf",))
 
@@ -114,7 +115,10 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(len(list(planned.find_obstacles(replace=True))), 1, text)
 
     def list_obstacles(self, text: str) -> list[str]:
-        return list(plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()})).find_obstacles(replace=True))
+        try:
+            return list(plan_new_host(HostFiles(HOST_FILE, {HOST_FILE: text.encode()})).find_obstacles(replace=True))
+        except BackupFailed as error:
+            return [str(error)]
 
     def test_configuration_without_an_absolute_state_directory_gets_the_usual_one(self) -> None:
         database = '[database]\nhosts = ["db"]'
@@ -152,6 +156,54 @@ class HostFileTests(unittest.SynchronousTestCase):
             f'{STATE}[database]\nhosts = ["db"]\npassword = "file:secret"\n[local_cache]\npath = "/var/cache/sora"'
         )
         self.assertEqual(list(plan_new_host(own).find_obstacles(replace=True)), [])
+
+    def test_reference_is_refused_before_it_is_read(self) -> None:
+        self.patch(new_host, "parse_configuration", lambda *_, **__: self.fail("parsing reads the references"))
+        for text in ('[s3]\nbucket = "file:/srv/a"', '[backup]\nkey = "file:a"', '[cluster]\nother_keys = ["env:A"]'):
+            [obstacle] = self.list_obstacles(STATE + text)
+            self.assertIn("is not in the backup", obstacle)
+
+    def test_overridden_text_does_not_bring_a_file_into_the_next_backup(self) -> None:
+        for text in (
+            '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = { global_path = "secret" }',
+            '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = [{ global_path = "." }]',
+            '[server]\ntrusted_networks = []\n[servers.trusted_networks]\nglobal_path = "secret"',
+        ):
+            self.assertEqual(list(self.collect(text, secret="of root").files), [self.folder / "sora.toml"])
+
+    def test_folder_of_the_webmail_cannot_stand_for_another_file(self) -> None:
+        (self.folder / "pages/inner").mkdir(parents=True)
+        (self.folder / "pages/index.html").touch()
+        (self.folder / "link").symlink_to("pages/inner")
+        server = f'{STATE}[servers.http_user_api]\naddr = "127.0.0.1:1080"\nwebmail'
+        for name, count in (("link/..", 1), ("link/../../pages", 1), ("pages", 0)):
+            self.assertEqual(len(self.list_obstacles(f'{server} = "{self.folder}/{name}"')), count, name)
+
+    def test_saved_database_does_not_get_the_passwords_of_root(self) -> None:
+        database = f'{STATE}[database]\nhosts = ["db"]\n'
+        own = f'{database}password = "a"\n'
+        self.assertEqual(self.list_obstacles(database), [])
+        passwords = self.folder / ".pgpass"
+        passwords.touch()
+        for environment in ({"HOME": str(self.folder)}, {"PGPASSFILE": str(passwords)}, {"PGPASSWORD": "a"}):
+            self.patch(os, "environ", environment)
+            for text in (database, f'{database}password = ""', f'{own}[database.read]\nhosts = ["b"]\npassword = ""'):
+                [obstacle] = self.list_obstacles(text)
+                self.assertIn("without a password", obstacle)
+            self.assertEqual(self.list_obstacles(own) + self.list_obstacles(STATE), [])
+
+    def test_name_that_a_restore_would_refuse_is_reported_by_the_backup(self) -> None:
+        self.patch(os, "environ", {"MY-TOKEN": "a"})
+        names = [f"scripts/{name}.sieve" for name in ("a", "b\N{NO-BREAK SPACE}", os.fsdecode(b"\xfc"))]
+        text = '[sieve]\nglobal_path = "scripts"\n[relay]\nauth_token = "env:MY-TOKEN"'
+        saved = self.collect(text, **dict.fromkeys(names, "keep;"))
+        self.assertEqual([problem.isascii() and "cannot be saved" in problem for problem in saved.problems], [True] * 3)
+        self.assertEqual(set(HostFiles.decode(saved.encode()).files), {saved.config, self.folder / names[0]})
+
+    def test_file_named_with_two_slashes_comes_back(self) -> None:
+        saved = self.collect(f'{STATE}[relay]\nauth_token = "file:/{self.folder}/token"', token="a")
+        planned = plan_new_host(HostFiles.decode(saved.encode()))
+        self.assertEqual(planned.files[Path(f"/etc/sora/restored{self.folder}/token")], b"a")
 
     def test_backup_cannot_write_the_environment_of_root(self) -> None:
         text = f'{STATE}[database]\nhosts = ["db"]\npassword = "env:LD_PRELOAD"\n[relay]\nauth_token = "env:EMPTY"'
