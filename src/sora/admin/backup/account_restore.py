@@ -12,6 +12,7 @@ import attrs
 
 from sora.admin.backup.repository import BackupFailed
 from sora.core.errors import AccountExists, NoSuchAccount, OverQuota, SoraError
+from sora.core.flags import DELETED
 from sora.mail.append import Appender, DescribedBody
 from sora.mail.importing import MailboxImporter, MailboxNumbering, MessageFingerprint
 from sora.mail.message_reader import split_rows
@@ -252,7 +253,8 @@ class AccountRestore:
             for rows in split_rows(await self._source.messages.fetch(mailbox.id, uids, _LOCATION), BATCH_OCTETS):
                 messages = await self._read_messages(account, row, rows, result)
                 for message, found in messages:
-                    message.flags = flags.get(found.uid, 0)
+                    # The next EXPUNGE would remove again what the last one has removed.
+                    message.flags = flags.get(found.uid, 0) & ~(0 if was_lost else DELETED)
                     message.keywords = opened.columns.keywords.get(found.uid, ())
                     message.uid = found.uid if keeps_uids else None
                 await self._insert(row, messages, names, result)

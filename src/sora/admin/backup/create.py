@@ -35,7 +35,6 @@ from sora.store.objects import ObjectStore
 T = TypeVar("T")
 
 _ATTEMPTS: Final = 3
-_LEASE: Final = "backup"
 _LEASE_SECONDS: Final = 60.0
 
 
@@ -232,28 +231,30 @@ class BackupRun:
 
 
 @asynccontextmanager
-async def hold_lease(leases: LeaseStore, clock: Any) -> AsyncIterator[Callable[[], Awaitable[None]]]:
-    """Hold the lease for backups of this database while the context lasts. Raises `BackupFailed` if it is taken.
+async def hold_lease(
+    leases: LeaseStore, clock: Any, job: str = "backup"
+) -> AsyncIterator[Callable[[], Awaitable[None]]]:
+    """Hold this database's lease for a job while the context lasts. Raises `BackupFailed` if it is taken.
 
     Yields a function that extends the lease, and raises `BackupFailed` if another run has had it meanwhile.
     """
-    acquire = partial(leases.acquire, _LEASE, "sora-admin backup", seconds=_LEASE_SECONDS)
+    acquire = partial(leases.acquire, job, f"sora-admin {job}", seconds=_LEASE_SECONDS)
     first = await acquire()
     if first is None:
-        raise BackupFailed("another backup of this database is running, or was ended by force in the last minute")
+        raise BackupFailed(f"another {job} of this database is running, or was ended by force in the last minute")
     turn, renewal = first, DeferredLock()
 
     async def confirm() -> None:
         nonlocal turn
         async with renewal:
             try:
-                await leases.extend(_LEASE, turn, seconds=_LEASE_SECONDS)
+                await leases.extend(job, turn, seconds=_LEASE_SECONDS)
             except LeaseLost:
                 # A pause or a jump of the clock is harmless if no other run took a turn.
                 if (later := await acquire()) != turn + 1:
                     if later is not None:
-                        await leases.release(_LEASE, later)
-                    raise BackupFailed("another backup began while this one was held up: run it again") from None
+                        await leases.release(job, later)
+                    raise BackupFailed(f"another {job} began while this one was held up: run it again") from None
                 turn += 1
 
     async def extend() -> None:
@@ -268,4 +269,4 @@ async def hold_lease(leases: LeaseStore, clock: Any) -> AsyncIterator[Callable[[
         yield confirm
     finally:
         extending.cancel()
-        await leases.release(_LEASE, turn)
+        await leases.release(job, turn)

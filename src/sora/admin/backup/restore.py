@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult
+from sora.admin.backup.create import hold_lease
 from sora.admin.backup.database_dump import DatabaseFacts, find_messages, pin_primary, read_facts, read_history
 from sora.admin.backup.database_load import count_skipped_numbers
 from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
@@ -250,6 +251,8 @@ class RestoreRun:
     async def restore_accounts(self, storage: CommandStorage, addresses: Sequence[str]) -> list[AccountRestoreResult]:
         """Restore what some accounts lack, while the server runs. Raises `BackupFailed`."""
         async with (
+            # Two runs at once would each add all that is missing.
+            hold_lease(storage.store.leases, self._reactor, "restore"),
             open_scratch_store(self._source, self._configuration.embedded, self._reactor, self._show) as (source, _),
             open_bulk_run(storage, self._configuration, self._reactor, processes=count_usable_processors()) as run,
         ):

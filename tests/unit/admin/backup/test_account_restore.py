@@ -10,7 +10,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult
 from sora.admin.backup.repository import BackupFailed
-from sora.core.flags import FLAGGED, SEEN
+from sora.core.flags import DELETED, FLAGGED, SEEN
 from sora.core.ids import AccountId
 from sora.mail.append import Appender, DescribedBody, describe_body
 from sora.store.accounts import AccountStatus
@@ -145,6 +145,17 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertEqual(len(found["Work"][2]), 2)
         self.assertEqual(self.wait(self.read(self.live, self.live_bodies, BOB)), others)
         self.assertEqual(self.restore().messages, 0)
+
+    def test_expunged_message_comes_back_without_the_deleted_flag(self) -> None:
+        former = self.wait(self.backup.accounts.read_account(ANN)).id
+        work = self.wait(self.backup.mailboxes.find(former, "Work"))
+        marked = new_message(work.id, message("marked"), flags=DELETED | SEEN, internal_date=DATE)
+        self.wait(self.backup.messages.insert([marked]))
+        _, work = self.wait(self.find("Work"))
+        self.wait(self.live.messages.insert([new_message(work.id, message("marked"), internal_date=DATE)]))
+        self.wait(self.live.messages.remove(work.id, [2], ACTOR))
+        self.restore()
+        self.assertEqual(self.wait(self.read(self.live, self.live_bodies))["Work"][3], [FLAGGED, SEEN])
 
     def test_a_deleted_mailbox_comes_back_as_it_was(self) -> None:
         before = self.wait(self.read(self.live, self.live_bodies))

@@ -268,6 +268,19 @@ class BackupLeaseTests(MemoryBackupCase):
         self.confirm(2)
         self.assertEqual(self.released, [2])
 
+    def test_second_restore_is_refused_while_a_backup_may_run(self) -> None:
+        leases: Any = SimpleNamespace(
+            acquire=lambda name, *_, seconds: succeed(None if name == "restore" else 1),
+            release=lambda *_: succeed(None),
+        )
+
+        async def work(job: str) -> None:
+            async with hold_lease(leases, Clock(), job):
+                pass
+
+        self.wait(work("backup"))
+        self.assertIn("another restore", str(self.assertRaises(BackupFailed, self.wait, work("restore"))))
+
     def test_lease_that_another_run_has_or_had_ends_the_backup(self) -> None:
         self.assertRaises(BackupFailed, self.confirm, None)
         self.assertRaises(BackupFailed, self.confirm, 3)
