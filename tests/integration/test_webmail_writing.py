@@ -25,6 +25,14 @@ ATTACH = """(() => {
   input.dispatchEvent(new Event("change"));
 })()"""
 
+HOLD_UPLOADS = """(() => {
+  const { send } = XMLHttpRequest.prototype;
+  window.uploads = [];
+  XMLHttpRequest.prototype.send = function (file) {
+    uploads.push({ finish: () => send.call(this, file), fail: () => this.dispatchEvent(new Event("error")) });
+  };
+})()"""
+
 ADD_IDENTITY = f"""(async () => {{
   const {{ changeObjects }} = await {write_import("jmap/connection.js")};
   const {{ loadIdentities }} = await {write_import("mail/identities.js")};
@@ -77,6 +85,13 @@ def wait_for_keyword(user: WebmailUser, keyword: str) -> None:
     """Wait until an Email has a keyword."""
     user.browser.run(f"{write_import('store.js')}.then(({{ state }}) => void (window.emails = state.emails))")
     user.wait(f"[...emails.values()].some((email) => email.keywords.{keyword})")
+
+
+def begin_message(user: WebmailUser, address: str) -> None:
+    """Begin a message to somebody."""
+    user.click("Write")
+    user.wait("document.activeElement.id === 'write-to' && !document.querySelector('.chip')")
+    user.browser.write(f"{address},")
 
 
 def list_pictures(message: Any) -> list[bytes]:
@@ -241,6 +256,89 @@ class WritingTests(WebmailTests):
             user.wait_for_text("An earlier version was sent already.")
             stored = [*self.read_all("Sent"), *self.read_all("Drafts")]
             self.assertEqual(len({message_from_bytes(raw)["Message-ID"] for raw in stored}), 4)
+
+        await self.visit(visit)
+
+    async def test_slow_uploads_neither_send_a_deleted_draft_nor_get_lost(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.browser.run(HOLD_UPLOADS)
+            begin_message(user, "deleted@example.net")
+            user.browser.run(ATTACH)
+            user.click("Send")
+            user.click("Delete the draft")
+            user.browser.run("uploads.shift().finish()")
+            begin_message(user, "zoe@example.net")
+            user.browser.run(ATTACH)
+            user.click("Close and keep the draft")
+            user.browser.run("uploads.shift().fail()")
+            user.wait_for_text("An attachment could not be uploaded.")
+            user.click("Remove table.csv")
+            user.browser.run(ATTACH)
+            user.click("Send")
+            user.browser.run(ATTACH)
+            user.browser.run("uploads.shift().finish()")
+            user.wait("document.querySelectorAll('.composer progress').length === 1")
+            user.browser.run("uploads.shift().finish()")
+            user.wait_for_text("Message sent.")
+            (sent,) = self.read_all("Sent")
+            self.assertEqual((sent.count(b'filename="table.csv"'), self.read_all("Drafts")), (2, []))
+
+        await self.visit(visit)
+
+    async def test_draft_whose_later_version_was_sent_elsewhere_is_not_sent_again(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            begin_message(user, "zoe@example.net")
+            self.send(user)
+            begin_message(user, "eva@example.net")
+            user.browser.run(SAVE)
+            (draft,) = self.read_all("Drafts")
+            with self.answers.connect() as client:
+                client.append("Sent", None, None, b"Comments: edited\r\n" + draft)
+                client.select("Drafts")
+                client.store("1:*", "+FLAGS", "\\Deleted")
+                client.expunge()
+            user.click("Send")
+            user.wait_for_text("This message was sent already.")
+            self.assertEqual(len(self.read_all("Sent")), 2)
+
+        await self.visit(visit)
+
+    async def test_deleted_draft_that_comes_back_does_not_replace_the_open_one(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            begin_message(user, "zoe@example.net")
+            user.click("Delete the draft")
+            user.browser.run(f"{write_import('store.js')}.then(({{ state }}) => void (window.undo = state.notice.act))")
+            begin_message(user, "eva@example.net")
+            user.browser.run("undo()")
+            user.wait("document.querySelector('.chip').title === 'zoe@example.net'")
+            self.assertIn("eva@example.net", [message_from_bytes(raw)["To"] for raw in self.read_all("Drafts")])
+
+        await self.visit(visit)
+
+    async def test_whole_address_is_kept_and_its_waiting_message_is_not_deleted(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(b"From: bob@example.net.au\r\nSubject: Hello\r\n\r\nHi\r\n")
+            user.sign_in()
+            user.click("Write")
+            user.wait("document.activeElement.id === 'write-to'")
+            user.browser.write("bob@example.net")
+            user.wait_for_text("bob@example.net.au")
+            user.browser.press("Enter")
+            user.wait("document.querySelector('.chip').title === 'bob@example.net'")
+            user.browser.run("document.querySelector('#write-subject').focus()")
+            user.browser.write("Later")
+            for label in ("More ways to send", "Choose when to send …", "Send later"):
+                user.click(label)
+            user.wait("!document.querySelector('.composer')")
+            user.click("Sent")
+            user.open_message("Later")
+            user.wait_for_text("Do not send it")
+            user.browser.press("#")
+            user.wait_for_text("Nothing was deleted")
+            self.assertEqual(len(self.read_all("Sent")), 1)
 
         await self.visit(visit)
 

@@ -10,6 +10,7 @@ import { state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { askToConfirm } from "../views/confirm.js";
 import { chooseMailbox } from "../views/mailbox-chooser.js";
+import { cancelSending, findSendTime } from "../writing/sending.js";
 
 /** Undoes the last move. @type {(() => void) | null} */
 let undoLast = null;
@@ -46,6 +47,13 @@ function leave(threadIds) {
   return putBack;
 }
 
+/** Return whether one of some Emails waits to be sent, and say so: deleting it would not stop it. */
+function warnIfWaiting(emails) {
+  const id = emails.find((email) => findSendTime(email.id))?.id;
+  if (id) notify({ text: t("write.still-waiting"), label: t("write.cancel-sending"), act: () => cancelSending(id) });
+  return Boolean(id);
+}
+
 /**
  * Move conversations to a mailbox: those of their Emails that are in the open one.
  * @param {string[]} threadIds
@@ -55,6 +63,7 @@ export async function moveThreads(threadIds, target) {
   const source = openMailbox();
   const emails = emailsHere(threadIds);
   if (!emails.length || target.id === source?.id) return;
+  if (target.role === "trash" && warnIfWaiting(emails)) return;
   const changes = new Map(
     emails.map((email) => {
       const left = source ? [source.id] : Object.keys(email.mailboxIds);
@@ -84,6 +93,7 @@ function toRole(name, icon, keys, role) {
 }
 
 async function destroyThreads(threadIds) {
+  if (warnIfWaiting(emailsHere(threadIds))) return;
   const ids = emailsHere(threadIds).map((email) => email.id);
   if (!(await askToConfirm(t("confirm.destroy", { count: threadIds.length }), t("action.destroy")))) return;
   const putBack = leave(threadIds);

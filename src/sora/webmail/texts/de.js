@@ -140,6 +140,7 @@ export default {
   "write.sent": "Nachricht gesendet.",
   "write.scheduled": "Diese Nachricht wird am {date} gesendet.",
   "write.cancel-sending": "Nicht senden",
+  "write.still-waiting": "Nichts wurde gelöscht: Eine Nachricht wartet noch auf den Versand.",
   "write.discarded": "Entwurf gelöscht.",
   "write.back": "Der Entwurf ist wieder da.",
   "write.nobody": "Wer soll die Nachricht bekommen? Geben Sie eine Adresse ein.",

@@ -141,6 +141,7 @@ export default {
   "write.sent": "Message sent.",
   "write.scheduled": "This message will be sent on {date}.",
   "write.cancel-sending": "Do not send it",
+  "write.still-waiting": "Nothing was deleted: a message still waits to be sent.",
   "write.discarded": "Draft deleted.",
   "write.back": "The draft is back.",
   "write.nobody": "Who should get the message? Add an address.",

@@ -7,6 +7,8 @@ import { touchDraft } from "../writing/saving.js";
 import { findPeople, parseAddresses } from "../writing/people.js";
 import { icon } from "./icons.js";
 
+const WHOLE_ADDRESS = /^\S+@\S+\.\S{2,}$/;
+
 /** What is typed now: only one field has the focus. */
 const typing = { field: "", text: "", found: /** @type {any[]} */ ([]), chosen: 0 };
 
@@ -24,11 +26,14 @@ function finish(draft, field, people = parseAddresses(typing.text)) {
 }
 
 async function complete(field, text) {
-  Object.assign(typing, { field, text, chosen: 0 });
+  Object.assign(typing, { field, text, chosen: WHOLE_ADDRESS.test(text.trim()) ? -1 : 0 });
   changed();
   const found = await findPeople(text);
   if (typing.field !== field || typing.text !== text) return;
   typing.found = found;
+  // Enter must not turn a whole address into a similar one; -1 chooses nobody.
+  const typed = text.trim().toLowerCase();
+  if (WHOLE_ADDRESS.test(typed)) typing.chosen = found.findIndex((one) => one.email.toLowerCase() === typed);
   changed();
 }
 
@@ -56,7 +61,8 @@ function press(event, draft, field) {
     draft[field] = draft[field].slice(0, -1);
     touchDraft(draft);
   } else if (found.length && (event.key === "ArrowDown" || event.key === "ArrowUp")) {
-    typing.chosen = (typing.chosen + (event.key === "ArrowDown" ? 1 : found.length - 1)) % found.length;
+    const next = event.key === "ArrowDown" ? typing.chosen + 1 : Math.max(typing.chosen, 0) + found.length - 1;
+    typing.chosen = next % found.length;
     changed();
   } else if (found.length && event.key === "Escape") {
     event.stopPropagation();
@@ -64,7 +70,7 @@ function press(event, draft, field) {
     changed();
   } else if (text.trim() && (event.key === "Enter" || event.key === "Tab")) {
     const isWhole = text.includes("@") && event.key === "Tab";
-    finish(draft, field, found.length && !isWhole ? [found[typing.chosen]] : undefined);
+    finish(draft, field, found[typing.chosen] && !isWhole ? [found[typing.chosen]] : undefined);
   } else return;
   event.preventDefault();
 }
@@ -104,7 +110,7 @@ export function addressField(draft, field) {
       )}
       <input id="write-${field}" role="combobox" autocomplete="off" autocapitalize="off" spellcheck="false" inputmode="email"
         aria-autocomplete="list" aria-controls="people-${field}" aria-expanded=${found.length > 0}
-        aria-activedescendant=${found.length ? `person-${typing.chosen}` : nothing}
+        aria-activedescendant=${found[typing.chosen] ? `person-${typing.chosen}` : nothing}
         .value=${live(isTyping ? typing.text : "")}
         @input=${(event) => type(event, draft, field)} @keydown=${(event) => press(event, draft, field)}
         @paste=${(event) => paste(event, draft, field)} @blur=${() => leave(draft, field)}>

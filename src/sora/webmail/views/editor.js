@@ -7,7 +7,7 @@ import { downloadUrl } from "../jmap/connection.js";
 import { notify } from "../notices.js";
 import { t } from "../texts/texts.js";
 import { makeUniqueName } from "../writing/draft.js";
-import { awaitUpload, finishUploads, touchDraft } from "../writing/saving.js";
+import { awaitUpload, finishBegunUploads, touchDraft } from "../writing/saving.js";
 import { attachFiles } from "../writing/uploading.js";
 import { askForLink } from "./link-chooser.js";
 import { icon } from "./icons.js";
@@ -55,7 +55,7 @@ function attachPicture(draft, file) {
 /** Put pictures into the text, as soon as they are uploaded. */
 async function insertPictures(element, draft, files) {
   const cids = files.map((file) => attachPicture(draft, file));
-  await finishUploads(draft);
+  await finishBegunUploads(draft);
   const whole = document.createElement("div");
   for (const [at, cid] of cids.entries()) {
     const src = findPicture(draft)(cid);

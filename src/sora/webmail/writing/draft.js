@@ -27,6 +27,7 @@ const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaa
  * @property {string | null} emailId the id of the Email that was saved last
  * @property {string} messageId the same for all that is saved of one message
  * @property {boolean} isUncertain whether the server may have saved a version whose id never arrived here
+ * @property {boolean} [isDiscarded] whether the user has deleted it, so that it must be neither saved nor sent
  * @property {string} identityId
  * @property {import("../jmap/types.js").Address[]} to
  * @property {import("../jmap/types.js").Address[]} cc

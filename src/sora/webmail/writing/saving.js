@@ -24,9 +24,18 @@ export function awaitUpload(draft, upload) {
   underway.set(draft, Promise.all([underway.get(draft), upload]));
 }
 
-/** Wait until all attachments are uploaded. Returns whether all were. */
+/** Wait for the uploads that have begun so far. Work that is given to `awaitUpload` may wait only for these. */
+export function finishBegunUploads(draft) {
+  return underway.get(draft);
+}
+
+/** Wait until all attachments are uploaded, also those that are added meanwhile. Returns whether all were. */
 export async function finishUploads(draft) {
-  await underway.get(draft);
+  let awaited;
+  while (awaited !== underway.get(draft)) {
+    awaited = underway.get(draft);
+    await awaited;
+  }
   return draft.attachments.every((one) => one.blobId);
 }
 
@@ -39,6 +48,7 @@ export function queueWork(act) {
 
 /** Say that a draft has changed. @param {import("./draft.js").Draft} draft */
 export function touchDraft(draft) {
+  if (draft.isDiscarded) return;
   draft.version += 1;
   plan(draft, PAUSE);
   keepCopy(draft);
@@ -76,15 +86,18 @@ async function findVersions(draft, mailboxId) {
 
 /**
  * Return whether the saved Email of a draft was sent: by another tab, or by a request whose answer was lost. It keeps
- * its id then, and must be neither replaced nor sent again.
+ * its id then, and must be neither replaced nor sent again. If it is gone, another tab may have sent a later version.
  */
-export async function isSent({ emailId }) {
+export async function isSent({ emailId, messageId }) {
   if (!emailId) return false;
   const [{ list }] = await call(["Email/get", { ids: [emailId], properties: ["keywords"] }]);
-  return list.some((email) => !email.keywords.$draft);
+  if (list.length) return !list[0].keywords.$draft;
+  const sent = findRole("sent");
+  return Boolean(sent) && (await findVersions({ messageId }, sent.id)).length > 0;
 }
 
 async function store(draft) {
+  if (draft.isDiscarded) return false;
   if (draft.emailId && draft.version === draft.savedVersion) return true;
   draft.activity ||= "saving";
   changed();
@@ -124,8 +137,15 @@ async function store(draft) {
 export async function closeDraft() {
   const { draft } = state;
   if (!draft) return true;
+  const failed = draft.attachments.filter((one) => one.failure);
   await finishUploads(draft);
   if (!isUntouched(draft) && !(await saveDraft(draft))) return false;
+  if (draft.attachments.some((one) => one.failure && !failed.includes(one))) {
+    // The user has not seen yet that the saved draft lacks this file.
+    draft.failure = t("write.not-uploaded");
+    changed();
+    return false;
+  }
   if (state.draft === draft) state.draft = null;
   forgetCopy();
   changed();
@@ -135,6 +155,7 @@ export async function closeDraft() {
 /** Throw a draft away; the user can undo it. */
 export async function discardDraft() {
   const { draft } = state;
+  draft.isDiscarded = true;
   state.draft = null;
   clearTimeout(timer);
   forgetCopy();
@@ -143,8 +164,9 @@ export async function discardDraft() {
   notify({
     text: t("write.discarded"),
     label: t("action.undo"),
-    act: () => {
-      state.draft = { ...draft, emailId: null, savedVersion: -1 };
+    act: async () => {
+      if (!(await closeDraft())) return;
+      state.draft = { ...draft, emailId: null, savedVersion: -1, activity: "", isDiscarded: false };
       touchDraft(state.draft);
       notify({ text: t("write.back") });
     },

@@ -99,6 +99,7 @@ async function saveAndSubmit(draft, sendAt, isAgain = false) {
 
 async function submit(draft, sendAt) {
   const [sent, drafts] = [await provideRole("sent"), await provideRole("drafts")];
+  if (draft.isDiscarded) return;
   const { emailId } = draft;
   // Without a time, the server waits as long as one can change one's mind.
   const parameters = sendAt ? { HOLDUNTIL: sendAt.toISOString() } : { HOLDFOR: null };
