@@ -52,6 +52,14 @@ _SELF_CONTAINED: Final = re.compile(rb'(?:[^"()<>\\]|\([^"()<>\\?]*+\)|"[^"()<>\
 """Text that closes the quotes and comments that it opens, and no others."""
 _PLAIN_MAILBOX: Final = re.compile(rb'[ \t]*+"(?:[^"\\=]|=(?!\?))*+"[ \t]*+<%b@%b>[ \t]*+' % (_DOT_ATOM, _DOT_ATOM))
 """One quoted name and one address, which all programs read alike."""
+_CLOSED_LINE: Final = re.compile(
+    rb'(?:[^"(]++|%b|%b|%b|\(%b\))*+' % (_QUOTED, _TEXT_COMMENT, _NESTED_COMMENT, _ADDRESS)
+)
+"""A line that does not end within quotes or a comment."""
+_ONLY_ADDRESS: Final = re.compile(
+    rb"(?:\(%b@%b\)|[^@])*<%b@%b>[^@]*+|\s*+%b@%b\s*+\([^()@]*+\)\s*+" % ((_DOT_ATOM,) * 6)
+)
+"""A field in which only one address can be found, wherever quotes and comments end: any other is in parentheses."""
 _LETTER: Final = r'[^\s()<>\[\]:;@\\,."]'
 _LOCAL_PART: Final = rf'(?<!{_LETTER}|[.@\\])(?:(?:{_LETTER}|\.)++|"(?:{_LETTER}|\.)++")'
 _WRITTEN_ADDRESS: Final = re.compile(rf"{_LOCAL_PART}@{_LETTER}++(?:\.{_LETTER}++)*+")
@@ -160,12 +168,17 @@ def _has_comment_and_quoted_address(value: bytes) -> bool:
     return b"(" in b"".join(pieces[::2]) and any(b"@" in quoted or b"<" in quoted for quoted in pieces[1::2])
 
 
-def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
+def _has_misleading_fold(folded: bytes) -> bool:
+    """Tell whether Python's `email.utils`, which ends quotes and comments at a fold, could find another address."""
+    return not all(map(_CLOSED_LINE.fullmatch, folded.splitlines())) and not _ONLY_ADDRESS.fullmatch(folded)
+
+
+def _parse_mailboxes(name: str, folded: bytes) -> tuple[list[str], list[str]]:
     """Return the addresses of a field's mailboxes, and all its addresses unless it has the plain form.
 
     Raises `OriginatorsInvalid` if the field has anything except mailboxes.
     """
-    value = _FOLD.sub(b"", value)
+    value = _FOLD.sub(b"", folded)
     if len(value) > _FIELD_MAX:
         raise OriginatorsInvalid(f"{name.title()} has more than {_FIELD_MAX} octets", name)
     if _CONTROL.search(value) or _has_syntax_in_encoded_word(value) or _has_comment_and_quoted_address(value):
@@ -175,6 +188,8 @@ def _parse_mailboxes(name: str, value: bytes) -> tuple[list[str], list[str]]:
         address = mailbox["plain"] or mailbox["bracketed"]
         addresses.append(_check_address(name, address.decode("utf-8", "surrogateescape")))
         if not mailbox["comma"]:
+            if _has_misleading_fold(folded):
+                raise OriginatorsInvalid(f"a line of {name.title()} ends within a name or comment: shorten it", name)
             return addresses, [] if _PLAIN_MAILBOX.fullmatch(value) else _list_all_addresses(name, value)
         position = mailbox.end()
     raise _make_syntax_error(name)

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core import limits
 from sora.mime.compose import write_group_field
-from sora.mime.originators import OriginatorsInvalid, read_originators, split_sent_header
+from sora.mime.originators import OriginatorsInvalid, parse_originator_fields, read_originators, split_sent_header
 from tests.cost.growth import measure_growth
 from tests.cost.hostile_text import HostileText
 
@@ -93,6 +93,31 @@ class OriginatorTests(SynchronousTestCase):
         for start in (".", " .a", f"{ANN}, ."):
             with self.subTest(start), self.assertRaisesRegex(OriginatorsInvalid, "From is not written as"):
                 read_originators(f'From: {start}",boss. {ANN}," <{ANN}>\r\nSender: {ANN}\r\n\r\n'.encode())
+
+    def test_fold_that_could_uncover_another_address_is_refused(self) -> None:
+        for value in (
+            f'"a\n <boss@example.org>" <{ANN}>',
+            f'"boss@example.org\n\t" <{ANN}>',
+            f'"\n <jo(x){ANN}>" <{ANN}>',
+            f'"\n <jo.("<\n {ANN}>',
+            f'"\n jo.(" <{ANN}>,\n {ANN}',
+            f"{ANN}(a(\n ).uk)",
+        ):
+            # The milter gets folds without a CR.
+            for folded in (value, value.replace("\n", "\r\n")):
+                with self.subTest(folded), self.assertRaisesRegex(OriginatorsInvalid, "a line of From ends within"):
+                    parse_originator_fields([("from", folded.encode()), ("sender", ANN.encode())])
+
+    def test_long_names_may_be_folded(self) -> None:
+        for value in (
+            f'"Public, Ann (Sales and\r\n Marketing)"\r\n <{ANN}>',
+            f'"Ann Public\r\n ({ANN})" <{ANN}>',
+            f"{ANN} (Cron\r\n Daemon)",
+            f'"boss@example.org"\r\n <{ANN}>',
+            f'"Ann \\"Q\\"" (a (b))\r\n <{ANN}>,\r\n {ANN} ({ANN})',
+        ):
+            found = read_originators(f"From: {value}\r\nSender: {ANN}\r\n\r\n".encode())
+            self.assertEqual(found.addresses, {ANN}, value)
 
     def test_address_that_programs_could_split_is_refused(self) -> None:
         for local in ("ann+\u00a0boss", "ann+\u2028boss", "ann+\ufeffboss", "\u202eann", '"ann+ boss"', '"ann+<boss"'):
