@@ -32,6 +32,7 @@ print(imap.response("UIDVALIDITY"), imap.fetch("1:*", "(UID BODY.PEEK[])"))'
 LOST_HOST = """
 sora-admin quickstart example.org --no-spam-filter --yes && exit 9 || [ $? = 75 ]
 start_server
+postconf -e virtual_mailbox_domains=socketmap:unix:sora/socketmap:domains
 echo secret-one | sora-admin accounts create --email ann@example.org --password-stdin
 python -c '
 import smtplib

@@ -15,7 +15,7 @@ from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFil
 from sora.admin.backup.place import PLACE_MARK, open_place
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.backup.saved_settings import DATA_FOLDER, PLAIN_PATH, find_unsafe_references, find_unsafe_settings
-from sora.admin.quickstart import host, spam_filter, unit
+from sora.admin.quickstart import host, postfix, spam_filter, unit
 from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
 from sora.admin.quickstart.plan import UNIT_FOLDER
 from sora.admin.quickstart.run import set_up_restored_host
@@ -25,10 +25,12 @@ from sora.core.config.load import SecretRequirement, parse_configuration
 from sora.core.config.location import HOST_FILE, has_state
 from sora.core.config.model import Configuration
 from sora.disk.object_store import STORE_FOLDERS
-from sora.disk.root_access import FileOwner, write_file_safely
+from sora.disk.root_access import FileOwner, find_directory_owner, write_file_safely
 from sora.service.storage import Closers
 
-_DOMAINS_SETTING: Final = re.compile(r"^virtual_mailbox_domains\s*=(.*(?:\n[ \t].*)*)", re.MULTILINE)
+_DOMAINS_SETTING: Final = "virtual_mailbox_domains"
+_ROOT_ALIAS: Final = re.compile(r"inline:\{root=[^@]*@(.*)")
+"""The alias that quickstart makes, with the domain of the first account."""
 _EMBEDDED_HEADING: Final = re.compile(r"^\[embedded\].*\n", re.MULTILINE)
 _STATE_SETTING: Final = re.compile(r"^state[ \t]*=[^\r\n]*", re.MULTILINE)
 _BY_HAND: Final = "look at it with --files, install it by hand, and restore without --new-host"
@@ -59,6 +61,9 @@ class NewHost:
             if path is not None and not _may_hold_data(path, *entries):
                 yield f"the saved configuration keeps data in {str(path)!r}, which is no empty data folder: {_BY_HAND}"
         place = self.configuration.backup.place or ""
+        state, objects = self.configuration.embedded.state, self.configuration.storage.objects
+        if _can_be_exchanged(state, objects, Path(place)):
+            yield f"the saved configuration keeps its state in {str(state)!r}, in another account's folder: {_BY_HAND}"
         if place.startswith("/") and not _may_hold_backups(Path(place)):
             yield f"the saved configuration keeps backups in {place!r}, which is no folder for them: {_BY_HAND}"
 
@@ -77,6 +82,18 @@ class NewHost:
             yield f"Postfix, Rspamd and the nightly backup: as quickstart sets them up, for {', '.join(self.domains)}"
             yield f"    your own changes to these are not applied: compare the files in {SETTINGS_FOLDER}/restored"
 
+    def list_warnings(self) -> Iterator[str]:
+        """Yield what the operator must add before all mail arrives and is signed as it was."""
+        if not self.domains:
+            return
+        for item in _read_postfix_list(self.saved, _DOMAINS_SETTING):
+            if item != postfix.DOMAINS_MAP and not set(item).isdisjoint(":/$"):
+                yield f"Postfix refuses the domains of {item!r} until you add that to {_DOMAINS_SETTING} again"
+        keys = self.saved.list_dkim_keys()
+        for domain in self.domains if keys else ():
+            if spam_filter.find_key_file(domain) not in keys:
+                yield f"{domain} gets a new DKIM key: `sora-admin quickstart {domain} --dry-run` prints its DNS record"
+
     def install_files(self) -> Configuration:
         """Create the server's account, write the files, and return the configuration. Raises `OSError`."""
         if host.has_systemd() and (UNIT_FOLDER / "sora.service").exists():
@@ -90,6 +107,10 @@ class NewHost:
             _install_file(path, data, FileOwner(0, 0))
         if (objects := self.configuration.storage.objects) is not None:
             host.make_folder(objects, owner=unit.ACCOUNT, group=unit.ACCOUNT, mode=0o700)
+            if not objects.is_relative_to(self.configuration.embedded.state):
+                # The unit lets the server write only to its state directory.
+                text = f'[Service]\nReadWritePaths="{objects}"\n'
+                TextFile(path=UNIT_FOLDER / "sora.service.d/restored.conf", text=text).write_file()
         text = self.files[HOST_FILE].decode()
         installed = parse_configuration(text, HOST_FILE, secrets=SecretRequirement.WHEN_NEEDED)
         return installed.with_state_directory(None, HOST_FILE)
@@ -112,6 +133,10 @@ class NewHost:
             host.make_folder(spam_filter.KEY_FOLDER, owner="root", group=spam_filter.GROUP, mode=0o750)
         for path, data in keys.items():
             write_file_safely(path, data, 0o640, host.find_owner("root", spam_filter.GROUP))
+        if postfix.DOMAINS_MAP in _read_postfix_list(self.saved, _DOMAINS_SETTING):
+            # Only the database knows all domains.
+            change = postfix.PostfixChange(name=_DOMAINS_SETTING, old=None, new=postfix.DOMAINS_MAP)
+            postfix.Postfix().apply_changes([change], [])
         set_up_restored_host(HOST_FILE, self.domains, wants_spam_filter=bool(keys))
         if host.has_systemd():
             host.run_program("systemctl", "start", "--no-block", unit.BACKUP_SERVICE)
@@ -183,14 +208,33 @@ def _name_state_directory(text: str) -> str:
     return text
 
 
+def _read_postfix_list(saved: HostFiles, name: str) -> list[str]:
+    """Return the items of a setting in the saved main.cf. Comments and empty lines do not end it (postconf(5))."""
+    items: list[str] = []
+    current = ""
+    for line in saved.files.get(POSTFIX_FILES[0], b"").decode("utf-8", "replace").split("\n"):
+        if not line.strip() or line.lstrip().startswith("#"):
+            continue
+        if not line[0].isspace():
+            key, _, line = line.partition("=")
+            current = key.strip()
+            if current == name:
+                items = []
+        if current == name:
+            items += re.findall(r"[^,\s]+", line)
+    return items
+
+
 def _list_domains(saved: HostFiles, configuration: Configuration) -> list[str]:
     """Return the domains of the lost host's Postfix, of its DKIM keys and of its certificate."""
     if not is_beside_postfix(configuration):
         return []
     ordered = configuration.active_letsencrypt
     names = list(ordered.autoconfig_domains) if ordered is not None else []
-    for setting in _DOMAINS_SETTING.findall(saved.files.get(POSTFIX_FILES[0], b"").decode("utf-8", "replace")):
-        names += re.split(r"[,\s]+", setting)
+    names += _read_postfix_list(saved, _DOMAINS_SETTING)
+    if any(":" in name for name in names):
+        # A lookup table names no domain, but quickstart needs one.
+        names += [found[1] for item in _read_postfix_list(saved, "alias_maps") if (found := _ROOT_ALIAS.match(item))]
     names += [path.name.removesuffix(f".{spam_filter.SELECTOR}.key") for path in saved.list_dkim_keys()]
     domains = []
     for name in names:
@@ -208,6 +252,16 @@ def _is_data_folder(path: Path) -> bool:
     # A copy of the backups may have links that now belong to root.
     names = (path,) if path in (unit.STATE, unit.BACKUPS) else (path, os.path.realpath(path))
     return ".." not in path.parts and all(DATA_FOLDER.fullmatch(str(name)) for name in names)
+
+
+def _can_be_exchanged(state: Path, *given: Path | None) -> bool:
+    """Tell whether an account could replace a state directory by a link, whose target systemd would give to the server.
+
+    `given` are the folders that the server's account gets.
+    """
+    if unit.STATE.parent not in state.parents:
+        return False
+    return any(parent in given or find_directory_owner(parent) is not None for parent in state.parents)
 
 
 def _has_only(path: Path, *names: str) -> bool:

@@ -346,13 +346,15 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
         result = await run.restore_everything(backups.closers, replace=replace, may_survive=True)
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
         losses = [*result.losses, *chosen.source.backup.missing_files]
-        return chosen.source.backup, attrs.evolve(result, losses=losses), planned
+        warnings = [*result.warnings, *planned.list_warnings()]
+        return chosen.source.backup, attrs.evolve(result, losses=losses, warnings=warnings), planned
 
     try:
         backup, result, planned = request.run(work)
         try:
             planned.start_services()
         except BaseException:
+            _print_warnings(result.warnings)
             _print_losses(result)
             # This command needs a stopped server, and without systemd quickstart needs a running one.
             step = "the command again without --replace"

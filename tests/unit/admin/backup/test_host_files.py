@@ -3,6 +3,7 @@
 import os
 import re
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet import reactor
@@ -14,7 +15,7 @@ from sora.admin.backup.host_files import ENVIRONMENT_FILE, VARIABLES_FOLDER, Hos
 from sora.admin.backup.new_host import plan_new_host
 from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed, BackupRepository
-from sora.admin.quickstart import host, spam_filter, unit
+from sora.admin.quickstart import host, postfix, spam_filter, unit
 from sora.core.config.load import load_configuration, parse_configuration
 from sora.core.config.location import HOST_FILE
 from sora.core.config.model import Configuration
@@ -65,6 +66,58 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual(planned.domains, ["a.example", "b.example", "c.example"])
         self.assertEqual(planned.saved.list_dkim_keys(), {self.folder / "dkim/c.example.sora.key": b"k"})
         self.assertEqual(list(planned.find_obstacles(replace=True)), [])
+
+    def test_domains_are_read_as_postfix_reads_them(self) -> None:
+        for text in (
+            "virtual_mailbox_domains = a.example,\n# customers\n  b.example\nmydomain = c.example\n  d.example",
+            "virtual_mailbox_domains = a.example\n\n  # c.example\n\tb.example\r\n",
+            "virtual_mailbox_domains = c.example\nvirtual_mailbox_domains=a.example b.example",
+        ):
+            planned = plan_new_host(self.collect(STATE + POSTFIX, **{"main.cf": text}))
+            self.assertEqual((planned.domains, list(planned.list_warnings())), (["a.example", "b.example"], []))
+
+    def test_postfix_asks_the_server_for_its_domains_again(self) -> None:
+        calls: list[Any] = []
+        told = SimpleNamespace(apply_changes=lambda main, _: calls.extend(change.new for change in main))
+        self.patch(postfix, "Postfix", lambda: told)
+        self.patch(host, "has_program", lambda _: True)
+        self.patch(host, "has_systemd", lambda: False)
+        self.patch(new_host, "set_up_restored_host", lambda _, domains, **__: calls.extend(domains))
+        aliases = "alias_maps = hash:/etc/aliases, inline:{root=ann@a.example,postmaster=ann@a.example}"
+        for domains, expected in ((postfix.DOMAINS_MAP, [postfix.DOMAINS_MAP, "a.example"]), ("b.org", ["b.org"])):
+            calls.clear()
+            text = f"virtual_mailbox_domains = {domains}\n{aliases}"
+            planned = plan_new_host(self.collect(STATE + POSTFIX, **{"main.cf": text}))
+            planned.start_services()
+            self.assertEqual((calls, list(planned.list_warnings())), (expected, []))
+
+    def test_table_of_domains_and_new_dkim_key_are_named(self) -> None:
+        files = {"main.cf": "virtual_mailbox_domains = a.example hash:/etc/x $more", "dkim/a.example.2026.key": "k"}
+        table, variable, key = plan_new_host(self.collect(STATE + POSTFIX, **files)).list_warnings()
+        self.assertIn("'hash:/etc/x'", table)
+        self.assertIn("'$more'", variable)
+        self.assertIn("a.example gets a new DKIM key", key)
+
+    def test_server_may_write_to_its_folder_of_objects(self) -> None:
+        self.patch(new_host, "UNIT_FOLDER", self.folder)
+        self.patch(new_host, "_install_file", lambda *_: None)
+        self.patch(host, "has_systemd", lambda: False)
+        for name in ("has_account", "find_owner", "make_folder"):
+            self.patch(host, name, lambda *_, **__: True)
+        file = self.folder / "sora.service.d/restored.conf"
+        for objects, is_written in (("/var/lib/sora/bodies", False), ("/srv/mail bodies", True)):
+            plan_new_host(self.collect(f'{STATE}[storage]\nobjects = "{objects}"')).install_files()
+            self.assertEqual(file.exists(), is_written)
+        self.assertEqual(file.read_text(), '[Service]\nReadWritePaths="/srv/mail bodies"\n')
+
+    def test_state_directory_of_systemd_is_in_no_folder_of_the_server(self) -> None:
+        state = '[embedded]\nstate = "/var/lib/sora-mail/a/state"\n'
+        self.assertEqual(self.list_obstacles(state), [])
+        for text in ('[storage]\nobjects = "/var/lib/sora-mail"', '[backup]\nplace = "/var/lib/sora-mail/a/"'):
+            [obstacle] = self.list_obstacles(state + text)
+            self.assertIn("in another account's folder", obstacle)
+        self.patch(new_host, "find_directory_owner", lambda path: FileOwner(1, 1) if path.name == "a" else None)
+        self.assertEqual(len(self.list_obstacles(state)), 1)
 
     def test_dkim_key_that_cannot_be_read_is_a_problem(self) -> None:
         os.mkfifo(self.folder / "dkim/a.example.sora.key")
