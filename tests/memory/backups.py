@@ -1,5 +1,6 @@
 """The record of backups in memory."""
 
+from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
 from sora.store.backups import BackupRecord
@@ -9,7 +10,8 @@ from tests.memory.state import returns_fired_deferred
 class MemoryBackups:
     """`Backups` in memory."""
 
-    def __init__(self) -> None:
+    def __init__(self, seconds: Callable[[], float]) -> None:
+        self._seconds = seconds
         self._records: list[BackupRecord] = []
 
     @returns_fired_deferred
@@ -18,5 +20,5 @@ class MemoryBackups:
 
     @returns_fired_deferred
     def last(self) -> BackupRecord | None:
-        limit = datetime.now(UTC) + timedelta(days=1)
+        limit = datetime.fromtimestamp(self._seconds(), UTC) + timedelta(days=1)
         return max((one for one in self._records if one.moment < limit), key=lambda record: record.moment, default=None)

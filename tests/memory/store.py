@@ -150,7 +150,7 @@ class MemoryStore:
         self.deleted_mail: DeletedMailStore = MemoryDeletedMail(self.state)
         self.retention: RetentionStore = MemoryRetention(self.state)
         self.catalogue: CatalogueStore = MemoryCatalogue(self.state)
-        self.backups: Backups = MemoryBackups()
+        self.backups: Backups = MemoryBackups(self.state.seconds)
         leases = MemoryLeases(self.state)
         self.leases: LeaseStore = leases
         self.certificates: CertificateStore = MemoryCertificates(self.state, leases)

@@ -19,9 +19,10 @@ from random import SystemRandom
 from typing import Any, Final
 
 import attrs
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
+from twisted.python.failure import Failure
 
 from sora import aio
 from sora.cluster.kinds import FactKind
@@ -156,9 +157,7 @@ class LocalNode:
         if now >= self._resolve_at and self.settings.peers:
             self._resolve_at = now + RESOLVE_INTERVAL * (1.0 if self.membership.joined else 0.1)
             self._resolving = aio.start(self._resolve_peers())
-            self._resolving.addErrback(
-                lambda failure: self.log.failure("the addresses of the cluster's peers cannot be resolved", failure)
-            )
+            self._resolving.addErrback(self._log_resolving_failure)
         if not self._messenger.own_address:
             return
         self.membership.advance_clock(passed)
@@ -166,6 +165,11 @@ class LocalNode:
         if now >= self._compare_at:
             self._compare_facts(now)
         self._log_rival()
+
+    def _log_resolving_failure(self, failure: Failure) -> None:
+        # A node that stops cancels the look-up.
+        if not isinstance(failure.value, CancelledError):
+            self.log.failure("the addresses of the cluster's peers cannot be resolved", failure)
 
     async def _resolve_peers(self) -> None:
         """Resolve the names of `peers`."""

@@ -177,6 +177,16 @@ class ServerCertificates:
 
     def _read_files(self) -> tuple[TlsKeyPair, bytes, ssl.SSLContext]:
         """Return the pair, the authorities of clients, and a context made of them."""
+        while True:
+            before = self._read_file_states()
+            try:
+                return self._read_files_once()
+            except ConfigurationInvalid:
+                # Another process may have replaced the files between the reading of the certificate and of the key.
+                if self._read_file_states() == before:
+                    raise
+
+    def _read_files_once(self) -> tuple[TlsKeyPair, bytes, ssl.SSLContext]:
         pair = key_pair.read_key_pair(self._cert_file, self._key_file, self._password)
         authorities = b"" if self.client_rules is None else key_pair.read_authorities(self.client_rules.ca_file)
         try:

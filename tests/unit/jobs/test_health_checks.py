@@ -31,7 +31,7 @@ class WatchTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock, self.part = Clock(), Part()
         accounts: Any = self
-        self.backups = MemoryBackups()
+        self.backups = MemoryBackups(self.clock.seconds)
         self.watch = HealthWatcher(
             {"it": self.part.look}, accounts, self.backups, clock=self.clock, hostname="mx", interval=60.0
         )
