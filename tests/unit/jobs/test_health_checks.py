@@ -30,6 +30,7 @@ class Part:
 class WatchTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.clock, self.part = Clock(), Part()
+        self.clock.advance(1_800_000_000)
         accounts: Any = self
         self.backups = MemoryBackups(self.clock.seconds)
         self.watch = HealthWatcher(
