@@ -249,6 +249,11 @@ class AccountView:
         return {id: mailbox.position for id, mailbox in self.mailboxes.items() if mailbox.is_readable}
 
     @cached_property
+    def last_email(self) -> int:
+        """The greatest email id; 0 if there are no messages."""
+        return max((box.columns.last_email for box in self.mailboxes.values()), default=0)
+
+    @cached_property
     def by_name(self) -> Mapping[str, MailboxView]:
         """The mailboxes by their full names."""
         return {box.row.name: box for box in self.mailboxes.values()}
@@ -364,7 +369,7 @@ class AccountViews:
         """Return a view in which new messages have the threads of their conversations."""
         view = await self._read_consistent_view(key)
         # A moved message keeps its thread. A restored one has an old id, and a thread that may have joined another.
-        newest = max((box.columns.last_email for box in view.mailboxes.values()), default=0)
+        newest = view.last_email
         count = sum(len(box.columns.uids) for box in view.mailboxes.values())
         linked_email, linked_count = self._last_linked.get(key) or (0, 0)
         if newest <= linked_email and count <= linked_count:

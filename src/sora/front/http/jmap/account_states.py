@@ -49,12 +49,11 @@ def list_states(view: AccountView) -> States:
     states = _known_states.get(view)
     if states is None:
         state = write_state(view)
-        newest = max((box.columns.last_email for box in view.mailboxes.values()), default=0)
         states = _known_states[view] = {
             "Email": state,
             "Thread": state,
             "Mailbox": write_mailbox_state(know_mailboxes(view)),
-            "EmailDelivery": f"d{newest}",
+            "EmailDelivery": f"d{view.last_email}",
         }
     return states
 
