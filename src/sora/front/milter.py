@@ -70,7 +70,7 @@ class MilterServices:
 
 @attrs.define
 class _ShownMessage:
-    """What the gate needs of the message that the mail server is showing."""
+    """The data that the gate needs of the message that the mail server is showing."""
 
     sender: MilterSender
     recipients: int = 0

@@ -10,7 +10,7 @@ from sora.core.limits import JMAP_SHOWN_VALUES_MAX
 from sora.jmap.requests import measure_members
 
 VALUE_SIZE: Final = 32
-"""What each value adds to a size, beside its characters: small values take far more memory and time than octets."""
+"""The size of each value beside its characters: small values take far more memory and time than octets."""
 PIECE_SIZE: Final = 262_144
 """The size of a value that is written in one step."""
 _BATCH: Final = 256

@@ -37,7 +37,7 @@ _UNPRINTABLE: Final = re.compile(r"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
 _CONTROL: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028\u2029]")
 _DOMAIN_LITERAL: Final = re.compile(r"\[[!-Z^-~]*\]")
 _NO_LOCAL_PART: Final = re.compile(r'["<>@,;]|\A\s|\s\Z')
-"""What shows that a text is a slip of the pen or several addresses, although quotes could make it a local part."""
+"""Signs that a text is a typing error or several addresses, although quotes could make it a local part."""
 _LONG_LINE: Final = re.compile(rb"^[^\n]{%d}[^\r\n]" % LINE_MAX, re.MULTILINE)
 _QUOTED_STRING: Final = re.compile(r'"(?:[^"\\]|\\.)++"')
 _BRACKETED_PIECE: Final = re.compile(r"(?:\\.|.){1,150}", re.DOTALL)

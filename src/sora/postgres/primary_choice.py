@@ -13,7 +13,7 @@ from sora.postgres.hosts import DatabaseAddress
 
 @attrs.frozen(kw_only=True)
 class DatabaseServerStatus:
-    """What a PostgreSQL server said about itself."""
+    """The role and timeline that a PostgreSQL server reported."""
 
     address: DatabaseAddress
     is_primary: bool

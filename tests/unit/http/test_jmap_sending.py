@@ -325,7 +325,7 @@ class ImportedMessageTests(SendingTestCase):
         [id] = set(self.emails()) - before
         return str(id)
 
-    def test_header_that_names_somebody_else_is_refused(self) -> None:
+    def test_header_with_a_foreign_or_unreadable_address_is_refused(self) -> None:
         for header, error in (
             (f"Subject: x\rFrom: {BOB}\r\rText\r\nFrom: {ANN}\r\n", "invalidEmail"),
             (f"From: <{ANN}> {BOB}\r\n", "invalidEmail"),

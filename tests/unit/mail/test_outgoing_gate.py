@@ -34,7 +34,7 @@ class QueuedMailTests(RelayTestCase):
         for reason in WRITTEN_BY_ACCOUNTS:
             self.assertEqual(self.send(reason, OWN.replace(b"\r\n", b"\n", 2)), [OWN], reason)
 
-    def test_mail_from_somebody_else_is_given_up(self) -> None:
+    def test_mail_with_a_foreign_sender_is_given_up(self) -> None:
         for reason in (*WRITTEN_BY_ACCOUNTS, OutgoingReason.REPORT):
             for head in (b"From: boss@example.org\r\n\r\n", b"X: y\rFrom: boss@example.org\r\r\n" + OWN):
                 self.assertEqual(self.send(reason, head), [], reason)

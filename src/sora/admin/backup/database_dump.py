@@ -69,7 +69,7 @@ class DatabaseFacts:
 
 @attrs.frozen
 class BackupHistory:
-    """What a database knows about itself and its backups."""
+    """A database's facts about itself and its backups."""
 
     database: str
     """The random name that the database got when it was created."""

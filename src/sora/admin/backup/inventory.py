@@ -51,7 +51,7 @@ class ContentDamage:
 
 
 class DumpInventory:
-    """What a dump says about its database and its objects."""
+    """A dump's facts about its database and its objects."""
 
     def __init__(self) -> None:
         self._parser = DumpParser()
@@ -115,7 +115,7 @@ async def read_inventory(repository: BackupRepository, backup: Backup) -> DumpIn
 
 @attrs.frozen
 class ObjectReading:
-    """What a store has of an object."""
+    """The state of an object in a store."""
 
     data: bytes | None
     damages: list[ContentDamage]

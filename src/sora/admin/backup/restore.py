@@ -67,7 +67,7 @@ class ChosenBackup:
 
 @attrs.frozen
 class BackupRestoreResult:
-    """What a restore could not bring back, one line for each loss, and warnings."""
+    """The losses of a restore, one line for each, and its warnings."""
 
     losses: list[str]
     warnings: list[str]

@@ -30,7 +30,7 @@ class DumpParserTests(unittest.SynchronousTestCase):
             rows = [["SELECT pg_catalog.setval('a', 1, true);"], ["a\tb\\."], [None]]
             self.assertEqual(found, [*rows, DumpedSequence("ids", 7, is_called=False)])
 
-    def test_what_is_written_is_read(self) -> None:
+    def test_written_rows_and_sequences_are_parsed_again(self) -> None:
         sequence, columns = DumpedSequence("Ids", 9, is_called=True), ("a, b", 'c"')
         text = format_rows_start("T.1", columns) + b"1\t2\n\\.\n" + format_sequence(sequence)
         self.assertEqual(list(DumpParser().parse_chunk(text)), [DumpedRows("T.1", columns, b"1\t2\n"), sequence])

@@ -32,7 +32,7 @@ class BudgetUsedUp(LimitReached):
 
 
 class Allowance:
-    """What is left of one limit of a request."""
+    """The remainder of one limit of a request."""
 
     def __init__(self, limit: int, what: str, setting: str) -> None:
         """`what` is the refusal's verb and unit, with `{}` for the limit; `setting` is the limit's name."""
@@ -49,7 +49,7 @@ class Allowance:
 
 
 class AnswerAllowance(Allowance):
-    """What is left for the answer. A large answer also needs room in the memory that all requests share."""
+    """The room left for the answer. A large answer also needs room in the memory that all requests share."""
 
     def __init__(self, limit: int, hold_memory: Callable[[int, int], None]) -> None:
         """`hold_memory` takes the octets that were held, and those to hold now. It raises `Busy`."""

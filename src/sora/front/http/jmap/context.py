@@ -147,7 +147,7 @@ class JmapContext:
     user: SignedInCaller
     services: JmapServices
     budget: RequestBudget = attrs.Factory(lambda self: self.services.make_budget(self.user.account), takes_self=True)
-    """What the request may still spend, in all accounts together."""
+    """The remaining budget of the request, in all accounts together."""
     progress: CallProgress = attrs.Factory(CallProgress)
     using: frozenset[str] = frozenset()
     """The capabilities that the request names."""
