@@ -151,7 +151,7 @@ class CallTests(unittest.SynchronousTestCase):
         )
         self.assertTrue(client.rest().endswith(b"n OK completed\r\n"))
 
-    def test_simple_imap_commands_stay_below_a_limit_of_function_calls(self) -> None:
+    def test_simple_imap_commands_make_a_limited_number_of_function_calls(self) -> None:
         # The first LOGOUT pays for objects that a process creates only once.
         self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide", b"b LOGOUT")
         client = self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide", b"b CREATE Sent")
@@ -166,7 +166,7 @@ class CallTests(unittest.SynchronousTestCase):
             self.assertRegex(client.rest(), rb"c OK [^\r]*\r\n\Z")
             self.assertLess(calls, budget * TOLERANCE, f"{command!r}: counted {calls}")
 
-    def test_imap_reconnect_with_qresync_and_idle_stays_below_a_limit_of_function_calls(self) -> None:
+    def test_imap_reconnect_with_qresync_makes_few_function_calls(self) -> None:
         # An empty mailbox: the memory store counts its messages one by one.
         factory = self.world.imap()
         select = b"c SELECT INBOX (QRESYNC (1 1 1:1000))"

@@ -158,7 +158,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
         # States, identities and the header are read before it; the changes and the moved message after it.
         self.assertEqual((len(changes), cost), (1, 7))
 
-    async def test_jmap_blob_sieve_and_quota_methods_take_few_database_queries(self) -> None:
+    async def test_auxiliary_jmap_methods_take_few_database_queries(self) -> None:
         for _ in range(2):
             _, [query] = await self.call(("Email/query", {"limit": 20}))
         upload = {"create": {"k": {"data": [{"data:asText": "keep;"}]}}}

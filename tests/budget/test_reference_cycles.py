@@ -81,7 +81,7 @@ class ReferenceCycleTests(unittest.SynchronousTestCase):
             self.assertIn(b"c OK", heard)
             self.assert_freed(left, last)
 
-    def test_connection_with_refused_login_is_freed_without_garbage_collection(self) -> None:
+    def test_connection_leaves_no_reference_cycle_after_a_refused_login(self) -> None:
         heard, left = self.run_session(self.servers.serve("imap", self.authenticator), b"a LOGIN nobody@example.org x")
         self.servers.clock.pump([5, 5])
         self.assert_freed(left, heard)

@@ -187,7 +187,7 @@ class SelectedTests(BudgetTests):
             ],
         )
 
-    async def test_imap_search_sort_and_thread_take_one_database_query_and_none_when_cached(self) -> None:
+    async def test_imap_search_sort_and_thread_use_a_fixed_number_of_database_queries(self) -> None:
         client = await self.signed_in("SELECT INBOX")
         await self.assert_round_trips(
             client,
@@ -206,7 +206,7 @@ class SelectedTests(BudgetTests):
             ],
         )
 
-    async def test_imap_writes_take_one_query_and_replace_takes_two(self) -> None:
+    async def test_each_imap_write_command_takes_at_most_two_database_queries(self) -> None:
         client = await self.signed_in("SELECT INBOX")
         await self.assert_round_trips(
             client,
@@ -247,7 +247,7 @@ class SelectedTests(BudgetTests):
             ],
         )
 
-    async def test_imap_store_takes_one_query_even_if_its_change_notification_arrives_early(self) -> None:
+    async def test_each_imap_store_takes_exactly_one_database_query(self) -> None:
         client = await self.signed_in("SELECT INBOX")
         before = await self.wait_until_quiet()
         for number in range(REPEATED):

@@ -115,18 +115,18 @@ class RowsReadTests(DatabaseTests):
         await self.store.messages.store_flags(self.inbox, change)
         await self.assert_cheap_refresh(self.start, [7, 900])
 
-    async def test_refreshing_a_shared_mailbox_reads_both_per_user_and_shared_flag_changes(self) -> None:
+    async def test_refreshing_a_shared_mailbox_includes_changes_to_per_user_seen_flags(self) -> None:
         await self.add_flag([10, 20], SEEN, self.reader)
         await self.add_flag([20, 1_500], ANSWERED, self.reader)
         await self.add_flag([2_000])
         await self.assert_cheap_refresh(self.start, [10, 20, 1_500, 2_000], self.reader)
         await self.assert_cheap_refresh(self.start, [20, 1_500, 2_000])
 
-    async def test_refreshing_a_mailbox_after_a_thread_merge_reads_only_the_affected_messages(self) -> None:
+    async def test_only_the_affected_messages_are_reread_after_threads_are_merged(self) -> None:
         self.sql("SELECT save_thread_links(%s, 0, '{}', '{}', '{40}', '{30}', '{}', '{}', '{}')", (self.account,))
         await self.assert_cheap_refresh(self.start, [40])
 
-    async def test_refreshing_a_mailbox_finds_a_flag_change_that_is_missing_from_the_change_log(self) -> None:
+    async def test_mailbox_refresh_detects_changed_flags_even_without_a_change_log_entry(self) -> None:
         await self.add_flag([1])
         self.sql(UNRECORDED_CHANGE, (2,))
         self.assertEqual(await self.read_changed_uids(self.start), [1, 2])
@@ -136,7 +136,7 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(await self.read_changed_uids(self.start, self.reader), [1, 2, 3])
         await self.assert_cheap_refresh(since, [3])
 
-    async def test_refreshing_a_mailbox_ignores_an_outdated_entry_in_the_flag_change_log(self) -> None:
+    async def test_outdated_log_entry_does_not_hide_a_flag_change_from_a_mailbox_refresh(self) -> None:
         await self.add_flag([1])
         since = self.read_modseq()
         self.sql("UPDATE mailboxes SET highest_modseq = highest_modseq + %s", (SLOTS - 1,))

@@ -70,7 +70,7 @@ class SharingTests(BudgetTests):
         )
 
     # Covers P7 of docs/develop/promises.md.
-    async def test_imap_takes_as_many_queries_to_refuse_a_forbidden_mailbox_as_a_missing_one(self) -> None:
+    async def test_forbidden_and_missing_mailboxes_cost_the_same_number_of_database_queries(self) -> None:
         await self.store.mailboxes.create(self.world.ids[OWNER], NewMailbox("Secret"))
         client = await self.signed_in("SELECT INBOX")
         for template in (

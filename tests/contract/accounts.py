@@ -30,7 +30,7 @@ class AccountsContract(StoreContract):
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertIs((await self.store.accounts.find_login_account(ADDRESS)).status, AccountStatus.DELETED)
 
-    async def test_key_for_fake_scram_salts_is_constant_and_32_bytes_long(self) -> None:
+    async def test_database_always_returns_the_same_key_for_fake_scram_salts(self) -> None:
         key = await self.store.accounts.read_salt_key()
         self.assertEqual((len(key), await self.store.accounts.read_salt_key()), (32, key))
 

@@ -49,7 +49,7 @@ class AnnotationsContract(StoreContract):
         self.assertEqual(found, {"/private/a": b"1", "/shared/b": b"3"})
 
     # Covers Z5 of docs/develop/promises.md.
-    async def test_private_annotations_are_per_user_and_shared_ones_are_common(self) -> None:
+    async def test_users_see_the_same_shared_annotation_but_their_own_private_annotation(self) -> None:
         await self.store.annotations.write(self.work, self.account, {"/private/a": b"alice", "/shared/a": b"both"})
         await self.store.annotations.write(self.work, self.bob, {"/private/a": b"bob"})
         names = ["/private/a", "/shared/a"]

@@ -73,7 +73,7 @@ class ApiKeysContract(StoreContract):
         await keys.end_call(id, 503, None, repeatable=False)
         self.assertIsInstance(await keys.begin_call(CALL, ONE, keep=60.0), int)
 
-    async def test_domains_that_an_administrator_may_manage_can_be_changed_and_revoked(self) -> None:
+    async def test_domain_rights_of_an_administrator_can_be_changed_and_revoked(self) -> None:
         administrators = self.store.administrators
         self.assertIsNone(await administrators.find(self.account))
         await administrators.set_rights(self.account, None)

@@ -9,7 +9,7 @@ from tests.contract.base import StoreContract
 class BackupsContract(StoreContract):
     """Completed backups."""
 
-    async def test_last_backup_is_the_one_made_last_and_not_the_one_recorded_last(self) -> None:
+    async def test_latest_backup_is_chosen_by_its_creation_time(self) -> None:
         backups = self.store.backups
         self.assertIsNone(await backups.last())
         late, early = [BackupRecord(datetime(2020, 5, day, tzinfo=UTC), "/srv/backup", day) for day in (9, 8)]

@@ -79,7 +79,7 @@ class BodiesContract(StoreContract):
         (upload,) = await self.store.bodies.claim_uploads(10, LEASE)
         self.assertEqual((upload.ref, upload.data), (done.body, raw))
 
-    async def test_upload_job_reports_finished_uploads_and_takes_new_ones_in_one_call(self) -> None:
+    async def test_one_database_call_records_finished_uploads_and_claims_the_next_batch(self) -> None:
         first, second = await self.stage(), await self.stage()
         (claimed,) = await self.store.bodies.claim_uploads(1, LEASE)
         self.assertEqual(claimed.ref.id, first.body.id)
@@ -88,7 +88,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(list(await self.store.bodies.read_staged([first.body.id, second.body.id])), [second.body.id])
         self.assertFalse((await self.fetch_row(first.uid, FetchWant.BODY_REF)).ref.staged)
 
-    async def test_upload_queue_limits_the_size_of_a_batch_but_hands_out_at_least_one_body(self) -> None:
+    async def test_upload_batch_is_limited_in_size_but_never_empty(self) -> None:
         made = [(await self.stage(message(f"Body {number}"))).body for number in range(4)]
         octets = made[0].size + made[1].size
         for expected in (made[:2], made[2:3], made[3:]):
@@ -140,7 +140,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.collect(), [done.body.object_key])
         self.assertEqual(await self.list_bodies(), [])
 
-    async def test_expunge_still_shows_up_as_a_mailbox_change_after_garbage_collection(self) -> None:
+    async def test_garbage_collection_does_not_hide_an_expunge_from_open_sessions(self) -> None:
         done = await self.stage()
         known = (await self.store.mailboxes.read_changes(self.inbox, ModSeq(0))).mailbox.highest_modseq
         await self.expunge_all()
@@ -160,7 +160,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(len(await self.list_bodies()), 1)
 
     # Covers D10 of docs/develop/promises.md.
-    async def test_redelivery_saves_an_unused_body_from_garbage_collection(self) -> None:
+    async def test_garbage_collection_keeps_an_unused_body_that_is_delivered_again(self) -> None:
         raw = message("Back again")
         done = await self.stage(raw)
         await self.store.bodies.record_uploads([done.body.id])
@@ -283,7 +283,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key, "global/none"})
         self.assertNotIn(key, await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9))
 
-    async def test_storage_check_recognizes_only_object_keys_that_the_database_knows(self) -> None:
+    async def test_lookup_of_object_keys_returns_only_keys_that_are_in_the_database(self) -> None:
         done = await self.stage()
         key = done.body.object_key
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key})

@@ -56,7 +56,7 @@ class CatalogueContract(StoreContract):
         self.assertTrue(await self.has_changed())
         self.assertFalse(await self.has_changed())
 
-    async def test_purged_account_gets_a_final_metadata_backup(self) -> None:
+    async def test_purging_an_account_schedules_one_last_metadata_backup(self) -> None:
         await self.has_changed()
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         await self.store.accounts.purge(self.account)

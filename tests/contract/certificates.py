@@ -89,7 +89,7 @@ class CertificatesContract(StoreContract):
     async def collect_keys(self) -> list[str]:
         return sorted(await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=100))
 
-    async def test_manual_certificate_renewal_waits_only_if_the_ca_demands_it(self) -> None:
+    async def test_manual_certificate_renewal_skips_the_retry_delay_unless_the_ca_imposed_it(self) -> None:
         certificates = self.store.certificates
         now = (await certificates.list_certificates()).now
         later = now + timedelta(days=1)

@@ -39,7 +39,7 @@ class ContactsContract(StoreContract):
         assert changes is not None
         return [sorted(changes.created), sorted(changes.updated), sorted(changes.destroyed)]
 
-    async def test_account_always_keeps_its_first_address_book_and_has_one_default_address_book(self) -> None:
+    async def test_account_always_has_exactly_one_default_address_book(self) -> None:
         contacts, first = self.store.contacts, StoredAddressBook(FIRST_BOOK, is_default=True)
         self.assertEqual(await contacts.list_books(self.account), [first])
         settings = AddressBookSettings("Zoë's 100%", "text", 3, is_subscribed=False)
@@ -60,7 +60,7 @@ class ContactsContract(StoreContract):
         self.assertEqual(await contacts.list_books(self.account), [attrs.evolve(first, settings=settings)])
         self.assertEqual(await contacts.read_cards(self.account, None), [kept])
 
-    async def test_adding_a_contact_fails_for_a_taken_uid_an_unknown_address_book_or_over_the_limit(self) -> None:
+    async def test_each_refused_contact_in_a_batch_gets_its_own_reason(self) -> None:
         first = await self.add_card("a")
         cards = [
             CardContent(FIRST_BOOK, "a", "{}"),
@@ -78,7 +78,7 @@ class ContactsContract(StoreContract):
         self.assertEqual((await self.store.contacts.read_cards(self.account, None))[1].content, cards[3])
         self.assertIsNone(await self.store.contacts.find_card(self.account, "a\0"))
 
-    async def test_replacing_a_contact_card_fails_if_it_is_outdated_or_grows_beyond_the_size_limit(self) -> None:
+    async def test_outdated_or_oversized_update_of_a_contact_card_is_refused(self) -> None:
         card = await self.add_card("a", "12345")
 
         async def replace(version: int, text: str, book: int = FIRST_BOOK) -> CardOutcome:

@@ -66,7 +66,7 @@ class CredentialsContract(StoreContract):
         self.assertEqual([one.hash for one in await self.read_login_credentials()], [HASH])
         self.assertEqual(len(await self.store.credentials.list_credentials(self.account)), 2)
 
-    async def test_login_lookup_returns_the_time_until_the_next_password_expiry(self) -> None:
+    async def test_login_lookup_tells_how_soon_the_next_password_expires(self) -> None:
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).expires_in, math.inf)
         now = datetime.now(UTC)
         for name, days in (("gone", -1), ("soon", 365), ("late", 3650)):
@@ -124,7 +124,7 @@ class CredentialsContract(StoreContract):
         await self.store.accounts.replace_hash(main.id, HASH, "{STRONG}")
         self.assertEqual(await self.read_login_credentials(), (StoredCredentialHash(main.id, "{STRONG}", KEYS),))
 
-    async def test_password_change_keeps_the_previous_scram_keys_if_the_salt_stays_the_same(self) -> None:
+    async def test_old_scram_keys_are_remembered_until_the_salt_changes(self) -> None:
         async def read_former() -> list[str]:
             (main,) = await self.read_login_credentials()
             return await self.store.accounts.read_former_scrams(main.id)

@@ -55,7 +55,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual((now.messages, now.unseen, now.deleted, now.recent), (2, 0, 0, 0))
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_moved_message_is_listed_in_deleted_mail_only_if_it_left_the_account(self) -> None:
+    async def test_move_to_another_account_lists_the_message_in_the_deleted_mail_folder(self) -> None:
         first, second = await self.fill(2)
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         other = await self.store.accounts.create("bob@example.org", HASH, ())
@@ -64,7 +64,7 @@ class DeletedMailContract(StoreContract):
         await self.store.messages.move(self.inbox, [second], theirs.id, self.actor)
         self.assertEqual(list((await self.read_view(row)).uids), [1])
 
-    async def test_deleted_message_can_be_restored_only_once_by_copying_it_to_a_mailbox(self) -> None:
+    async def test_copying_a_message_out_of_the_deleted_mail_folder_restores_it_once(self) -> None:
         uids = await self.fill(2, flags=FLAGGED)
         emails = await self.read_email_ids(self.inbox, uids)
         await self.expunge(*uids)
@@ -81,7 +81,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual(len((await self.store.messages.copy(row.id, [1], self.work)).target_uids), 0)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_messages_restored_by_an_admin_leave_the_folder_of_recently_deleted_mail(self) -> None:
+    async def test_restoring_messages_removes_them_from_the_folder_of_deleted_mail(self) -> None:
         await self.expunge(*await self.fill(3))
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         await self.store.recoveries.restore(self.inbox, ALL_EXPUNGED, self.inbox, limit=2)
@@ -89,7 +89,7 @@ class DeletedMailContract(StoreContract):
         await self.expunge(*await self.read_uids())
         self.assertEqual(list((await self.read_view(row)).uids), [3, 4, 5])
 
-    async def test_deleted_mail_folder_includes_messages_expunged_before_their_mailbox_was_deleted(self) -> None:
+    async def test_deleted_mail_folder_keeps_expunged_messages_after_their_mailbox_is_deleted(self) -> None:
         uids = await self.fill(2, self.work)
         await self.store.messages.remove(self.work, uids[:1], self.actor)
         row = await self.store.deleted_mail.open_view(self.account, self.work, grace=_DAY)
@@ -161,7 +161,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual(await self.store.checks.list_bodies(after=0, limit=9), [])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_expunged_mail_counts_towards_the_quota_only_once_it_is_restored(self) -> None:
+    async def test_expunged_mail_uses_no_quota_until_it_is_restored(self) -> None:
         await self.store.quotas.set_limits(self.account, QuotaLimits(messages=2))
         await self.expunge(*await self.fill(2))
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
@@ -178,7 +178,7 @@ class DeletedMailContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.deleted_mail.open_view(other, self.inbox, grace=_DAY)
 
-    async def test_opening_the_deleted_mail_folder_adds_no_entry_to_the_list_of_accounts(self) -> None:
+    async def test_opening_the_folder_of_deleted_mail_adds_no_visible_account(self) -> None:
         await self.expunge(*await self.fill(1))
         await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         self.assertEqual([one.id for one in await self.store.accounts.list_accounts()], [self.account])

@@ -14,7 +14,7 @@ class DeparturesContract(StoreContract):
         """Return the messages that left a mailbox."""
         return (await self.store.departures.list_departed(self.account, {mailbox: ModSeq(since)}))[mailbox]
 
-    async def test_messages_moved_or_removed_from_a_mailbox_since_a_modseq_can_be_listed(self) -> None:
+    async def test_mailbox_lists_the_messages_that_have_left_it_since_a_modseq(self) -> None:
         uids = await self.fill(4)
         emails = {uid: (await self.fetch_row(uid, FetchWant.EMAIL)).email for uid in uids}
         threads = {uid: (await self.fetch_row(uid, FetchWant.THREAD)).thread for uid in uids}
@@ -44,7 +44,7 @@ class DeparturesContract(StoreContract):
         found = await self.list_departed(self.work, before)
         self.assertEqual((sorted(found.uids), found.is_complete), (uids, True))
 
-    async def test_list_of_removed_messages_is_marked_incomplete_after_garbage_collection(self) -> None:
+    async def test_garbage_collection_marks_the_expunge_history_as_incomplete(self) -> None:
         uids = await self.fill(3, self.work)
         before = (await self.read_row("Work")).highest_modseq
         await self.store.messages.remove(self.work, uids[:1], self.actor)
@@ -59,12 +59,12 @@ class DeparturesContract(StoreContract):
         found = await self.store.departures.list_departed(self.account, {self.work: ModSeq(after)})
         self.assertFalse(any(one.is_complete for one in found.values()))
 
-    async def test_list_of_removed_messages_is_empty_for_an_unknown_or_another_accounts_mailbox(self) -> None:
+    async def test_account_cannot_list_the_removed_messages_of_another_account(self) -> None:
         since = {self.inbox: ModSeq(1), MailboxId(987_654): ModSeq(1)}
         found = await self.store.departures.list_departed(AccountId(self.account + 1), since)
         self.assertEqual(found, {})
 
-    async def test_body_of_a_removed_message_is_readable_only_by_its_owner(self) -> None:
+    async def test_only_the_owner_can_read_the_body_of_a_removed_message(self) -> None:
         [uid] = await self.fill(1)
         row = await self.fetch_row(uid, FetchWant.EMAIL | FetchWant.BODY_REF)
         assert row.ref is not None and row.email is not None

@@ -53,7 +53,7 @@ class DescriptionsContract(StoreContract):
         criteria = keys.SearchCriteria((step,))
         return list((await self.store.messages.search(self.inbox, criteria, recent_from=Uid(1), uid_max=99)).uids)
 
-    async def test_fetch_search_sort_and_thread_use_the_new_data_after_a_message_is_reparsed(self) -> None:
+    async def test_reparsing_a_message_updates_its_fetch_and_search_results(self) -> None:
         raw, other = message("m?ller", text="x"), message("n", text="z")
         uid, second = (
             await self.insert_outdated(raw, preview="x", body_text="old words"),
@@ -106,7 +106,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(await self.store.descriptions.replace_descriptions([(done.body.id, better)]), 1)
         self.assertEqual((await self.fetch_row(done.uid, FetchWant.PREVIEW)).preview, "better")
 
-    async def test_duplicate_insert_keeps_the_stored_parse_result(self) -> None:
+    async def test_inserting_a_known_body_keeps_its_stored_preview_and_thread(self) -> None:
         raw = message("again")
         first = await self.insert_outdated(raw, preview="old", thread=ThreadId(1))
         new = {"preview": "new", "thread": ThreadId(2)}
@@ -124,7 +124,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual((row.preview, row.thread), ("new", 2))
         self.assertEqual(await self.list_outdated_ids(), [])
 
-    async def test_outdated_parse_results_can_be_listed_by_page_and_account(self) -> None:
+    async def test_list_of_messages_that_need_reparsing_is_paginated(self) -> None:
         for number in range(5):
             await self.insert_outdated(message(f"{number}"))
         other = await self.store.accounts.create("bob@example.org", HASH, (NewMailbox("INBOX"),))
@@ -145,7 +145,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(await self.store.descriptions.count_outdated(VERSION), 6)
         self.assertEqual(await self.store.descriptions.count_outdated(VERSION, account=other), 1)
 
-    async def test_reparse_job_runs_on_one_node_and_resumes_on_another(self) -> None:
+    async def test_second_node_resumes_reparsing_where_the_first_node_stopped(self) -> None:
         uid = await self.insert_outdated(message("a"))
         (newest,) = await self.list_outdated_ids()
         take = self.store.descriptions.take_turn
@@ -212,7 +212,7 @@ class DescriptionsContract(StoreContract):
         await self.renew(same[0], make_test_description(raws[1], body_text="afterwards"))
         self.assertNotIn(uids[1], await self.read_indexed_uids("afterwards"))
 
-    async def test_search_index_rejects_entries_built_before_a_message_was_reparsed(self) -> None:
+    async def test_search_index_rejects_stale_entries_of_a_reparsed_message(self) -> None:
         raws = [message(f"{number}") for number in range(2)]
         uids = [await self.insert_outdated(raw, body_text="before") for raw in raws]
         await self.read_indexed_uids("any")

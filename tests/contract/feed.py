@@ -93,7 +93,7 @@ class FeedContract(StoreContract):
         await self.store.sessions.end(self.account, "one")
         await listener.until(lambda event: event == MailboxChanged(get_account_feed_id(self.account), ModSeq(0)))
 
-    async def test_subscriber_to_the_outgoing_queue_is_not_notified_of_mailbox_changes(self) -> None:
+    async def test_mailbox_changes_do_not_notify_subscribers_of_the_outgoing_queue(self) -> None:
         sender, follower = (await self.subscribe(OUTGOING_QUEUE))[0], EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(follower))
         (done,) = await self.insert(new_message(self.inbox))

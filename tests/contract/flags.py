@@ -56,7 +56,7 @@ class FlagsContract(StoreContract):
         self.assertEqual((list(stored.columns.uids), stored.refused_uids), ([], tuple(uids)))
         self.assertEqual((await self.read_row()).highest_modseq, before)
 
-    async def test_store_with_unchangedsince_zero_sets_a_keyword_only_where_it_is_missing(self) -> None:
+    async def test_store_with_unchangedsince_zero_can_set_a_keyword_that_is_still_missing(self) -> None:
         none, other = await self.fill(2, flags=SEEN)
         (there,) = await self.fill(1, keywords=("$mdnsent", "Word"))
         for change, flags, words in (

@@ -33,7 +33,7 @@ class ForwardsContract(StoreContract):
         with self.assertRaises(NoSuchAccount):
             await accounts.set_forward(AccountId(10**9), forward)
 
-    async def test_forwarding_targets_expand_groups_and_use_the_current_address_of_a_renamed_account(self) -> None:
+    async def test_forwarding_uses_the_current_address_of_a_renamed_account(self) -> None:
         accounts, old, new, group = self.store.accounts, f"old@{DOMAIN}", f"new@{DOMAIN}", f"$team@{DOMAIN}"
         member = await accounts.create(old, None, [NewMailbox("INBOX")], aliases=[new])
         await self.store.grants.create_group(group)

@@ -31,7 +31,7 @@ class MailboxEventsContract(StoreContract):
         """Claim the events that are due."""
         return list(await self.store.mailbox_events.claim(10, lease))
 
-    async def test_imapsieve_events_are_queued_only_for_mailboxes_with_an_existing_script(self) -> None:
+    async def test_imapsieve_queues_an_event_only_if_the_mailbox_script_exists(self) -> None:
         events = self.store.mailbox_events
         await self.add(1)
         self.assertEqual(
@@ -85,7 +85,7 @@ class MailboxEventsContract(StoreContract):
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
         self.assertEqual(await self.claim(), [])
 
-    async def test_imapsieve_script_changes_and_events_send_notifications(self) -> None:
+    async def test_setting_an_imapsieve_script_or_queueing_an_event_sends_a_notification(self) -> None:
         waiting: Deferred[None] = Deferred()
         readers: list[int | None] = []
 

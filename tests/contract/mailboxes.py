@@ -108,7 +108,7 @@ class MailboxesContract(StoreContract):
         self.assertGreater((await self.store.mailboxes.create(self.account, NewMailbox("Next"))).uid_validity, validity)
 
     # Covers V9 of docs/develop/promises.md.
-    async def test_recreated_imported_mailbox_gets_a_greater_uidvalidity(self) -> None:
+    async def test_recreating_an_imported_mailbox_gives_it_a_greater_uidvalidity(self) -> None:
         validity = (await self.read_row()).uid_validity + 100_000_000
         self.assertTrue(await self.store.mailboxes.adopt_uid_numbering(self.work, validity, 1))
         self.assertFalse(
@@ -349,7 +349,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual((await self.open_mailbox()).recent_from, 4)
         self.assertEqual((await self.read_row()).recent, 0)
 
-    async def test_messages_reported_to_a_client_are_not_recent_for_later_sessions(self) -> None:
+    async def test_message_is_no_longer_recent_once_a_client_has_been_told_of_it(self) -> None:
         await self.fill(2)
         since = (await self.read_row()).highest_modseq
         others = await self.store.mailboxes.read_changes(self.work, ModSeq(0), tells_clients=True)
@@ -381,7 +381,7 @@ class MailboxesContract(StoreContract):
         changes = await self.store.mailboxes.read_changes(self.inbox, (await self.read_row()).highest_modseq)
         self.assertEqual((list(changes.columns.uids), list(changes.vanished)), ([], []))
 
-    async def test_message_added_and_expunged_since_a_modseq_is_reported_only_as_vanished(self) -> None:
+    async def test_mailbox_sync_reports_a_short_lived_message_only_as_vanished(self) -> None:
         since = (await self.read_row()).highest_modseq
         uids = await self.fill(2, flags=DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -391,7 +391,7 @@ class MailboxesContract(StoreContract):
     # ------------------------------------------------------------ vanished messages
 
     # Covers V6 of docs/develop/promises.md.
-    async def test_opening_or_refreshing_a_mailbox_reports_the_uids_expunged_since_a_modseq(self) -> None:
+    async def test_opening_a_mailbox_reports_vanished_uids_since_a_given_modseq(self) -> None:
         uids = await self.fill(5)
         before = (await self.read_row()).highest_modseq
         await self.change(uids[:2], FlagChangeMode.ADD, DELETED)

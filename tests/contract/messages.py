@@ -43,7 +43,7 @@ class InsertContract(StoreContract):
         results = await self.insert(*[new_message(self.inbox) for _ in range(3)])
         self.assertEqual({done.modseq for done in results}, {before + 1})
 
-    async def test_append_to_the_selected_mailbox_leaves_no_message_recent_for_later_sessions(self) -> None:
+    async def test_append_to_the_selected_mailbox_resets_its_recent_count(self) -> None:
         await self.insert(new_message(self.inbox))
         self.assertEqual((await self.read_row()).recent, 1)
         other, told, elsewhere = await self.insert(
@@ -197,7 +197,7 @@ class InsertContract(StoreContract):
         self.assertEqual((await self.read_row()).messages, 2)
 
     # Covers D3 of docs/develop/promises.md.
-    async def test_duplicate_delivery_is_stored_if_the_recipient_differs_or_deduplication_is_off(self) -> None:
+    async def test_same_message_for_a_different_recipient_is_not_a_duplicate(self) -> None:
         bob = await self.store.accounts.create("bob@example.org", HASH, FIRST)
         inbox = (await self.store.mailboxes.find(bob, "INBOX")).id
         raw = message("Once")
@@ -221,7 +221,7 @@ class InsertContract(StoreContract):
 
     # ------------------------------------------------------------ bodies are shared within their scope
 
-    async def test_identical_bodies_share_storage_only_within_one_deduplication_scope(self) -> None:
+    async def test_identical_bodies_are_deduplicated_within_a_domain_but_not_across_domains(self) -> None:
         raw = message("Shared")
         here, there, elsewhere = await self.insert(
             new_message(self.inbox, body=new_body(raw)),
@@ -389,7 +389,7 @@ class FetchContract(StoreContract):
             blocks = [None if row.header is None else (row.trace or b"") + row.header for row in rows]
             self.assertEqual((list(listed.headers), blocks.count(None)), (blocks, 1))
 
-    async def test_fetching_messages_as_columns_omits_unrequested_fields_and_unknown_uids(self) -> None:
+    async def test_bulk_fetch_returns_only_the_requested_fields_of_existing_messages(self) -> None:
         await self.fill(2)
         for _ in range(2):
             listed = await self.store.messages.fetch_columns(self.inbox, [2], FetchWant.SIZE)
@@ -417,7 +417,7 @@ class FetchContract(StoreContract):
         row = await self.fetch_row(done.uid, FetchWant.HEADER)
         self.assertEqual((row.trace, row.header), (b"", None))
 
-    async def test_fetching_messages_sorts_them_by_uid_and_skips_repeated_or_unknown_uids(self) -> None:
+    async def test_fetch_returns_each_existing_message_once_in_uid_order(self) -> None:
         uids = await self.fill(4, flags=DELETED)
         await self.store.messages.expunge(self.inbox, uids[1:2], self.actor)
         rows = await self.store.messages.fetch(self.inbox, [4, 1, 99, 2, 3, 1], FetchWant.SIZE)

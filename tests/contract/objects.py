@@ -42,7 +42,7 @@ class ObjectStoreContract:
         self.assertEqual(await self.objects.get_range(KEY, 8, 50), b"89")
         self.assertEqual(await self.objects.get_range(KEY, 10, 5), b"")
 
-    async def test_object_store_reports_a_size_of_at_least_the_length_of_the_data(self) -> None:
+    async def test_object_store_never_understates_the_size_of_an_object(self) -> None:
         await self.objects.put(KEY, b"x" * 1000)
         self.assertGreaterEqual(await self.objects.read_size(KEY), 1000)
 
@@ -115,7 +115,7 @@ class PackStoreContract(ObjectStoreContract):
         )
         self.assertLess(sum(one.size for one in held), size)
 
-    async def test_one_call_reads_several_bodies_that_are_bundled_in_one_object(self) -> None:
+    async def test_several_bodies_are_read_from_one_bundled_object_in_one_call(self) -> None:
         pack, sizes = make_pack_key(), [0, 10, 70_000, 70_000, 20, 0]
         members = [PackMember(f"a/00/{number}", b"%d" % number * size) for number, size in enumerate(sizes)]
         keys = await self.objects.put_pack(pack, members)
@@ -126,13 +126,13 @@ class PackStoreContract(ObjectStoreContract):
         # An empty body needs no request to S3, so it is left out here.
         self.assertEqual((await self.objects.get_packed_bodies(keys[1:5]))[0], None)
 
-    async def test_bundle_lists_all_200_bodies_despite_long_metadata(self) -> None:
+    async def test_bundle_of_200_message_bodies_with_long_metadata_is_listed_completely(self) -> None:
         members = [PackMember(f"a/00/{number}", b"x", "[" + "l" * 1300) for number in range(200)]
         pack = make_pack_key()
         keys = await self.objects.put_pack(pack, members)
         self.assertEqual([one.key for one in await self.objects.list_packed_bodies(pack)], keys)
 
-    async def test_deleted_bundle_lists_as_empty_and_invalid_bundle_is_corrupt(self) -> None:
+    async def test_deleted_bundle_of_message_bodies_is_listed_as_empty(self) -> None:
         pack = make_pack_key()
         (key,) = await self.objects.put_pack(pack, [PackMember("a/00/b", b"one")])
         await self.objects.delete([key])

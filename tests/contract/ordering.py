@@ -61,7 +61,7 @@ class OrderContract(StoreContract):
         await self.insert_numbered(2, sent_at=NOON)
         self.assertEqual(await self.sort_inbox((SortKey.DATE, False)), [2, 1])
 
-    async def test_sort_compares_ascii_as_upper_case_and_the_rest_by_code_point(self) -> None:
+    async def test_sort_by_subject_uses_the_ascii_casemap_order(self) -> None:
         for number, word in enumerate(("б", "a_", "ab", "a[", "ä", "Z".lower(), "9"), 1):
             await self.insert_numbered(number, base_subject=word)
         self.assertEqual(await self.sort_inbox((SortKey.SUBJECT, False)), [7, 3, 4, 2, 6, 5, 1])
@@ -189,7 +189,7 @@ class OrderContract(StoreContract):
         """Return a cached column of INBOX."""
         return await self.store.messages.read_search_column(self.inbox, name, after=after, uid_max=ALL, limit=limit)
 
-    async def test_reading_a_header_field_of_many_messages_tells_if_it_is_absent_or_truncated(self) -> None:
+    async def test_bulk_read_of_a_header_field_marks_absent_and_truncated_values(self) -> None:
         await self.insert_numbered(1, fields={"cc": "zoë\nann", "x": ""})
         await self.insert_numbered(2, fields={})
         await self.insert_numbered(3, fields={"cc": "cut"}, text_complete=False)
@@ -200,7 +200,7 @@ class OrderContract(StoreContract):
         self.assertEqual(list(found.texts), ["zoë\nann", "", "cut", ""])
         self.assertEqual((await self.read_column("x")).kinds[:2], bytes((PRESENT, ABSENT)))
 
-    async def test_bulk_read_for_search_returns_arrival_time_sent_date_and_size_of_each_message(self) -> None:
+    async def test_search_can_read_the_dates_and_sizes_of_messages_in_bulk(self) -> None:
         await self.insert_numbered(1, sent_day=date(2026, 3, 4))
         await self.insert_numbered(2, sent_day=None)
         arrived = [int((NOON + timedelta(hours=n)).timestamp()) * 1_000_000 for n in (1, 2)]
@@ -213,7 +213,7 @@ class OrderContract(StoreContract):
         for got, expected in zip((await self.read_column(NumberColumn.SAVE_TIME)).values, saved, strict=True):
             self.assertAlmostEqual(got / 1_000_000, expected, places=3)
 
-    async def test_bulk_read_returns_the_sort_keys_of_each_message(self) -> None:
+    async def test_sort_keys_of_all_messages_can_be_read_in_bulk(self) -> None:
         texts = ("base_subject", "sort_from", "sort_to", "sort_cc", "display_from", "display_to")
         await self.insert_numbered(1, sent_at=NOON, **{text: f"{text} é" for text in texts})
         await self.insert_numbered(2, sent_at=None, **dict.fromkeys(texts, ""))
@@ -225,7 +225,7 @@ class OrderContract(StoreContract):
         moments = [int(at.timestamp()) * 1_000_000 for at in (NOON, NOON + timedelta(hours=2))]
         self.assertEqual(list((await self.read_column(NumberColumn.SENT_TIME)).values), moments)
 
-    async def test_bulk_read_of_subjects_and_sizes_for_search_is_paginated(self) -> None:
+    async def test_search_can_read_subjects_and_sizes_page_by_page(self) -> None:
         for number in (1, 2, 3):
             await self.insert_numbered(number)
         for name in ("subject", NumberColumn.SIZE):

@@ -55,7 +55,7 @@ class QueueContract:
         self.assertEqual((second.expires_at - second.created_at).total_seconds(), 60.0)
         self.assertEqual(await self.outbox.claim(10, 60.0), [])
 
-    async def test_outgoing_queue_hands_out_a_message_again_after_its_reservation_expires(self) -> None:
+    async def test_queued_message_can_be_claimed_again_after_its_lock_expires(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.claim(10, 0.0)
         self.assertEqual([row.id for row in await self.outbox.claim(10, 60.0)], [id])
@@ -67,7 +67,7 @@ class QueueContract:
         self.assertEqual([row.id for row in await self.outbox.list_messages()], [second])
         self.assertIsNone(await self.outbox.find_message(first))
 
-    async def test_outgoing_queue_hands_out_a_deferred_message_only_after_its_delay(self) -> None:
+    async def test_deferred_outgoing_message_is_not_retried_before_its_delay_ends(self) -> None:
         late, soon = await self.add(outgoing(), outgoing())
         await self.outbox.claim(2, 60.0)
         await self.outbox.postpone(late, "450 later", 3600.0)
@@ -76,7 +76,7 @@ class QueueContract:
         self.assertEqual((row.id, row.attempts, row.error), (soon, 1, "450 soon"))
         self.assertEqual((await self.outbox.find_message(late)).state, OutboxState.PENDING)
 
-    async def test_returning_a_message_to_the_outgoing_queue_untried_does_not_count_as_an_attempt(self) -> None:
+    async def test_requeuing_an_untried_message_does_not_count_as_a_delivery_attempt(self) -> None:
         first, second = await self.add(outgoing(), outgoing())
         await self.outbox.claim(2, 60.0)
         await self.outbox.release([first, 10**9])
@@ -86,7 +86,7 @@ class QueueContract:
         waiting = await self.outbox.find_message(second)
         self.assertEqual((waiting.state, waiting.error), (OutboxState.PENDING, "no relay"))
 
-    async def test_outgoing_queue_keeps_the_first_attempt_time_until_manual_retry(self) -> None:
+    async def test_only_a_manual_retry_resets_the_first_attempt_time_of_queued_mail(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.postpone(id, "450 later", 0.0)
         tried = (await self.outbox.find_message(id)).tried_at
@@ -96,7 +96,7 @@ class QueueContract:
         await self.outbox.retry([id])
         self.assertIsNone((await self.outbox.find_message(id)).tried_at)
 
-    async def test_outgoing_queue_does_not_hand_out_a_message_whose_reservation_was_extended(self) -> None:
+    async def test_extending_the_lock_on_a_queued_message_prevents_a_second_claim(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.claim(1, 0.0)
         await self.outbox.extend([id, 10**9], 60.0)
@@ -124,7 +124,7 @@ class QueueContract:
         await self.outbox.retry([first])
         self.assertEqual({row.id for row in await self.outbox.claim(10, 60.0)}, {first, second})
 
-    async def test_outgoing_queue_hands_out_no_mail_for_recipient_domains_that_are_marked_busy(self) -> None:
+    async def test_outgoing_queue_holds_back_mail_for_busy_domains(self) -> None:
         ids = await self.add(outgoing("a@slow.example"), outgoing("b@SLOW.example"), outgoing("c@quick.example"))
         self.assertEqual([row.id for row in await self.outbox.claim(10, 60.0, busy=["slow.example"])], ids[2:])
         self.assertEqual(await self.outbox.claim(10, 60.0, training_only=True), [])
@@ -161,7 +161,7 @@ class QueueContract:
         self.assertEqual([row.id for row in pending], ids[2:])
         self.assertEqual([row.id for row in await self.outbox.list_messages(state=OutboxState.FAILED)], [ids[1]])
 
-    async def test_manual_retry_makes_failed_and_deferred_outgoing_messages_due_again(self) -> None:
+    async def test_manual_retry_requeues_failed_and_deferred_outgoing_mail(self) -> None:
         first, second, third = await self.add(outgoing(), outgoing(), outgoing())
         await self.outbox.give_up(first, "no")
         await self.outbox.give_up(second, "no")
@@ -170,7 +170,7 @@ class QueueContract:
         self.assertEqual({row.id: row.attempts for row in await self.outbox.claim(10, 60.0)}, {first: 0, third: 0})
         self.assertEqual(await self.outbox.retry(None), 1)
 
-    async def test_outgoing_queue_deletes_messages_by_id_and_expires_old_failed_ones(self) -> None:
+    async def test_outgoing_queue_can_delete_messages_by_id_or_by_age(self) -> None:
         first, second, third = await self.add(outgoing(), outgoing(), outgoing())
         self.assertEqual(await self.outbox.delete([first, 10**9]), 1)
         await self.outbox.give_up(second, "no")
@@ -222,7 +222,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual(await self.find_remembered(b"seen", b"other"), [b"seen"])
 
     # Covers D3 of docs/develop/promises.md.
-    async def test_duplicate_delivery_does_not_queue_its_outgoing_mail_a_second_time(self) -> None:
+    async def test_duplicate_delivery_queues_no_additional_outgoing_mail(self) -> None:
         for _ in range(2):
             raw = message("Again")
             done = await self.outbox.insert_and_queue(
@@ -233,7 +233,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual((len(await self.read_uids()), len(await self.read_uids("Work"))), (1, 1))
         self.assertEqual(len(await self.outbox.list_messages()), 1)
 
-    async def test_duplicate_check_finds_an_earlier_delivery_by_body_hash_account_and_recipient(self) -> None:
+    async def test_duplicate_check_requires_the_same_body_account_and_recipient(self) -> None:
         new = new_message(self.inbox, suppress=("Delivered-To: a", 600.0))
         new = attrs.evolve(new, trace=b"Delivered-To: a\r\n")
         await self.outbox.insert_and_queue([new], [])
@@ -259,7 +259,7 @@ class OutboxContract(QueueContract, StoreContract):
             (await self.read_uids(), await self.outbox.list_messages(), await self.find_remembered(b"k")), ([], [], [])
         )
 
-    async def test_body_of_a_queued_redirect_is_kept_until_it_is_sent(self) -> None:
+    async def test_garbage_collection_keeps_the_body_of_a_queued_redirect(self) -> None:
         body = new_body(message("On"))
         await self.outbox.insert_and_queue([], [outgoing(body=body)])
         for _ in range(2):
@@ -272,7 +272,7 @@ class OutboxContract(QueueContract, StoreContract):
             await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=100), [body.object_key]
         )
 
-    async def test_outgoing_queue_drops_a_repeated_message_until_its_deduplication_key_expires(self) -> None:
+    async def test_outgoing_queue_drops_duplicates_within_the_deduplication_window(self) -> None:
         answer = outgoing(account=self.account, once=self.make_key(b"to b"))
         await self.outbox.insert_and_queue([], [answer])
         await self.outbox.insert_and_queue([], [answer, outgoing(account=self.account, once=self.make_key(b"to c"))])

@@ -130,7 +130,7 @@ class PacksContract(StoreContract):
         await self.check_all_readable()
 
     # Covers D8 of docs/develop/promises.md.
-    async def test_crash_while_bundling_bodies_into_one_object_loses_no_body_and_leaves_no_orphan(self) -> None:
+    async def test_crash_while_combining_bodies_into_one_object_loses_no_body(self) -> None:
         for step in range(9):
             uploads = await self.store.bodies.claim_uploads(10, 0.0)
             kill_switch = KillSwitch(step)
@@ -143,7 +143,7 @@ class PacksContract(StoreContract):
         self.assertEqual((step, len(await self.packs())), (3, 2))
         await self.check_all_readable()
 
-    async def test_bundling_bodies_into_one_object_skips_those_that_are_already_uploaded(self) -> None:
+    async def test_already_uploaded_message_bodies_are_not_added_to_a_bundle(self) -> None:
         uploads = await self.store.bodies.claim_uploads(10, LEASE)
         await self.store.bodies.record_uploads([uploads[0].ref.id])
         await self.objects.put(uploads[0].ref.object_key, uploads[0].data)
@@ -160,7 +160,7 @@ class PacksContract(StoreContract):
         self.assertEqual(await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [late])
         await self.check_all_readable()
 
-    async def test_timed_out_body_upload_counts_as_an_attempt_and_leaves_no_orphaned_object(self) -> None:
+    async def test_retrying_a_timed_out_upload_leaves_no_orphaned_object(self) -> None:
         claims = [await self.store.bodies.claim_uploads(10, 0.0) for _ in range(2)]
         self.assertEqual([{one.attempts for one in claim} for claim in claims], [{0}, {1}])
         for upload in claims[0][:3]:
@@ -169,7 +169,7 @@ class PacksContract(StoreContract):
         await self.check_all_readable()
         self.assertEqual(await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [])
 
-    async def test_storage_repair_finds_missing_bodies_that_were_moved_into_another_object(self) -> None:
+    async def test_storage_repair_finds_a_missing_body_in_another_object(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()
         await BodyPacker(self.store.bodies, self.objects).pack(
@@ -185,7 +185,7 @@ class PacksContract(StoreContract):
         await self.objects.delete(await self.packs())
         self.assertFalse(await StorageCheck(self.store.checks, self.objects, clock=Clock()).repair(found[0]))
 
-    async def test_truncating_an_object_that_bundles_several_bodies_loses_only_the_last_bodies(self) -> None:
+    async def test_truncated_object_still_yields_the_bodies_before_the_cut(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (pack,) = await self.packs()
         refs = await self.refs()
@@ -203,7 +203,7 @@ class PacksContract(StoreContract):
 
     # ------------------------------------------------------------ collecting
 
-    async def test_garbage_collection_deletes_a_bundle_of_bodies_once_none_of_them_is_in_use(self) -> None:
+    async def test_garbage_collection_deletes_an_object_once_all_bodies_in_it_are_unused(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         packs = await self.packs()
         await self.delete(1, 2)
@@ -215,7 +215,7 @@ class PacksContract(StoreContract):
             pass
         self.assertEqual(await self.packs(), [])
 
-    async def test_garbage_collection_compacts_an_old_bundle_of_bodies_even_if_only_one_was_deleted(self) -> None:
+    async def test_garbage_collection_rewrites_an_old_object_to_drop_one_deleted_body(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         packs = await self.packs()
         await self.delete(1)
@@ -225,7 +225,7 @@ class PacksContract(StoreContract):
         self.assertNotEqual(await self.packs(), packs)
         await self.check_all_readable()
 
-    async def test_garbage_collection_does_not_compact_a_bundle_of_bodies_if_one_is_damaged(self) -> None:
+    async def test_garbage_collection_does_not_compact_a_damaged_bundle_of_messages(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()
         data = await self.objects.get(old)

@@ -53,7 +53,7 @@ class PushSubscriptionsContract(StoreContract):
             await self.add(id="W3")
         self.assertEqual(len(await self.store.push_subscriptions.list_subscriptions(self.owner)), 2)
 
-    async def test_rate_limit_on_new_push_subscriptions_also_counts_deleted_and_expired_ones(self) -> None:
+    async def test_deleting_push_subscriptions_does_not_reset_their_rate_limit(self) -> None:
         for id in ("W1", "W2", "W3"):
             await self.add(id=id)
             await self.store.push_subscriptions.remove(self.account, id)

@@ -79,7 +79,7 @@ class QuotasContract(StoreContract):
         (done,) = await self.insert(new_message(self.inbox, raw, trace=trace))
         self.assertEqual(done.quota_fill, QuotaFillChange(0, 1000))
 
-    async def test_duplicate_delivery_is_recognized_although_the_quota_is_full(self) -> None:
+    async def test_duplicate_delivery_is_recognized_even_if_the_quota_is_full(self) -> None:
         raw = message("Again")
         await self.set_account_limits(messages=1)
         await self.insert(
@@ -110,7 +110,7 @@ class QuotasContract(StoreContract):
         moved = await self.store.messages.move(self.inbox, uids, self.work, self.actor)
         self.assertEqual(len(moved.source_uids), 2)
 
-    async def test_account_at_its_quota_may_copy_everything_to_its_trash_once(self) -> None:
+    async def test_copying_to_trash_may_exceed_the_quota_once(self) -> None:
         trash = (await self.store.mailboxes.create(self.account, NewMailbox("Trash", "\\Trash"))).id
         uids = await self.fill(3)
         full = await self.store.quotas.read_account_usage(self.account)
@@ -209,7 +209,7 @@ class QuotasContract(StoreContract):
         await accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertEqual(await quotas.read_rooms(asked), {})
 
-    async def test_delivery_succeeds_only_within_the_reported_remaining_quota(self) -> None:
+    async def test_reported_free_quota_predicts_whether_a_delivery_succeeds(self) -> None:
         one = new_message(self.inbox, message("One"))
         size = len(message("One"))
         for left, taken in ((size, True), (size - 1, False)):

@@ -81,7 +81,7 @@ class RecoveriesContract(StoreContract):
         emails = [(await self.fetch_row(uid, FetchWant.EMAIL)).email for uid in await self.read_uids()]
         self.assertEqual(emails, [emails_of[uids[place]] for place in (1, 4, 0, 2, 3)])
 
-    async def test_restoring_a_message_sends_a_notification_and_shows_up_as_a_mailbox_change(self) -> None:
+    async def test_restoring_a_message_sends_a_mailbox_change_notification(self) -> None:
         (uid,) = await self.fill(1)
         known = (await self.read_row()).highest_modseq
         await self.expunge(uid)
@@ -99,7 +99,7 @@ class RecoveriesContract(StoreContract):
         self.assertEqual((list(changes.vanished), list(changes.columns.uids)), ([uid], [uid + 1]))
         self.assertGreater(changes.mailbox.highest_modseq, gone)
 
-    async def test_moved_message_is_restorable_only_if_it_went_to_another_account(self) -> None:
+    async def test_move_to_another_account_leaves_the_source_message_restorable(self) -> None:
         first, second = await self.fill(2)
         await self.store.messages.move(self.inbox, [first], self.work, self.actor)
         self.assertEqual(await self.count(), {})

@@ -95,7 +95,7 @@ class ScriptsContract(StoreContract):
         await self.store.scripts.delete(self.account, "a")
         self.assertEqual(await self.store.scripts.list_script_rows(self.account), [])
 
-    async def test_sieve_script_operations_fail_if_the_name_is_unknown_or_the_new_name_is_taken(self) -> None:
+    async def test_unknown_or_conflicting_sieve_script_names_are_refused(self) -> None:
         scripts = self.store.scripts
         for attempt in (
             lambda: scripts.read_script(self.account, "x"),

@@ -90,7 +90,7 @@ class SearchContract(StoreContract):
         self.assertEqual(await self.find_uids(uids((1, 2)), uids((8, 9)), two), [])
         self.assertEqual(await self.find_uids(uids((1, 2)), keys.AndOperator(0), keys.NotOperator(), two), [])
 
-    async def test_search_by_size_excludes_the_exact_size_and_counts_headers_added_at_delivery(self) -> None:
+    async def test_search_by_size_counts_the_headers_that_were_added_at_delivery(self) -> None:
         new = new_message(self.inbox, message(), trace=b"X: y\r\n")
         await self.insert(new)
         size = new.body.size + 6
@@ -277,18 +277,18 @@ class SearchContract(StoreContract):
         await self.insert_complete_and_truncated()
         self.assertEqual(await self.find_uids(text(keys.SearchField.BODY, "early")), [1, 2])
 
-    async def test_database_search_reports_a_message_as_undecided_if_its_truncated_text_has_no_match(self) -> None:
+    async def test_database_search_does_not_rule_out_a_message_whose_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"))
         self.assertEqual((list(result.uids), list(result.undecided)), ([], [2]))
         self.assertEqual(result.undecided.typecode, "I")
 
-    async def test_negated_text_search_reports_a_message_as_undecided_if_its_stored_text_is_truncated(self) -> None:
+    async def test_negated_search_gives_no_verdict_on_a_message_with_truncated_text(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"), keys.NotOperator())
         self.assertEqual((list(result.uids), list(result.undecided)), ([1], [2]))
 
-    async def test_search_needs_no_full_text_of_a_message_if_the_other_search_keys_decide_the_match(self) -> None:
+    async def test_search_needs_no_full_text_if_other_criteria_decide_the_match(self) -> None:
         await self.insert_complete_and_truncated()
         late = text(keys.SearchField.BODY, "late")
         self.assertEqual(await self.find_uids(late, uids((1, 1)), keys.AndOperator(2)), [])
@@ -303,6 +303,6 @@ class SearchContract(StoreContract):
         )
         self.assertEqual((list(result.uids), list(result.undecided)), ([], [2]))
 
-    async def test_search_by_flag_also_finds_messages_whose_stored_text_is_truncated(self) -> None:
+    async def test_search_by_flag_finds_a_message_whose_indexed_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         self.assertEqual(await self.find_uids(keys.FlagCriterion(SEEN, False)), [1, 2])

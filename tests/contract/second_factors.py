@@ -29,7 +29,7 @@ class SecondFactorsContract(StoreContract):
         rows = await self.store.sessions.list_sessions(self.account)
         self.assertEqual([(row.id, row.proof) for row in rows], [("own", SessionProof.SECOND_FACTOR)])
 
-    async def test_enrolling_a_second_factor_as_the_first_one_fails_if_the_account_already_has_one(self) -> None:
+    async def test_initial_two_factor_setup_fails_if_the_account_is_already_enrolled(self) -> None:
         factors = self.store.second_factors
         self.assertFalse(await factors.add_factors(self.account, [APP], are_first=False))
         await factors.add_factors(self.account, [PASSKEY], are_first=True)
@@ -37,7 +37,7 @@ class SecondFactorsContract(StoreContract):
         [row] = await factors.list_factors(self.account)
         self.assertEqual((row.kind, row.name, row.data, row.last_used), (PASSKEY.kind, PASSKEY.name, "public", None))
 
-    async def test_recovery_codes_work_only_once_and_are_removed_with_the_last_second_factor(self) -> None:
+    async def test_removing_the_last_second_factor_also_removes_the_recovery_codes(self) -> None:
         factors = self.store.second_factors
         await factors.add_factors(self.account, [APP, PASSKEY, CODES[0]], are_first=True)
         await factors.replace_recovery_codes(self.account, [CODES[1], NewFactor(id="c", kind=FactorKind.RECOVERY)])

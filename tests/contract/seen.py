@@ -108,7 +108,7 @@ class SeenContract(StoreContract):
         self.assertEqual((row.unseen, row.deleted, row.keywords), (2, 1, ("Word",)))
         self.assertGreater(row.deleted_size, 0)
 
-    async def test_imap_store_in_a_shared_mailbox_changes_only_the_seen_flag_per_user(self) -> None:
+    async def test_only_the_seen_flag_is_stored_per_user_in_a_shared_mailbox(self) -> None:
         await self.fill(1, self.work, flags=SEEN | ANSWERED)
         await self.store_as_reader([1])
         stored = await self.store_as_reader([1], FLAGGED, FlagChangeMode.REPLACE)
@@ -158,7 +158,7 @@ class SeenContract(StoreContract):
 
     # ------------------------------------------------------------ modseqs
 
-    async def test_setting_a_per_user_seen_flag_raises_the_modseq_of_the_message_only_for_that_user(self) -> None:
+    async def test_per_user_seen_flag_does_not_raise_the_modseq_for_other_users(self) -> None:
         await self.fill(3, self.work)
         before = await self.modseqs(None)
         highest = (await self.read_row("Work")).highest_modseq
@@ -172,14 +172,14 @@ class SeenContract(StoreContract):
         self.assertEqual(await self.read_changed_flags(highest, None), {})
         self.assertEqual((await self.read_row("Work")).highest_modseq, highest + 1)
 
-    async def test_clearing_a_per_user_seen_flag_shows_up_as_a_mailbox_change(self) -> None:
+    async def test_clearing_a_per_user_seen_flag_is_reported_as_a_flag_change(self) -> None:
         await self.fill(2, self.work)
         seen = await self.store_as_reader([1, 2])
         await self.store_as_reader([1], SEEN, FlagChangeMode.REMOVE)
         self.assertEqual(await self.read_changed_flags(seen.modseq, self.bob), {1: 0})
         self.assertEqual(await self.list_seen_uids(self.bob), [2])
 
-    async def test_mailbox_changes_list_a_message_once_if_both_its_per_user_and_shared_flags_changed(self) -> None:
+    async def test_mailbox_sync_merges_per_user_and_shared_flag_changes_of_a_message(self) -> None:
         await self.fill(4, self.work)
         since = (await self.read_row("Work")).highest_modseq
         await self.store_as_reader([1, 2])
@@ -206,7 +206,7 @@ class SeenContract(StoreContract):
         self.assertEqual((list(stored.refused_uids), list(stored.columns.uids)), ([2], [1, 3]))
         self.assertEqual(await self.read_flags(2, "Work"), (0, set()))
 
-    async def test_store_with_unchangedsince_zero_in_a_shared_mailbox_sets_only_missing_keywords(self) -> None:
+    async def test_store_with_unchangedsince_zero_fails_if_the_keyword_is_already_set(self) -> None:
         await self.fill(2, self.work)
         await self.store_as_reader([1], 0, keywords=("Word",))
         stored = await self.store_as_reader([1, 2], 0, keywords=("word",), unchanged_since=0)
@@ -336,7 +336,7 @@ class SeenContract(StoreContract):
             self.assertEqual(await self.list_seen_uids(self.bob, "Done"), [*had[0], target[1]])
             self.assertEqual(await self.list_seen_uids(None, "Done"), [*had[1], target[0]])
 
-    async def test_copy_between_shared_mailboxes_drops_the_owners_seen_flag(self) -> None:
+    async def test_copy_between_shared_mailboxes_drops_the_seen_flag_of_the_owner(self) -> None:
         carols = (await self.store.mailboxes.find(self.carol, "INBOX")).id
         uids = await self.fill(2, self.work, flags=SEEN)
         await self.store_as_reader(uids[1:])
@@ -347,7 +347,7 @@ class SeenContract(StoreContract):
         opened = await self.store.mailboxes.open(self.carol, "INBOX", claim_recent=False, reader=self.bob)
         self.assertEqual((list(opened.columns.flags), opened.mailbox.unseen), ([0, SEEN], 1))
 
-    async def test_copy_and_move_within_a_shared_mailbox_keep_per_user_seen_flags(self) -> None:
+    async def test_per_user_seen_flags_survive_copy_and_move_within_a_shared_mailbox(self) -> None:
         uids = await self.fill(2, self.work)
         await self.store_as_reader(uids[:1])
         sight = SeenTransfer(self.bob, in_source=True, in_target=True)

@@ -34,7 +34,7 @@ class SharingContract(StoreContract):
         """Return Bob's rights in a mailbox of the account."""
         return "".join(sorted((await self.store.grants.find_shared_mailbox(self.bob, "alice", name)).rights))
 
-    async def test_lookup_of_a_shared_mailbox_without_rights_returns_empty_rights(self) -> None:
+    async def test_mailbox_lookup_returns_no_rights_for_a_user_without_an_acl_entry(self) -> None:
         seen = await self.store.grants.find_shared_mailbox(self.bob, "alice", "Work")
         self.assertEqual((seen.mailbox, seen.owner, seen.owner_address), (self.work, self.account, "alice@example.org"))
         self.assertEqual(seen.rights, frozenset())
@@ -116,7 +116,7 @@ class SharingContract(StoreContract):
             await self.store.grants.find_shared_mailbox(stranger, "alice", "Work")
         self.assertEqual(await self.store.grants.list_shared_mailboxes(stranger), [])
 
-    async def test_list_of_shared_mailboxes_combines_the_rights_of_the_user_and_of_anyone(self) -> None:
+    async def test_shared_mailbox_is_listed_with_user_rights_and_public_rights_combined(self) -> None:
         self.assertEqual(await self.store.grants.list_shared_mailboxes(self.bob), [])
         await self.give(BOB, "l")
         await self.give(ANYONE, "r")
@@ -200,7 +200,7 @@ class SharingContract(StoreContract):
             rights[name] = (await self.store.grants.find_shared_mailbox(self.account, None, name)).rights
         self.assertEqual(rights, {"Sales": frozenset(), "Sales/2026": ALL_RIGHTS, "Sales/2026/May": ALL_RIGHTS})
 
-    async def test_list_of_shared_mailboxes_is_updated_when_a_group_or_the_owners_status_changes(self) -> None:
+    async def test_list_of_shared_mailboxes_reflects_group_membership_and_owner_status(self) -> None:
         async def visible() -> int:
             return len(await self.store.grants.list_shared_mailboxes(self.bob, counted=False))
 
@@ -233,7 +233,7 @@ class SharingContract(StoreContract):
         self.assertEqual([one.identifier for one in directory.principals], [SALES, "alice@example.org", BOB])
         self.assertIn(found[SALES], directory.principals)
 
-    async def test_jmap_principal_changes_lists_created_and_deleted_accounts_and_groups(self) -> None:
+    async def test_change_log_of_jmap_principals_records_accounts_and_groups(self) -> None:
         log = (await self.store.grants.read_directory(self.account)).log_account
 
         async def changes(since: int) -> tuple[int, list[str], list[str]]:

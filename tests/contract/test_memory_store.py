@@ -227,7 +227,7 @@ class PlainReaderTests(MemoryStoreSetup, unittest.TestCase):
         self.ref = done.body
 
     # Covers D9 of docs/develop/promises.md.
-    async def test_body_reads_the_same_before_and_after_upload(self) -> None:
+    async def test_message_body_is_identical_before_and_after_its_upload(self) -> None:
         self.assertEqual(await self.read(self.ref), self.raw)
         await self.objects.put(self.ref.object_key, self.raw)
         await self.store.bodies.record_uploads([self.ref.id])

@@ -99,7 +99,7 @@ class TextIndexContract(StoreContract):
         self.assertEqual(await self.claim(), (self.inbox, 0))
         await self.request_index(MailboxId(987_654))
 
-    async def test_mailbox_is_handed_to_only_one_search_indexer_once_it_has_enough_new_mail(self) -> None:
+    async def test_only_one_search_indexer_can_claim_a_mailbox_with_new_mail(self) -> None:
         await self.fill(3)
         await self.fill(2, self.work)
         self.assertIsNone(await self.claim())
@@ -120,7 +120,7 @@ class TextIndexContract(StoreContract):
         await self.store.messages.expunge(self.inbox, None, self.actor)
         self.assertEqual([await self.claim(3), await self.claim(2)], [None, (self.inbox, 0)])
 
-    async def test_search_index_accepts_new_messages_only_after_the_last_indexed_uid(self) -> None:
+    async def test_search_index_accepts_only_batches_that_continue_from_its_last_uid(self) -> None:
         await self.fill(5)
         await self.add(0, [1, 2], "", "")
         self.assertEqual(await self.uids_indexed(), [])

@@ -52,14 +52,14 @@ class ThreadLinksContract(StoreContract):
         await self.link()
         self.assertEqual(len(set(await self.read_threads())), 1)
 
-    async def test_threading_uses_message_ids_without_a_domain_except_placeholders_such_as_null(self) -> None:
+    async def test_threading_accepts_message_ids_that_have_no_domain(self) -> None:
         for field in (b"Message-ID: <t-41>", b"References: <t-41>", b"In-Reply-To: <null>", b"References: <null>"):
             await self.store.messages.insert([make_parsed_message(self.inbox, field + b"\r\n\r\nText")])
         await self.link()
         threads = await self.read_threads()
         self.assertEqual([threads.count(thread) for thread in threads], [2, 2, 1, 1])
 
-    async def test_threading_job_does_not_change_messages_whose_references_are_complete(self) -> None:
+    async def test_threading_job_leaves_correctly_threaded_messages_unchanged(self) -> None:
         await self.add_message("a")
         await self.link()
         await self.add_message("c", "References: <a@example.net> <b@example.net>\r\n")
@@ -82,7 +82,7 @@ class ThreadLinksContract(StoreContract):
         self.assertEqual([tuple(move) for move in departed[self.inbox].former_threads], [(1, former)])
         self.assertEqual((await self.read_row()).highest_modseq, since + RETHREADING_STEP)
 
-    async def test_threading_job_saves_nothing_if_another_process_already_threaded_the_messages(self) -> None:
+    async def test_threading_job_discards_its_result_if_another_process_was_faster(self) -> None:
         for own in ("a", "b"):
             await self.add_message(own)
             page = await self.store.thread_links.list_unlinked(self.account, limit=9)

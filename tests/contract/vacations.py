@@ -32,7 +32,7 @@ class VacationsContract(StoreContract):
         with self.assertRaises(NoSuchAccount):
             await self.store.vacations.set_vacation(AccountId(10**9), VacationRow(text="x"))
 
-    async def test_each_vacation_change_gives_a_new_jmap_state(self) -> None:
+    async def test_changing_the_vacation_response_advances_its_jmap_state(self) -> None:
         states = []
         for text in ("a", "b"):
             await self.store.vacations.set_vacation(self.account, VacationRow(text=text))

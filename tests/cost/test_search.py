@@ -66,7 +66,7 @@ class SubjectTests(unittest.SynchronousTestCase):
         ):
             self.assertIn(f"sora.{name}", names)
 
-    def test_performance_fuzzer_calls_each_regex_as_the_server_does(self) -> None:
+    def test_performance_fuzzer_finds_which_method_of_each_regex_the_server_calls(self) -> None:
         names = {expression.name for expression in find_expressions(("protocols.imap", "mime"))}
         self.assertIn("sora.mime.parameters._PARAMETER.finditer", names)
         self.assertIn("sora.protocols.imap.framer._SIMPLE_COMMAND.fullmatch", names)

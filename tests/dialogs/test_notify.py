@@ -49,7 +49,7 @@ class NotifyTests(unittest.TestCase):
         """Return the number of listeners of the feed."""
         return sum(map(len, self.world.store.state.listeners.values()))
 
-    async def test_imap_notify_reports_missed_changes_after_database_notifications_resume(self) -> None:
+    async def test_imap_notify_catches_up_after_database_notifications_were_lost(self) -> None:
         client = await self.client()
         await client.send(SET)
         await self.until(client, b"b OK")

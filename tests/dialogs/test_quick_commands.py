@@ -74,7 +74,7 @@ class QuickCommandTests(unittest.SynchronousTestCase):
             self.patch(COMMANDS, "quick_rows", with_it)
             self.assertEqual(answers, {self.answer_on_fast_path(command)}, command)
 
-    def test_imap_fast_path_selects_a_mailbox_when_none_is_selected(self) -> None:
+    def test_imap_fast_path_answers_select_like_the_normal_path(self) -> None:
         self.send_command(b"SELECT INBOX")
         answer = self.send_command(b"SELECT INBOX")
         self.send_command(b"UNSELECT")
@@ -83,7 +83,7 @@ class QuickCommandTests(unittest.SynchronousTestCase):
         self.assertEqual(self.answer_on_fast_path(b"SELECT INBOX"), rest)
         self.assertIn(b"c OK", self.send_command(b"STORE 1 +FLAGS (\\Seen)"))
 
-    def test_imap_fast_path_is_not_used_for_commands_that_have_to_wait_or_will_fail(self) -> None:
+    def test_imap_fast_path_declines_commands_that_could_block_or_fail(self) -> None:
         self.assertIsNone(self.answer_on_fast_path(b"CHECK"))
         self.send_command(b"SELECT INBOX")
         for command in OTHER_COMMANDS:

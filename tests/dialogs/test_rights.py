@@ -133,7 +133,7 @@ class RightsTests(unittest.TestCase):
                     self.assertRegex(answer, r"t NO \[(NONEXISTENT|TRYCREATE)\]", where)
 
     # Covers P7 of docs/develop/promises.md.
-    async def test_mailbox_without_rights_gets_the_same_responses_as_a_missing_one(self) -> None:
+    async def test_forbidden_mailbox_is_indistinguishable_from_a_missing_mailbox(self) -> None:
         answers = []
         for name in (BOX, NONE):
             _, client = await self.start_server(frozenset())
@@ -149,7 +149,7 @@ class RightsTests(unittest.TestCase):
         await self.work_under_every_right(own_seen=False)
 
     # Covers Z1 of docs/develop/promises.md.
-    async def test_imap_commands_need_the_same_acl_rights_if_seen_flags_are_per_user(self) -> None:
+    async def test_acl_rights_are_also_enforced_with_per_user_seen_flags(self) -> None:
         await self.work_under_every_right(own_seen=True)
 
     async def work_under_every_right(self, *, own_seen: bool) -> None:
@@ -170,7 +170,7 @@ class RightsTests(unittest.TestCase):
                 self.assertEqual(answer.startswith("t OK"), admitted, where)
 
     # Covers Z1 of docs/develop/promises.md.
-    async def test_imap_list_status_and_myrights_responses_depend_on_the_acl_rights(self) -> None:
+    async def test_acl_rights_determine_what_imap_reveals_about_a_shared_mailbox(self) -> None:
         for rights in self.sets:
             _, client = await self.start_server(rights)
             listed = await self.send_command(client, 'LIST "" "Other Users/*" RETURN (STATUS (MESSAGES))')
@@ -181,7 +181,7 @@ class RightsTests(unittest.TestCase):
             self.assertEqual(mine[-1].startswith("t OK"), bool(rights & set("lrikxa")), mine)
 
     # Covers Z1 of docs/develop/promises.md.
-    async def test_shared_mailbox_create_and_rename_need_their_acl_rights(self) -> None:
+    async def test_creating_or_renaming_a_shared_mailbox_requires_acl_rights(self) -> None:
         for rights in self.sets:
             _, client = await self.start_server(rights)
             created = (await self.send_command(client, 'CREATE "Other Users/demo/Work/new"'))[-1]

@@ -67,12 +67,12 @@ class RunnerTests(unittest.TestCase):
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: ok\n", b"ok\r\nmore\r\n")
 
-    async def test_unordered_line_in_a_scripted_imap_test_matches_only_one_response(self) -> None:
+    async def test_each_unordered_expectation_in_an_imap_test_script_needs_its_own_response(self) -> None:
         await self.run_over("S? * a\nS? * b\n", b"* b\r\n* a\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S? * a\nS? * a\n", b"* a\r\n* b\r\n")
 
-    async def test_wildcard_line_in_a_scripted_imap_test_skips_only_untagged_responses(self) -> None:
+    async def test_wildcard_in_an_imap_test_script_skips_only_untagged_responses(self) -> None:
         await self.run_over("S* a OK\n", b"* 1\r\n* 2\r\na OK\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S* a OK\n", b"b OK\r\na OK\r\n")
@@ -89,7 +89,7 @@ class RunnerTests(unittest.TestCase):
         self.assertEqual(Bindings().sent(Step("C", "", ":", "$Forwarded $unknown", 1)), b"$Forwarded $unknown\r\n")
         self.assertFalse(Bindings().matches("$Forwarded", b"anything"))
 
-    def test_number_wildcard_in_a_scripted_imap_test_matches_only_digits(self) -> None:
+    def test_number_wildcard_of_the_imap_test_runner_matches_only_digits(self) -> None:
         self.assertTrue(Bindings().matches("[$#] $*", b"[12] any thing"))
         self.assertFalse(Bindings().matches("[$#]", b"[1x]"))
 

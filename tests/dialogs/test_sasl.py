@@ -83,7 +83,7 @@ class PasswordCases(SaslCases):
         self.assert_accepted(self.connect().start("PLAIN", plain(act_as=USER)))
 
     # Covers A1 of docs/develop/promises.md.
-    def test_unknown_name_wrong_password_and_suspended_account_get_the_same_refusal(self) -> None:
+    def test_refusal_of_a_login_does_not_reveal_the_reason(self) -> None:
         row = self.successResultOf(self.servers.store.accounts.read_account(OTHER))
         self.successResultOf(self.servers.store.accounts.set_status(row.id, AccountStatus.SUSPENDED))
         said = {
@@ -284,7 +284,7 @@ class ProofCases(SaslCases):
         self.final = make_client_final(self.first, challenge, header, password.encode())
         return self.client.answer(b64encode(self.final))
 
-    def test_scram_succeeds_after_a_plain_login_and_sends_the_server_signature(self) -> None:
+    def test_successful_scram_login_returns_the_server_signature(self) -> None:
         for name, initial in ((USER, True), (ALIAS.title(), False), (unicodedata.normalize("NFD", USER), True)):
             self.prove(self.begin(name, initial=initial))
             self.assertRegex(self.client.asked(), rb"\Av=[A-Za-z0-9+/]{43}=\Z")

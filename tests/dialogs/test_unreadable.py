@@ -46,7 +46,7 @@ class UnreadableTests(unittest.TestCase):
         self.assertTrue(lines[-1].startswith(b"c NO [UNAVAILABLE] "), lines)
         self.assertEqual((await self.send_and_read(client, b"d SEARCH UNSEEN\r\n"))[0], b"* SEARCH 1")
 
-    async def test_imap_fetch_sets_the_seen_flag_only_on_messages_whose_body_it_could_send(self) -> None:
+    async def test_imap_fetch_does_not_mark_an_unreadable_message_as_seen(self) -> None:
         client = await self.begin()
         lines = await self.send_and_read(client, b"c UID FETCH 1:2 (FLAGS BODY[TEXT])\r\n")
         self.assertEqual(lines[0], b"* 2 FETCH (UID 2 FLAGS (\\Seen) BODY[TEXT] {19}")

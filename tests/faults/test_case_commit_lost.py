@@ -24,7 +24,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_delivery_retried_after_the_database_connection_broke_at_commit_is_stored_once(self) -> None:
+    async def test_retrying_a_delivery_after_an_interrupted_commit_stores_it_once(self) -> None:
         for direction, there in ((Direction.TO_CLIENT, 1), (Direction.TO_SERVER, 0)):
             await self.start_with_three_messages() if not hasattr(self, "answers") else None
             before = len(await self.read_uids())
@@ -59,7 +59,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1, 2, 3, 4])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_large_append_keeps_its_body_after_a_lost_commit_reply(self) -> None:
+    async def test_large_append_succeeds_even_if_the_reply_to_its_commit_is_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
         self.add_fault(INSERT)

@@ -50,7 +50,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
             await idling
 
     # Covers D7 of docs/develop/promises.md.
-    async def test_large_delivery_gets_451_and_leaves_an_orphaned_object_if_the_database_insert_fails(self) -> None:
+    async def test_large_delivery_gets_451_if_the_database_insert_fails(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
         self.add_fault(rb"add_messages?\(", direction=Direction.TO_SERVER)
@@ -66,7 +66,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.assertEqual([finding.where async for finding in check.list_findings()], [left[0][0]])
 
     # Covers D7 of docs/develop/promises.md.
-    async def test_large_delivery_keeps_its_body_after_a_lost_database_reply(self) -> None:
+    async def test_large_message_stays_readable_if_the_database_reply_to_its_delivery_is_lost(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
         self.add_fault(rb"add_messages?\(")
@@ -129,7 +129,7 @@ class FailoverTests(DatabaseFaultCase):
         self.assertEqual(findings, [])
 
     # Covers P3 of docs/develop/promises.md.
-    async def test_uids_that_never_reached_the_standby_are_not_reused_after_a_database_failover(self) -> None:
+    async def test_database_failover_does_not_reuse_the_uids_of_lost_messages(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("known to both")), 250)
         session = await self.open_imap()

@@ -73,7 +73,7 @@ class StandbyAwayTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(letter), 250)
         self.assertEqual(await self.read_uids(), [1, 2, 3])
 
-    async def test_duplicate_that_sieve_discards_still_gets_451_while_the_database_standby_is_down(self) -> None:
+    async def test_discarded_duplicate_gets_451_while_the_database_standby_is_down(self) -> None:
         script = self.state / "before.sieve"
         script.write_text('require "duplicate"; if duplicate :header "subject" { discard; stop; }')
         await self.start_server(f'[sieve]\nbefore = ["{script}"]\n')
@@ -92,7 +92,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.run_with_cancelled_wait(self.deliver(message("as text"))), 451)
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_imap_write_without_a_standby_takes_effect_but_answers_unavailable(self) -> None:
+    async def test_imap_write_fails_as_unavailable_while_the_database_standby_is_down(self) -> None:
         await self.start_server("[storage]\nflags_wait_for_disk = true\n")
         for number in range(2):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
@@ -117,7 +117,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.require_no_standby()
         await self.check_session(session, [3, 4])
 
-    async def test_imap_subscribe_waits_for_the_database_standby_even_if_it_changes_nothing(self) -> None:
+    async def test_repeated_imap_subscribe_still_waits_for_the_database_standby(self) -> None:
         # A server learns this from a commit that waits longer than those here.
         self.patch(DatabaseClient, "needs_standby", True)
         await self.start_server()

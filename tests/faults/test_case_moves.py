@@ -73,7 +73,7 @@ class KilledMoveTests(MovingTests):
         return code
 
     # Covers U7 of docs/develop/promises.md.
-    async def test_killed_account_migration_to_or_from_dovecot_resumes_and_loses_nothing(self) -> None:
+    async def test_dovecot_migration_loses_no_mail_if_it_is_killed_and_resumed(self) -> None:
         chance = random.Random(7)
         sender, reader = await self.start_workers()
         killed = 0

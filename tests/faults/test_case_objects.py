@@ -54,7 +54,7 @@ class TemporaryFaultTests(ObjectsTests):
         await self.deliver_with_faults(packs=False)
 
     # Covers D8 of docs/develop/promises.md.
-    async def test_bodies_bundled_into_one_object_survive_random_temporary_s3_faults(self) -> None:
+    async def test_bundled_message_bodies_survive_temporary_s3_faults(self) -> None:
         await self.deliver_with_faults(packs=True)
 
     async def deliver_with_faults(self, *, packs: bool) -> None:
@@ -151,7 +151,7 @@ class S3OutageTests(ObjectsTests):
         self.assertEqual((answer.status, b"[UNAVAILABLE]" in answer.text), ("NO", True), answer)
 
     # Covers U8 of docs/develop/promises.md.
-    async def test_s3_outage_does_not_affect_imap_search_if_message_texts_are_stored_in_the_database(self) -> None:
+    async def test_imap_search_works_during_an_s3_outage_if_the_texts_are_in_the_database(self) -> None:
         await self.start_server(self.start_s3(), NO_CACHE, f"{SMALL}text_packs = false\n")
         for number in range(3):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)

@@ -106,14 +106,14 @@ class QueuedNoticeTests(unittest.TestCase):
         self.assertEqual(self.list_queued(), [])
         await self.wait_for_notice(self.boxes[0])
 
-    async def test_change_notification_queued_by_a_dead_process_is_sent_by_another_node(self) -> None:
+    async def test_another_node_sends_the_queued_notifications_of_a_dead_process(self) -> None:
         await self.open_node(ChangePage())
         for box in self.boxes[:2]:
             self.sql(QUEUING + REMOVE, box)
             await self.wait_for_notice(box)
         self.assertEqual(self.list_queued(), [])
 
-    async def test_notifications_of_password_changes_and_from_older_releases_are_sent_at_commit(self) -> None:
+    async def test_notification_of_a_password_change_is_sent_at_commit_without_queueing(self) -> None:
         self.sql(REMOVE, self.boxes[0])
         self.sql(QUEUING + CHANGE_PASSWORD, self.account)
         self.assertEqual(self.list_queued(), [])

@@ -99,7 +99,7 @@ class NoDescriptorsTests(unittest.TestCase):
         skip = SKIP_LONG
 
     # Covers D12 of docs/develop/promises.md.
-    async def test_server_out_of_file_descriptors_keeps_its_sessions_and_later_accepts_new_ones(self) -> None:
+    async def test_server_keeps_its_sessions_when_it_runs_out_of_file_descriptors(self) -> None:
         run = KillRun(reactor, seed=13, layout=Layout.OWN, workers=0, open_files_max=80)
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()

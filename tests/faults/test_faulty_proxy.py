@@ -157,7 +157,7 @@ class OctetFramingTests(unittest.TestCase):
         self.assertNotEqual(draw_faults(1), draw_faults(2))
         self.assertEqual({action for action, _, _ in draw_faults(1)}, set(DAMAGING_ACTIONS))
 
-    async def test_fault_injection_proxy_with_random_faults_either_disconnects_or_forwards_everything(self) -> None:
+    async def test_random_faults_of_the_test_proxy_never_drop_data_without_a_disconnect(self) -> None:
         actions = (FaultAction.RESET, FaultAction.TRUNCATE, FaultAction.DELAY)
         proxy, first = await self.start_proxy(random_faults=RandomProxyFaults(7, 1.0, actions, octets=2000))
         first.transport.loseConnection()
@@ -218,7 +218,7 @@ class PostgresFramingTests(DatabaseTests):
     async def test_fault_injection_proxy_forwards_sql_and_refuses_tls(self) -> None:
         self.assertEqual(await self.execute("SELECT 1", "SELECT 2", sslmode="prefer"), [(2,)])
 
-    async def test_sql_insert_is_committed_although_the_fault_injection_proxy_drops_its_reply(self) -> None:
+    async def test_fault_injection_proxy_can_drop_the_reply_to_a_committed_insert(self) -> None:
         fault = self.proxy.add_fault(ProxyFault(FaultAction.RESET, Direction.TO_CLIENT, rb"INSERT INTO cuts"))
         answer = await self.execute("INSERT INTO cuts VALUES (1)")
         self.assertIsInstance(answer, psycopg2.OperationalError)

@@ -115,7 +115,7 @@ class KillTests(unittest.TestCase):
 class PlanTests(unittest.SynchronousTestCase):
     """The seed determines the plans."""
 
-    def test_crash_test_plans_are_reproducible_and_cover_every_process_and_kill_point(self) -> None:
+    def test_crash_testing_covers_every_process_and_kill_point_reproducibly(self) -> None:
         def draw_plans(seed: int) -> list[KillPlan]:
             return [draw_plan(seed, number, workers=2, layout=Layout.OWN) for number in range(600)]
 

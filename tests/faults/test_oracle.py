@@ -83,7 +83,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         self.actual["INBOX"][2] = (2, 5, NONE)
         self.assertEqual(self.find_kinds(), ["numbers"])
 
-    def test_mail_loss_checker_reports_a_changed_uidvalidity_and_too_small_a_uidnext(self) -> None:
+    def test_mail_loss_checker_reports_a_wrong_uidvalidity_or_uidnext(self) -> None:
         self.assertEqual(self.find_kinds(), [])
         self.assertEqual(self.find_kinds(UIDVALIDITY=8), ["numbers"] * 3)
         self.assertEqual(self.find_kinds(UIDNEXT=1).count("numbers"), 2)
@@ -100,7 +100,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         problems = find_problems(self.expected, actual, self.writer, now=NOW)
         return sum(problem.kind == "octets" for problem in problems)
 
-    def test_mail_loss_checker_tolerates_a_lost_flag_only_if_it_was_set_just_before_a_crash(self) -> None:
+    def test_mail_loss_checker_tolerates_the_loss_of_flags_set_just_before_a_crash(self) -> None:
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
         self.assertEqual(self.find_kinds(), ["flags"])
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
@@ -127,7 +127,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         self.actual["Trash"] = [(1, 1, SEEN)]
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_mail_loss_checker_requires_an_interrupted_copy_to_be_all_or_nothing(self) -> None:
+    def test_mail_loss_checker_reports_a_partially_applied_copy(self) -> None:
         for made, wrong in ((0, False), (1, True), (2, False), (3, True)):
             self.setUp()
             self.set_pending("copy", uids=(3, 4), target="Trash")

@@ -73,7 +73,7 @@ trap - EXIT
 class SenderRewritingTests(BareHostTestCase):
     skip = SKIP_LONG or None
 
-    def test_forwarded_mail_leaves_with_a_rewritten_sender_and_its_bounce_returns(self) -> None:
+    def test_bounce_of_forwarded_mail_reaches_the_original_sender_through_srs(self) -> None:
         require_programs(("postsrsd",))
         variables = (f"BIN={BIN}", f"PYTHON={sys.executable}", f"EXCHANGE={EXCHANGE}")
         output = run("env", *variables, *make_isolated_command(self.folder, "sh", "-c", SCRIPT), timeout=LIMIT).stdout

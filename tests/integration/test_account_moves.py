@@ -217,7 +217,7 @@ class AccountMoveTests(MoveTestCase):
         await self.assert_served_by("one")
         self.assertEqual(len(await self.one.outbox.claim(10, 60)), 1)
 
-    async def test_moving_an_account_also_copies_the_changes_made_just_before_it_is_paused(self) -> None:
+    async def test_moving_an_account_also_copies_last_moment_changes(self) -> None:
         uids = await self.fill(3)
 
         async def use_account() -> None:
@@ -231,7 +231,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual(await self.read_flags(1), (SEEN, set()))
         await self.assert_served_by("two")
 
-    async def test_account_that_is_paused_for_a_move_refuses_changes_in_both_databases(self) -> None:
+    async def test_account_is_locked_in_both_databases_at_the_end_of_its_move(self) -> None:
         await self.furnish_account()
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         bobs_inbox = (await self.one.mailboxes.find(bob, "INBOX")).id
@@ -260,7 +260,7 @@ class AccountMoveTests(MoveTestCase):
             await self.move_with_step(SourceMarks, "leave", try_everything, before=True)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_waits_for_its_open_write_transaction_and_refuses_later_writes(self) -> None:
+    async def test_moving_an_account_waits_for_its_open_write_transaction(self) -> None:
         writer, late = [database.server().connect(self.databases["one"]).cursor() for _ in range(2)]
         self.addCleanup(writer.connection.close)
         self.addCleanup(late.connection.close)
@@ -277,7 +277,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual(getattr(caught.exception, "pgcode", None), "SO013")
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_waits_for_mail_that_is_being_sent_so_it_is_not_sent_twice(self) -> None:
+    async def test_moving_an_account_waits_for_outgoing_mail_in_flight(self) -> None:
         await self.furnish_account()
         sending: list[int] = []
 
@@ -289,7 +289,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual((len(sending), await self.two.outbox.list_messages()), (1, []))
         self.assertEqual(self.sql("two", "SELECT outcome FROM submission_recipients"), [("sent",)])
 
-    async def test_moving_an_account_also_copies_mail_that_arrives_after_its_write_pause_expired(self) -> None:
+    async def test_moving_an_account_also_copies_mail_that_arrives_at_the_last_moment(self) -> None:
         async def deliver_late() -> None:
             self.sql("one", "UPDATE move_marks SET until = now()")
             await self.fill(1)
@@ -311,7 +311,7 @@ class AccountMoveTests(MoveTestCase):
         counts = "SELECT (SELECT count(*) FROM bodies), (SELECT count(*) FROM messages)"
         self.assertEqual((self.sql("one", counts), self.sql("two", counts)), ([(1, 1)], [(1, 2)]))
 
-    async def test_old_database_deletes_the_rows_of_a_moved_account_only_after_the_grace_period(self) -> None:
+    async def test_old_database_keeps_a_moved_account_until_the_grace_period_ends(self) -> None:
         await self.furnish_account()
         await self.one.recoveries.set_hold(self.account, "court")
         await self.move("two")
@@ -323,14 +323,14 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual(self.sql("one", "SELECT count(*) FROM bodies"), [(0,)])
         self.assertEqual(self.sql("two", "SELECT reason FROM holds"), [("court",)])
 
-    async def test_new_mailbox_of_a_moved_account_gets_a_higher_uidvalidity(self) -> None:
+    async def test_uidvalidity_keeps_increasing_after_an_account_is_moved(self) -> None:
         await self.store.mailboxes.adopt_uid_numbering(self.work, (await self.read_row()).uid_validity + 10**6, 1)
         before = (await self.read_row("Work")).uid_validity
         await self.move("two")
         self.assertGreater((await self.store.mailboxes.create(self.account, NewMailbox("New"))).uid_validity, before)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_keeps_a_highest_modseq_that_a_failover_has_raised(self) -> None:
+    async def test_highestmodseq_survives_a_failover_during_an_account_move(self) -> None:
         async def fail_over() -> None:
             self.sql("one", "UPDATE database_epoch SET number = number + 1")
             seen.append((await self.read_row()).highest_modseq)
@@ -348,7 +348,7 @@ class AccountMoveTests(MoveTestCase):
         ((key,),) = self.sql("two", "SELECT object_key FROM uploaded_blobs JOIN discarded_objects USING (object_key)")
         self.assertEqual(await (await self.cells.open_cell("two")).objects.get(str(key)), b"large")
 
-    async def test_alias_removed_from_a_moved_account_can_be_reused_in_the_old_database(self) -> None:
+    async def test_alias_can_be_reused_after_it_is_removed_from_a_moved_account(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.move("two")
         await self.two.accounts.remove_alias(self.account, ALIAS)
@@ -387,14 +387,14 @@ class InterruptedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("two", "SELECT count(*) FROM bodies"), [(0,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_cannot_be_undone_once_the_old_database_has_given_it_up(self) -> None:
+    async def test_undo_is_refused_once_a_moving_account_has_left_its_old_database(self) -> None:
         await self.kill_after(SourceMarks, "leave")
         await self.assert_fails(Impossible, (await self.make_mover("two")).undo(), "has left one already")
         await self.collect_everything(self.one)
         await self.move("two")
         await self.assert_served_by("two")
 
-    async def test_command_that_moves_an_account_stops_if_a_second_command_takes_over(self) -> None:
+    async def test_moving_an_account_stops_if_another_admin_command_takes_over(self) -> None:
         async def undo() -> None:
             await (await self.make_mover("two")).undo()
 
@@ -407,7 +407,7 @@ class InterruptedMoveTests(MoveTestCase):
         await self.assert_served_by("two")
         self.assertEqual(await self.read_uids(), [1, 2])
 
-    async def test_moving_an_account_fails_if_a_message_body_is_missing_but_the_account_stays_usable(self) -> None:
+    async def test_account_stays_usable_after_its_move_fails_on_a_missing_message_body(self) -> None:
         await self.fill(1)
         self.sql("one", "DELETE FROM staged_bodies; UPDATE bodies SET stored = true")
         await self.assert_fails(Corrupt, self.move("two"), "sora-admin check")

@@ -51,7 +51,7 @@ class StayingAccountTests(MoveTestCase):
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
 
-    async def test_moving_an_account_with_a_catch_all_does_not_defer_mail_for_other_accounts(self) -> None:
+    async def test_catch_all_of_a_moving_account_does_not_capture_other_accounts_mail(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         for alias in (CATCH_ALL, OLD):
             await self.one.accounts.add_alias(self.account, alias)
@@ -72,7 +72,7 @@ class StayingAccountTests(MoveTestCase):
 
 
 class MovedMemberTests(MoveTestCase):
-    async def test_forwarding_to_a_renamed_account_is_kept_when_it_is_moved_to_another_database(self) -> None:
+    async def test_forwarding_between_two_accounts_survives_a_move_to_another_database(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         for owner, member in ((bob, self.account), (self.account, bob)):
             await self.one.accounts.set_forward(owner, ForwardRow(targets=(ForwardTarget(OLD, member),)))
@@ -98,7 +98,7 @@ class DomainRuleTests(MoveTestCase):
         await self.two.second_factors.set_required("new.example", is_required=True)
         self.assertEqual(await self.cells.router.find_cell("new.example"), "two")
 
-    async def test_second_factor_requirement_of_a_moved_domain_also_applies_in_its_old_database(self) -> None:
+    async def test_moving_a_domain_keeps_two_factor_login_mandatory_in_the_old_database(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two", DOMAIN)
         await place_domain(self.cells, DOMAIN, "one")
@@ -110,7 +110,7 @@ class DomainRuleTests(MoveTestCase):
 class AbandonedMoveTests(MoveTestCase):
     timeout = 300
 
-    async def test_interrupted_account_move_is_undone_or_finished_even_if_its_record_was_lost(self) -> None:
+    async def test_interrupted_account_move_is_resolved_even_if_its_record_is_lost(self) -> None:
         await self.fill(1)
         for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):
             await self.kill_after(owner, step)
@@ -124,7 +124,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("one", "SELECT settled_at IS NOT NULL FROM move_marks"), [(True,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_old_rows_of_a_moved_account_are_kept_and_reported_if_the_new_database_lost_it(self) -> None:
+    async def test_old_database_keeps_a_moved_account_that_the_new_database_has_lost(self) -> None:
         await self.kill_after(AccountMover, "_switch_cells")
         self.sql("directory", "DELETE FROM moves")
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
@@ -133,7 +133,7 @@ class AbandonedMoveTests(MoveTestCase):
         await self.collect_everything(self.one)
         self.assertEqual(self.sql("one", "SELECT state FROM move_marks"), [("left",)])
 
-    async def test_garbage_collection_keeps_old_rows_of_a_moved_account_if_it_was_lost_but_not_purged(self) -> None:
+    async def test_source_database_keeps_a_moved_account_if_the_target_database_lost_it(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.fill(1)
         for address in (ADDRESS, BOB):
@@ -156,7 +156,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await let_a_day_pass(), [])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_deleted_before_its_move_is_not_reported_as_lost_when_the_target_removes_it(self) -> None:
+    async def test_purging_a_deleted_account_after_its_move_does_not_report_it_as_lost(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         await self.one.accounts.set_status(bob, AccountStatus.DELETED)
@@ -172,7 +172,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await self.cells.keep_lost_accounts(), {ADDRESS: "one"})
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_restore_refuses_to_overwrite_one_database_cell_with_the_backup_of_another(self) -> None:
+    async def test_restore_refuses_the_backup_of_a_different_database_shard(self) -> None:
         place = str(self.home / "backups")
         await self.run_command("backup", "--cell", "one", "--to", place)
         await self.cells.close()
@@ -187,7 +187,7 @@ class AbandonedMoveTests(MoveTestCase):
         return str(done.stdout) + str(done.stderr)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_lost_after_a_move_can_be_restored_from_a_backup_of_its_old_database(self) -> None:
+    async def test_moved_account_can_be_restored_from_a_backup_of_its_old_database(self) -> None:
         await self.fill(2)
         await self.move("two")
         self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")

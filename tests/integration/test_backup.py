@@ -222,7 +222,7 @@ class BackupTests(BackupCase):
         await self.run_restore(chosen, name, replace=True)
         self.assertEqual(sorted(server().execute(name, rights)), before)
 
-    async def test_second_restore_reuses_no_uid_modseq_or_id(self) -> None:
+    async def test_restoring_a_backup_twice_never_reuses_uids_or_modseqs(self) -> None:
         repository, name = await self.open_repository(), self.create_database()
         backup = await self.back_up(repository)
         earlier = attrs.evolve(backup, moment=backup.moment - timedelta(days=30))
@@ -237,7 +237,7 @@ class BackupTests(BackupCase):
         for last, first in zip(seen[1::2], seen[2::2], strict=False):
             self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
 
-    async def test_restore_ends_login_sessions_and_warns_that_old_credentials_are_valid_again(self) -> None:
+    async def test_restore_warns_that_old_credentials_are_valid_again(self) -> None:
         server().execute(
             self.settings.name,
             "INSERT INTO sessions SELECT 's', account_id, id, '', '', now(), now() + '1 day' FROM secrets;"
@@ -314,7 +314,7 @@ class BackupTests(BackupCase):
             dump.cursor().execute("LOCK TABLE messages IN ACCESS SHARE MODE")
             await migrate.migrate_database(self.settings, reactor)
 
-    async def test_restore_over_existing_mail_needs_the_replace_option_and_a_stopped_server(self) -> None:
+    async def test_restore_overwrites_existing_mail_only_with_the_replace_option(self) -> None:
         repository = await self.open_repository()
         backup = await self.back_up(repository)
         name = self.create_database()

@@ -69,7 +69,7 @@ class SlowReaderTests(ServiceTests):
         return before
 
     # Covers L10 of docs/develop/promises.md.
-    async def test_server_pauses_output_to_a_slow_client_which_later_gets_all_messages(self) -> None:
+    async def test_server_pauses_output_until_a_slow_client_catches_up(self) -> None:
         await in_thread(self.answers.deliver, message("large", LARGE))
         client = await deferToThread(SlowReader, self.answers)
         self.addCleanup(client.socket.close)

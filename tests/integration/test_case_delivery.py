@@ -50,7 +50,7 @@ class DeliveryTests(DatabaseTests):
         return await (store or self.store).messages.fetch(self.inboxes[name], range(1, 100), FetchWant.BODY_REF)
 
     # Covers D2 of docs/develop/promises.md.
-    async def test_delivery_to_several_recipients_fails_only_for_the_one_whose_inbox_has_no_uids_left(self) -> None:
+    async def test_uid_exhaustion_in_one_inbox_does_not_fail_the_other_recipients(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967296 WHERE id = %s", (self.inboxes[NAMES[1]],))
         answers = await self.deliver(MAIL, *NAMES)
         self.assertEqual([isinstance(one, InsertedMessage) for one in answers], [True, False, True])
@@ -96,7 +96,7 @@ class DeliveryTests(DatabaseTests):
         self.assertTrue(getattr(await self.read(self.store, row.ref), "temporary", False))
 
     # Covers D9 of docs/develop/promises.md.
-    async def test_object_store_outage_defers_only_large_mail(self) -> None:
+    async def test_only_large_messages_are_deferred_during_an_object_store_outage(self) -> None:
         self.objects.is_unavailable = True
         (small,) = await self.deliver(MAIL, NAMES[0])
         (large,) = await self.deliver(MAIL + b"x" * 20_000, NAMES[0])

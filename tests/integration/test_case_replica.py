@@ -161,7 +161,7 @@ class GrantsTests(DatabaseTests):
         self.assertEqual(list(listed.uids), [1])
         return self.both.pool.counters.round_trips - before
 
-    async def test_reads_fall_back_to_the_primary_and_log_once_if_the_replica_denies_access(self) -> None:
+    async def test_reads_fall_back_to_the_primary_if_the_replica_denies_access(self) -> None:
         for _ in range(3):
             self.assertEqual(await self.read(), 2)
         (said,) = self.said
@@ -175,7 +175,7 @@ class GrantsTests(DatabaseTests):
         self.assertEqual(await self.read(), 0)
         self.assertEqual(self.said[1:], ["the read endpoint answers again"])
 
-    async def test_check_of_the_read_replica_reports_missing_privileges_or_an_unreachable_server(self) -> None:
+    async def test_replica_check_reports_missing_select_privileges(self) -> None:
         reading = server().settings(self.settings.name, user="reader", writable=False)
         lacking = await examine_read_endpoint(reading, reactor, replica.READ_TABLES)
         self.assertEqual(lacking, "reader may not read the table messages: run what `sora-admin config grants` prints")

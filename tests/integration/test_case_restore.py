@@ -21,7 +21,7 @@ class RestoreTests(DatabaseTests):
     """Statements of the page."""
 
     # Covers P3 of docs/develop/promises.md.
-    async def test_after_a_restore_every_uidvalidity_is_greater_than_any_before(self) -> None:
+    async def test_restore_gives_every_mailbox_a_higher_uidvalidity(self) -> None:
         account = await self.store.accounts.create("a@example.org", "hash", [NewMailbox("INBOX"), NewMailbox("Work")])
         inbox = await self.store.mailboxes.find(account, "INBOX")
         await self.store.messages.insert([new_message(inbox.id) for _ in range(3)])

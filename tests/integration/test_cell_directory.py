@@ -46,7 +46,7 @@ class CellRegistrationTests(DirectoryTests):
     adds_cells = False
 
     @returns_deferred
-    async def test_database_that_already_has_accounts_can_become_only_the_first_cell(self) -> None:
+    async def test_additional_database_must_be_empty_to_join_the_cluster(self) -> None:
         for cell, address in (("one", "ann@a.example"), ("two", "ben@b.example")):
             self.sql(cell, f"INSERT INTO accounts DEFAULT VALUES; INSERT INTO addresses VALUES ('{address}', 1, true)")
         with self.assertRaisesRegex(DatabaseUnavailable, "cells init"):
@@ -58,7 +58,7 @@ class CellRegistrationTests(DirectoryTests):
         self.assertEqual(self.sql("two", "SELECT * FROM own_cell"), [])
 
     @returns_deferred
-    async def test_database_cell_with_a_different_schema_version_or_name_is_refused(self) -> None:
+    async def test_database_with_another_schema_version_cannot_join_the_cluster(self) -> None:
         await self.cells.create_directory("one")
         self.sql("two", "INSERT INTO schema_version VALUES (9999, 14)")
         try:
@@ -88,7 +88,7 @@ class CellCommandTests(DirectoryTests):
         return str(done.stdout)
 
     @returns_deferred
-    async def test_admin_commands_create_database_cells_and_put_an_account_in_the_right_one(self) -> None:
+    async def test_cli_creates_an_account_in_the_database_that_is_assigned_to_its_domain(self) -> None:
         await self.admin("cells", "init", "one")
         await self.admin("cells", "add", "two")
         await self.admin("cells", "place", "B.example", "two")
@@ -102,7 +102,7 @@ class CellCommandTests(DirectoryTests):
 
 class CellPlacementTests(DirectoryTests):
     @returns_deferred
-    async def test_database_cells_use_separate_id_ranges_but_the_same_secret_keys(self) -> None:
+    async def test_database_shards_use_separate_id_ranges_but_the_same_secret_keys(self) -> None:
         self.assertEqual(await self.create("one", "ann@a.example"), 1)
         self.assertEqual(await self.create("two", "ben@b.example"), 2**40 + 1)
         low = f"SELECT sequencename FROM pg_sequences WHERE coalesce(last_value, 0) < {2**40} AND max_value > {2**48}"
@@ -111,7 +111,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(self.sql("one", keys), self.sql("two", keys))
 
     @returns_deferred
-    async def test_address_used_in_one_database_cell_cannot_be_used_in_another_until_it_is_released(self) -> None:
+    async def test_two_database_shards_cannot_use_the_same_address(self) -> None:
         ann = await self.create("one", "ann@a.example", "sales@a.example")
         ben = await self.create("two", "ben@b.example")
         one, two = [(await self.cells.open_cell(name)).store.accounts for name in ("one", "two")]
@@ -131,7 +131,7 @@ class CellPlacementTests(DirectoryTests):
             await one.set_status(ann, AccountStatus.ACTIVE)
 
     @returns_deferred
-    async def test_recipient_lookup_does_not_report_an_address_in_another_database_cell_as_unknown(self) -> None:
+    async def test_recipient_lookup_recognizes_an_address_that_lives_in_another_database(self) -> None:
         await self.create("one", "ann@a.example", "*@c.example")
         one = (await (await self.open_following()).open_cell("one")).store.accounts
         await self.create("two", "ben@b.example", "ben@a.example", "ben@c.example")
@@ -149,7 +149,7 @@ class CellPlacementTests(DirectoryTests):
             await one.find_login_account("nobody@a.example")
 
     @returns_deferred
-    async def test_routing_to_database_cells_uses_cached_routes_while_the_cell_directory_is_down(self) -> None:
+    async def test_cached_database_routes_are_used_while_the_routing_directory_is_down(self) -> None:
         await self.create("one", "ann@a.example")
         router = (await self.open_following()).router
         names = ("ann@a.example", "other@a.example", "ben@b.example", "other@unknown.example")
@@ -167,7 +167,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual((await router.find_serving_cell(names[3]), router.cached_count), ("one", 2))
 
     @returns_deferred
-    async def test_cache_of_routes_to_database_cells_stays_within_its_size_limit(self) -> None:
+    async def test_database_routing_cache_stays_within_its_size_limit(self) -> None:
         await self.create("two", *(f"ben@d{number}.example" for number in range(8)))
         router = (await self.open_following("cache_size = 4")).router
         for number in range(12):
@@ -179,7 +179,7 @@ class CellPlacementTests(DirectoryTests):
             await router.find_serving_cell("x@d0.example")
 
     @returns_deferred
-    async def test_lost_directory_of_database_cells_is_rebuilt_from_the_cells(self) -> None:
+    async def test_lost_shard_directory_is_rebuilt_from_the_database_shards(self) -> None:
         await self.create("one", "ann@a.example")
         await self.create("two", "ben@b.example", "ben@a.example")
         await self.cells.directory.place("two", domains=["gone.example"])
@@ -194,7 +194,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(found, ["one", "two", None])
 
     @returns_deferred
-    async def test_syncing_a_database_cell_frees_old_address_reservations_that_have_no_account(self) -> None:
+    async def test_registering_a_database_frees_its_stale_address_reservations(self) -> None:
         await self.create("one", "ann@a.example")
         await self.cells.directory.reserve_addresses("one", ["old@a.example"])
         self.sql("directory", "UPDATE addresses SET reserved_at = now() - interval '1 hour'")
@@ -204,7 +204,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(listed, ["ann@a.example", "new@a.example"])
 
     @returns_deferred
-    async def test_quota_usage_of_a_domain_is_summed_over_all_database_cells(self) -> None:
+    async def test_quota_usage_of_a_domain_is_summed_over_all_database_shards(self) -> None:
         await self.create("one", "ann@a.example")
         await self.cells.directory.place("two", domains=["a.example"])
         await self.create("two", "ben@a.example")
@@ -222,7 +222,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertIsNone((await two.read_domain_usage("a.example")).limits.storage)
 
     @returns_deferred
-    async def test_starting_to_move_a_domain_again_returns_the_record_of_its_unfinished_move(self) -> None:
+    async def test_second_request_to_move_a_domain_returns_the_unfinished_move(self) -> None:
         directory = self.cells.directory
         move = await directory.begin_move("a.example", "one", "two", "copying")
         await directory.update_move(move.id, "paused", {"round": 3})

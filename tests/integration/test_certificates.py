@@ -104,7 +104,7 @@ class CertificatesTests(unittest.TestCase):
         await aio.gather([aio.start(self.node(name).order_due_certificates()) for name in ("one", "two", "three")])
         self.assertEqual(self.authority.given, [NAME])
 
-    async def test_acme_order_interrupted_at_any_step_is_finished_by_next_node(self) -> None:
+    async def test_second_node_finishes_an_interrupted_acme_order(self) -> None:
         await self.node().order_due_certificates()
         requests = len(self.authority.asked)
         self.assertGreater(requests, 10)

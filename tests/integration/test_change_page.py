@@ -145,7 +145,7 @@ class CachedReadTests(DatabaseTests):
         await self.other.mailboxes.rename(self.account, "Junk", "Spam")
         self.assertIn("Spam", [row.name for row in (await boxes.read_listing(self.account, counted=False)).mailboxes])
 
-    async def test_deleted_mail_folder_shows_expunges_by_other_processes(self) -> None:
+    async def test_folder_of_deleted_mail_shows_a_message_that_another_process_expunged(self) -> None:
         self.ignore_notifications()
         for _ in range(2):
             await self.insert(self.store)

@@ -153,7 +153,7 @@ class ProxyFactTests(ProxyTests):
         rows = control_requests.run_request(sora.servers, {"errand": "backends list"})
         return {row["backend"].rpartition(":")[2]: row["state"] for row in rows}
 
-    async def test_draining_a_backend_or_pinning_a_user_to_one_takes_effect_on_all_proxy_nodes(self) -> None:
+    async def test_all_proxy_nodes_learn_of_drained_backends_and_pinned_users(self) -> None:
         ports = [self.start_scripted_server(b"* OK ready\r\n")[0] for _ in range(2)]
         one, two = await self.nodes(*ports)
         await one.handle_request({"errand": "backends drain", "backend": f"{HOST}:{ports[0]}"})

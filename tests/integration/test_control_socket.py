@@ -55,7 +55,7 @@ class ControlSocketTests(unittest.TestCase):
             with client.makefile("rb") as answer:
                 return answer.readline()
 
-    async def test_command_that_lists_throttled_logins_shows_the_strictest_entry_of_all_processes(self) -> None:
+    async def test_cli_lists_the_strictest_login_throttle_of_all_processes(self) -> None:
         listed = await self.admin("list", "--json")
         self.assertEqual(json.loads(listed.output), [ENTRY, WAITING])
         lines = (await self.admin("list", "192.0.2.0/24")).output.splitlines()
@@ -73,7 +73,7 @@ class ControlSocketTests(unittest.TestCase):
         found = await deferToThread(CliRunner().invoke, main, ["--state", str(self.state), "health"])
         self.assertEqual(found.exit_code, 75)
 
-    async def test_login_throttle_can_be_cleared_by_account_network_or_entirely(self) -> None:
+    async def test_admin_can_clear_the_login_throttle_for_an_account_or_a_network(self) -> None:
         whom = {"Ann+x@Example.org": {"name": "ann@example.org"}, "2001:db8::1": {"network": "2001:db8::1/128"}}
         for word, told in whom.items():
             self.assertEqual((await self.admin("clear", word)).exit_code, 0)
@@ -81,7 +81,7 @@ class ControlSocketTests(unittest.TestCase):
         self.assertEqual((await self.admin("clear")).output, "cleared: all\n")
         self.assertEqual((await self.admin("clear", "nonsense")).exit_code, 2)
 
-    async def test_admin_socket_is_accessible_only_to_its_owner_and_returns_errors_to_the_caller(self) -> None:
+    async def test_admin_socket_is_accessible_only_to_its_owner(self) -> None:
         self.assertEqual(self.server.path.stat().st_mode & 0o777, 0o600)
         with self.assertRaises(ControlRequestRefused) as refused:
             await deferToThread(send_control_request, self.state, "nonsense")

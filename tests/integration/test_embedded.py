@@ -86,7 +86,7 @@ class EmbeddedTests(StateTests):
         await server.stop()
         self.assertEqual(cluster.find_processes(self.data()), [])
 
-    def test_stale_postgres_lock_file_with_reused_pid_does_not_block_start(self) -> "Deferred[None]":
+    def test_embedded_postgres_starts_despite_a_stale_lock_file_with_a_reused_pid(self) -> "Deferred[None]":
         return run(self._stale_lock())
 
     async def _stale_lock(self) -> None:
@@ -158,13 +158,13 @@ class EmbeddedTests(StateTests):
         await server.stop()
         self.assertFalse(Path(at["socket_dir"]).exists())
 
-    def test_embedded_postgres_keeps_its_data_elsewhere_if_it_cannot_access_the_state_directory(
+    def test_embedded_postgres_uses_another_folder_if_the_state_directory_is_inaccessible(
         self,
     ) -> "Deferred[None]":
         return run(self._closed_state())
 
     if not ROOT:
-        test_embedded_postgres_keeps_its_data_elsewhere_if_it_cannot_access_the_state_directory.skip = "needs root"  # type: ignore[attr-defined]
+        test_embedded_postgres_uses_another_folder_if_the_state_directory_is_inaccessible.skip = "needs root"  # type: ignore[attr-defined]
 
     async def _closed_state(self) -> None:
         closed = self.base / "closed"
@@ -203,7 +203,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual((self.state / "postgres").stat().st_uid, pwd.getpwnam("nobody").pw_uid)
         self.assertEqual(len(list((self.state / "postgres").glob("binaries-*"))), 1)
 
-    def test_error_of_embedded_postgres_names_the_unix_user_that_is_missing(self) -> "Deferred[None]":
+    def test_embedded_postgres_names_a_missing_unix_user_in_its_error(self) -> "Deferred[None]":
         return run(self._no_account())
 
     async def _no_account(self) -> None:

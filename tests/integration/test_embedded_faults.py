@@ -135,7 +135,7 @@ class KillTests(StateTests):
         self.assertEqual(cluster.find_initdb_processes(draft.parent), [])
         self.assertFalse(draft.exists())
 
-    def test_postgres_running_in_single_user_mode_prevents_startup_and_is_not_killed(self) -> Any:
+    def test_startup_fails_while_postgres_runs_in_single_user_mode(self) -> Any:
         return run(self._check_single_user_backend())
 
     async def _check_single_user_backend(self) -> None:

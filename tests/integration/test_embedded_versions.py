@@ -20,7 +20,7 @@ from tests.integration.embedded_versions import VersionTests
 class MoveTests(VersionTests):
     """From the oldest version that is installed to the newest."""
 
-    def test_postgres_upgrade_carries_data_over_and_keeps_old_data_until_removed(self) -> Any:
+    def test_postgres_upgrade_copies_the_data_and_keeps_the_old_directory(self) -> Any:
         return run(self._check_upgrade())
 
     async def _check_upgrade(self) -> None:

@@ -67,7 +67,7 @@ class ForwardedFeedTests(DatabaseTests):
         self.addCleanup(mailbox.listen(lambda: None if told.called else told.callback(None)))
         return told
 
-    async def test_flag_change_takes_one_database_query_and_is_seen_by_another_worker(self) -> None:
+    async def test_flag_change_reaches_another_worker_with_one_database_query(self) -> None:
         here, there = await self.select(self.one), await self.select(self.other)
         heard, before = self.wait_for_change(there), self.one.pool.counters.round_trips
         await MessageChanger(self.one.messages).store(here, [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])
@@ -85,7 +85,7 @@ class ForwardedFeedTests(DatabaseTests):
                 await one
             self.assertEqual([len(one.version.uids) for one in boxes], [count + 1] * 3)
 
-    async def test_all_workers_are_told_of_new_mailboxes_and_of_interrupted_change_notifications(self) -> None:
+    async def test_all_workers_learn_when_change_notifications_are_interrupted(self) -> None:
         events: list[list[object]] = [[], []]
         steps: list[Deferred[None]] = [Deferred(), Deferred()]
 

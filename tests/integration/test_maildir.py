@@ -268,7 +268,7 @@ class RoundTripTests(MaildirCase):
         await self.store.accounts.create("other@example.com", "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
         self.assertEqual((await self.run_import(user="other@example.com")).messages, 1)
 
-    async def test_maildir_import_imports_a_message_that_an_old_state_file_wrongly_lists_as_done(self) -> None:
+    async def test_maildir_import_does_not_trust_an_old_format_state_file(self) -> None:
         file = self.made.add("", mail("One"), 1, "S")
         database = sqlite3.connect(self.made.path / "sora-maildir.db")
         database.execute(
@@ -374,7 +374,7 @@ class LateMailTests(MaildirCase):
         files = [file.read_text() for name in ("cur", "new") for file in (self.made.path / name).iterdir()]
         self.assertEqual(sorted("Late" in text for text in files), [False, True])
 
-    async def test_migration_back_to_dovecot_passes_on_late_mail_even_if_dovecot_uses_no_maildir(self) -> None:
+    async def test_migration_back_to_a_non_maildir_dovecot_also_transfers_late_mail(self) -> None:
         for number in range(2):
             self.assertEqual((await self.fetch_late(copied=True)).messages, 1)
             self.assertEqual(len(self.saved), number + 1)

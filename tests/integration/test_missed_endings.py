@@ -7,7 +7,7 @@ from tests.integration.serving import ServiceTests, in_thread
 
 
 class MissedEndingTests(ServiceTests):
-    async def test_node_that_learns_late_of_a_user_kick_closes_only_connections_opened_before_it(self) -> None:
+    async def test_delayed_kick_of_a_user_does_not_close_newer_connections(self) -> None:
         node, running = await self.serve()
         assert isinstance(node.servers, MailListeners)
         feed = node.servers.storage.store.feed

@@ -61,7 +61,7 @@ class SealedMoveTests(MoveTestCase):
 
 
 class MoveDetailTests(MoveTestCase):
-    async def test_moving_an_account_notifies_the_new_database_of_its_push_subscriptions(self) -> None:
+    async def test_push_subscriptions_become_active_in_the_new_database_after_an_account_move(self) -> None:
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         message = new_message((await self.one.mailboxes.find(carol, "INBOX")).id)
         await self.insert(message)
@@ -85,7 +85,7 @@ class MoveDetailTests(MoveTestCase):
         self.assertEqual(len(await self.two.push_subscriptions.claim_due([self.account], limit=9, lease=60)), 1)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_milter_still_enforces_sender_checks_and_the_sending_limit_for_a_moved_account(self) -> None:
+    async def test_milter_still_enforces_the_sending_rules_of_a_moved_account(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.one.accounts.create(BOB, HASH, FIRST)
         lookups: Any = AccountsOfAllCells(self.cells, "one", self.one, aio.get_reactor())
@@ -104,7 +104,7 @@ class MoveDetailTests(MoveTestCase):
         await self.assert_fails(LimitReached, send(ADDRESS, ADDRESS))
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_a_domain_leaves_its_groups_only_in_the_new_database(self) -> None:
+    async def test_groups_move_with_their_domain_to_the_new_database(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", BOB)
         await self.two.second_factors.set_required(DOMAIN, is_required=True)

@@ -46,7 +46,7 @@ class MoveSurroundingTests(CellTests):
         return client
 
     @returns_deferred
-    async def test_node_that_learns_late_of_an_account_move_closes_only_that_accounts_connections(self) -> None:
+    async def test_node_disconnects_a_moved_account_even_if_it_missed_the_notification(self) -> None:
         self.patch(garbage, "freeze_objects", lambda: None)
         for address in (ANN, BEN):
             await self.create_account(address)
@@ -76,7 +76,7 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual((await in_thread(ben.noop))[0], "OK")
 
     @returns_deferred
-    async def test_moving_an_account_closes_its_connections_and_the_old_node_refuses_new_logins(self) -> None:
+    async def test_old_node_disconnects_a_user_whose_account_was_moved(self) -> None:
         self.patch(garbage, "freeze_objects", lambda: None)
         await self.create_account(ANN)
         node = SingleProcessServer(self.make_configuration(self.write_node("one") + _SERVER), reactor=get_reactor())
@@ -91,7 +91,7 @@ class MoveSurroundingTests(CellTests):
             await in_thread(self.sign_in, port, ANN)
 
     @returns_deferred
-    async def test_node_refuses_to_start_with_the_object_store_of_another_database_cell(self) -> None:
+    async def test_node_refuses_to_start_if_its_object_store_belongs_to_another_database(self) -> None:
         copied = self.write_node("two").replace(
             f'[storage]\nobjects = "{self.home / "two"}"', f'[storage]\nobjects = "{self.home / "one"}"'
         )
@@ -100,13 +100,13 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual(self.sql("two", "SELECT objects FROM own_cell"), [(None,)])
 
     @returns_deferred
-    async def test_account_counts_as_absent_from_a_database_after_garbage_collection_removed_its_rows(self) -> None:
+    async def test_garbage_collected_account_is_reported_as_absent_from_the_database(self) -> None:
         present, collected = await self.create_account(ANN), AccountId(2**41)
         accounts = (await self.cells.open_cell("one")).store.accounts
         self.assertEqual(await accounts.find_absent_accounts([present, collected]), {collected})
 
     @returns_deferred
-    async def test_moving_an_account_works_if_the_target_database_has_other_bytea_and_date_formats(self) -> None:
+    async def test_account_can_move_between_databases_with_different_output_formats(self) -> None:
         account = await self.create_account(ANN)
         self.sql("one", f"INSERT INTO annotations VALUES (NULL, {account}, '/private/a', '\\x00ff41')")  # noqa: S608  an id
         target = f"ALTER DATABASE {self.databases['two']}"
@@ -118,7 +118,7 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual(self.sql("two", "SELECT encode(value, 'hex') FROM annotations"), [("00ff41",)])
 
     @returns_deferred
-    async def test_mailbox_created_after_an_account_move_has_a_greater_uidvalidity_than_any_before(self) -> None:
+    async def test_uidvalidity_keeps_increasing_after_an_account_is_moved(self) -> None:
         account = await self.create_account(ANN)
         # Stands for a mailbox that was deleted and collected, so that no row has its UIDVALIDITY.
         ((forgotten,),) = self.sql("one", "SELECT setval('uid_validities', nextval('uid_validities') + 5000000)")
@@ -127,7 +127,7 @@ class MoveSurroundingTests(CellTests):
         self.assertGreater(self.sql("two", new), [(forgotten,)])
 
     @returns_deferred
-    async def test_resumed_account_move_commits_in_both_databases_before_it_changes_the_routing(self) -> None:
+    async def test_resuming_an_account_move_commits_to_both_databases_before_rerouting(self) -> None:
         await self.create_account(ANN)
         lockers = []
         with mock.patch.object(PostgresCellDirectory, "place", side_effect=DatabaseUnavailable("it is away")):

@@ -58,7 +58,7 @@ class PackedSortKeyTests(DatabaseTests):
             pass
         return int(self.sql("SELECT count(*) FROM packed_sort_keys")[0][0])
 
-    async def test_precomputed_sort_keys_equal_those_read_from_the_message_rows(self) -> None:
+    async def test_precomputed_sort_keys_match_the_values_in_the_message_rows(self) -> None:
         self.assertFalse(await self.store.messages.pack_sort_keys(messages_min=COUNT + 1))
         before = await self.read()
         self.assertEqual(await self.pack(), 2)
@@ -83,7 +83,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
         self.assertEqual(await self.read(), before)
 
-    async def test_job_that_precomputes_sort_keys_processes_an_empty_uid_range_only_once(self) -> None:
+    async def test_sort_key_job_processes_an_empty_uid_range_only_once(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant
         before = await self.read()
         self.assertEqual(await self.pack(), 2)

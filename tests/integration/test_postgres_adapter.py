@@ -121,7 +121,7 @@ class AdapterTests(DatabaseTests):
         self.assertEqual(await reading, [(3,)])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_database_write_is_not_retried_and_has_an_unknown_outcome_if_its_connection_dies(self) -> None:
+    async def test_database_write_is_not_retried_if_its_connection_dies(self) -> None:
         changing = start(self.database.change("SELECT 3 FROM pg_sleep(30)"))
         await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
         trips = self.pool.counters.round_trips
@@ -260,7 +260,7 @@ class AdapterTests(DatabaseTests):
             await store.database.fetch(statement)
             self.assertEqual(store.pool.counters.round_trips, before + 2, "they are prepared anew")
 
-    async def test_database_client_passes_on_the_postgresql_error_feature_not_supported(self) -> None:
+    async def test_database_client_raises_feature_not_supported_for_unsupported_sql(self) -> None:
         impossible = "SELECT count(*) FROM mailboxes FOR UPDATE"
         for statement in (impossible, SqlStatement(impossible)):
             with self.assertRaises(psycopg2.errors.FeatureNotSupported):
@@ -375,7 +375,7 @@ class OpeningTests(DatabaseTests):
                 )
             self.assertEqual(len(reactor.getReaders()), before)
 
-    async def test_database_pool_can_be_stopped_inside_the_callback_of_a_failed_connect(self) -> None:
+    async def test_database_pool_can_be_stopped_while_it_handles_a_connection_failure(self) -> None:
         pool = ConnectionPool(server().settings(self.settings.name, socket_dir=None, hosts=("/nowhere",)), reactor)
         opening: list[Deferred[Any]] = []
         self.patch(pool, "_running", True)
@@ -413,7 +413,7 @@ class HostResolutionTests(unittest.SynchronousTestCase):
     async def resolved(self, host: str) -> list[DatabaseAddress]:
         return await resolve_host(host, _Resolver({"db.example.org": ["192.0.2.1", "2001:db8::1"]}))
 
-    def test_database_client_resolves_the_host_name_but_keeps_it_for_the_certificate_check(self) -> None:
+    def test_database_client_keeps_the_host_name_alongside_each_resolved_address(self) -> None:
         self.assertEqual(
             self.successResultOf(self.resolved("db.example.org")),
             [("db.example.org", "192.0.2.1"), ("db.example.org", "2001:db8::1")],

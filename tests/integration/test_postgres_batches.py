@@ -109,7 +109,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched[3:], [[5]])
 
-    def test_small_sql_batch_is_held_until_the_previous_batch_finishes_or_a_timeout_expires(self) -> None:
+    def test_small_sql_batch_waits_briefly_for_the_previous_batch(self) -> None:
         self.batches = RequestBatcher(self.send, reactor=self.clock, in_flight_max=2, count_max=4, patience=0.05)
         self.add(1)
         self.clock.advance(0)
@@ -132,7 +132,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched, [[1], [2, 3, 4, 5]])
 
-    def test_small_sql_batch_is_held_back_while_more_requests_keep_arriving(self) -> None:
+    def test_small_sql_batch_waits_while_more_requests_arrive(self) -> None:
         turns = SteppedReactor()
         self.batches = RequestBatcher(self.send, reactor=turns, in_flight_max=1, count_max=9, gathered_min=4)
         self.add(1)
@@ -184,7 +184,7 @@ def error(code: str | None, kind: type[psycopg2.Error] = psycopg2.Error) -> psyc
 class FailureTests(unittest.SynchronousTestCase):
     """What an error means for a read and for a change."""
 
-    def test_lost_database_connection_means_unavailable_for_reads_and_unknown_outcome_for_writes(self) -> None:
+    def test_losing_the_database_connection_makes_the_outcome_of_a_write_unknown(self) -> None:
         for lost in (error(None, psycopg2.OperationalError), error("57P01"), error("08006")):
             self.assertIs(classify_failure(lost), StatementFailure.LOST)
             self.assertIsInstance(translate_error(lost, changes=True), CommitUnknown)

@@ -81,7 +81,7 @@ class BinaryTests(DatabaseTests):
         text, binary = await self.fetch_as_text_and_binary(COUNT, octets=make_octet_array([b"x" * 1_000_000] * 8))
         self.assertEqual((text, binary), ([("8", "8000000")], [("8", "8000000")]))
 
-    async def test_failed_query_with_binary_parameters_raises_an_error_and_keeps_its_connection(self) -> None:
+    async def test_database_connection_stays_usable_after_a_query_with_binary_parameters_fails(self) -> None:
         await self.fetch_as_text_and_binary(DIVIDE, number="1")
         with self.assertRaises(psycopg2.errors.DivisionByZero) as raised:
             await self.store.database.fetch(DIVIDE, {"number": "0"})

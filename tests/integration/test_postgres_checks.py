@@ -127,7 +127,7 @@ class SettingsTests(unittest.SynchronousTestCase):
             (complaint,) = server_checks.find_complaints({**GOOD, name: value})
             self.assertIn("PostgreSQL 14" if name == "server_version_num" else name, complaint)
 
-    def test_startup_check_tolerates_an_unsafe_postgresql_setting_only_if_it_is_exempted(self) -> None:
+    def test_operator_can_exempt_one_postgresql_setting_from_the_startup_check(self) -> None:
         zfs = {**GOOD, "full_page_writes": "off"}
         self.assertEqual(server_checks.find_complaints(zfs, may_be_off=("full_page_writes",)), [])
         self.assertEqual(
@@ -375,5 +375,5 @@ class CoverageTests(unittest.SynchronousTestCase):
     def test_every_query_of_the_database_consistency_check_has_a_test_case(self) -> None:
         self.assertEqual(set(BREAKS), {kind for queries in consistency_checks.QUERIES.values() for kind in queries})
 
-    def test_every_storage_check_finding_has_a_repair_test(self) -> None:
+    def test_every_fault_that_the_storage_check_can_find_has_a_repair_test(self) -> None:
         self.assertEqual(set(BREAKS), set(REPAIRABLE) | NOT_REPAIRABLE | {"staged-late"})

@@ -60,7 +60,7 @@ class EpochTests(FlagTests):
             for modseq in known + skipped:
                 self.assertEqual(await self.can_continue_from(modseq), modseq in known, modseq)
 
-    async def test_jmap_identity_states_known_to_clients_stay_valid_after_database_failovers(self) -> None:
+    async def test_jmap_identity_state_stays_valid_after_a_database_failover(self) -> None:
         log, known, skipped = self.store.object_changes, [], []
         for number, failovers in enumerate((1, 0, 2, 1)):
             known.append((await log.read_states(self.account)).get(IDENTITY_TYPE, 0))
@@ -71,7 +71,7 @@ class EpochTests(FlagTests):
         changes = [await log.list_changes(self.account, IDENTITY_TYPE, state) for state in known + skipped]
         self.assertEqual([found and len(found.created) for found in changes], [4, 3, 2, 1] + [None] * len(skipped))
 
-    async def test_changes_after_a_failover_continue_from_the_uidnext_and_modseq_that_clients_saw(self) -> None:
+    async def test_uidnext_and_modseq_stay_consistent_on_the_first_write_after_a_failover(self) -> None:
         messages, inbox = self.store.messages, self.inbox
         changes: dict[str, Callable[[], Awaitable[object]]] = {
             "one delivery": lambda: messages.insert([new_message(inbox)]),
@@ -103,13 +103,13 @@ class EpochTests(FlagTests):
         (inserted,) = await self.store.messages.insert([new_message(created.id)])
         self.assertEqual((created.uid_next, inserted.uid), (1, 1))
 
-    async def test_uidnext_skips_a_range_of_uids_for_each_of_two_quick_failovers(self) -> None:
+    async def test_two_quick_failovers_advance_uidnext_twice(self) -> None:
         before = await self.read_inbox()
         self.sql("UPDATE database_epoch SET timeline = timeline - 2")
         self.fail_over()
         self.assertEqual((await self.read_inbox()).uid_next, before.uid_next + 200_000)
 
-    async def test_older_release_also_sees_that_uidnext_has_jumped_ahead_after_a_failover(self) -> None:
+    async def test_uidnext_jump_after_a_failover_is_visible_to_older_releases(self) -> None:
         known = (await self.read_inbox()).highest_modseq
         self.fail_over(2)
         present = await self.read_inbox()
@@ -124,7 +124,7 @@ class EpochTests(FlagTests):
         self.assertEqual(self.sql(ROW_VERSIONS), versions)
         self.assertTrue(await self.can_continue_from(known + 1_000_000))
 
-    def test_all_sql_that_assigns_uids_or_modseqs_accounts_for_failovers(self) -> None:
+    def test_all_sql_that_assigns_uids_or_modseqs_checks_for_a_failover(self) -> None:
         texts = {function.name: function.sql for function in load_functions()}
         texts |= {path.name: path.read_text() for path in Path(sora.storage.postgres.__file__).parent.rglob("*.py")}
         writers = {name for name, text in texts.items() if ASSIGNS_NUMBERS.search(text)}

@@ -64,7 +64,7 @@ class BatchedFlagTests(FlagTests):
             self.assertEqual((list(stored.columns.uids), list(stored.columns.flags)), ([uid], [FLAGGED]))
             self.assertEqual((self.flags(box)[uid - 1]), (uid, FLAGGED))
 
-    async def test_batched_flag_changes_in_one_mailbox_get_successive_modseqs_in_order(self) -> None:
+    async def test_each_flag_change_in_a_batch_gets_the_next_modseq(self) -> None:
         before = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
         bits = [SEEN, FLAGGED, SEEN | ANSWERED, DELETED]
         results = await gather([self.store_flags(self.inbox, (2,), one, change=FlagChangeMode.REPLACE) for one in bits])
@@ -179,7 +179,7 @@ class BatchedFlagTests(FlagTests):
         await second
         self.assertEqual(self.flags(self.inbox)[1], (2, SEEN))
 
-    async def test_sql_batches_of_flag_changes_are_limited_in_size_and_bulk_changes_are_sent_alone(self) -> None:
+    async def test_small_flag_changes_are_batched_but_bulk_changes_are_sent_alone(self) -> None:
         single = [(self.boxes[n % 3], (1,), n % 2) for n in range(BATCH_MAX * IN_FLIGHT_MAX)]
         self.assertEqual(
             await self.count_round_trips(lambda: [self.store_flags(*one) for one in single]), IN_FLIGHT_MAX
@@ -311,7 +311,7 @@ class CrashTests(FlagTests):
         other = await self.open()
         self.assertEqual((await other.mailboxes.find(self.account, "INBOX")).uid_next, 4294967000)
 
-    async def test_cached_mailbox_is_reloaded_after_a_database_crash_has_undone_flag_changes(self) -> None:
+    async def test_mailbox_cache_drops_flag_changes_that_a_database_crash_has_lost(self) -> None:
         before = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
         mailbox_states = MailboxStateCache(self.store.mailboxes, self.store.feed)
         mailbox = await mailbox_states.open(self.account, "INBOX", claim_recent=True)

@@ -120,7 +120,7 @@ class MigrateTests(unittest.TestCase):
         with self.assertRaises(Busy):
             await migrate.migrate_database(self.settings, reactor, wait_max=0.05)
 
-    async def test_release_that_is_too_old_for_the_database_schema_fails_with_one_error(self) -> None:
+    async def test_old_release_refuses_a_newer_database_schema(self) -> None:
         await self.run_with([*STEPS, SchemaDelta(3, 3, "SELECT 1")])
         with self.assertRaises(ConfigurationInvalid) as caught:
             await self.run_with(STEPS)
@@ -149,7 +149,7 @@ class MigrateTests(unittest.TestCase):
             [(["$Important"], 8), (["b", "$Important"], 8), (["$Important", "$I"], 7), (None, 7)],
         )
 
-    async def test_older_release_cannot_see_restricted_passwords(self) -> None:
+    async def test_passwords_with_restrictions_are_hidden_from_older_releases(self) -> None:
         await self.run_with(migrate.load_deltas()[:19], *definitions.load_functions())
         self.sql("INSERT INTO accounts (id) VALUES (1)")
         self.sql(OLDER_ADD, ("first",))
@@ -242,7 +242,7 @@ class MigrateTests(unittest.TestCase):
 class DeltaTests(unittest.SynchronousTestCase):
     """The files themselves."""
 
-    def test_schema_migrations_are_numbered_consecutively_and_require_no_later_version(self) -> None:
+    def test_schema_migrations_have_consistent_version_numbers(self) -> None:
         deltas = migrate.load_deltas()
         self.assertEqual([delta.version for delta in deltas], list(range(1, len(deltas) + 1)))
         self.assertEqual([delta.version for delta in deltas if delta.compat_version > delta.version], [])

@@ -98,7 +98,7 @@ class KeptPlanTests(DatabaseTests):
             "INSERT INTO mailboxes (id, account_id, name) SELECT id, id, 'INBOX' FROM accounts; ANALYZE"
         )
 
-    async def test_sql_lookups_for_logins_recipients_and_mailbox_changes_reuse_their_query_plans(self) -> None:
+    async def test_frequent_sql_lookups_reuse_their_query_plans(self) -> None:
         self.create_many_accounts()
         for number in range(1, 21):
             address = f"u{number}@example.org"
@@ -127,7 +127,7 @@ class KeptPlanTests(DatabaseTests):
             await messages.fetch(small, [uid], FetchWant.HEADER)
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
 
-    async def test_sql_variants_for_fetching_few_and_many_messages_return_the_same_rows(self) -> None:
+    async def test_short_and_long_uid_lists_fetch_the_same_database_rows(self) -> None:
         self.create_many_accounts()
         messages, mailbox = self.store.messages, MailboxId(1)
         await messages.insert([new_message(box) for box in (mailbox, MailboxId(2)) for _ in range(9)])

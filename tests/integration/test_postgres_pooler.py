@@ -63,7 +63,7 @@ class PoolerTests(DatabaseTests):
         direct = await examine_server(self.settings, reactor, unsafe=True)
         self.assertEqual(await count_available_connections(9, direct, self.settings, reactor), direct.free_connections)
 
-    async def test_sql_timeouts_always_apply_behind_a_pooler(self) -> None:
+    async def test_sql_timeouts_stay_in_force_behind_a_connection_pooler(self) -> None:
         store = await self.store_behind(Mode.SESSION)
         for _ in range(2):
             self.assertEqual(await store.database.fetch(IN_FORCE), [WANTED])
@@ -114,7 +114,7 @@ class PoolerTests(DatabaseTests):
     async def test_startup_check_refuses_a_database_pooler_in_transaction_mode(self) -> None:
         await self.assert_refused(await self.start_pooler(Mode.TRANSACTION))
 
-    async def test_startup_check_refuses_a_database_pooler_that_rotates_its_server_connections(self) -> None:
+    async def test_startup_check_refuses_a_round_robin_database_pooler(self) -> None:
         settings = await self.start_pooler(Mode.TRANSACTION, in_turn=True)
         busy = [await ConnectionOpener(settings, reactor).start() for _ in range(2)]
         for word in ("BEGIN", "COMMIT"):

@@ -45,7 +45,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
             self.sql("UPDATE accounts SET status = %s", (status,))
             self.assertEqual(await self.claim_accounts(), expected, status)
 
-    async def test_enabling_two_factor_login_ends_push_subscriptions_made_with_the_main_password(self) -> None:
+    async def test_enabling_two_factor_login_keeps_push_for_app_passwords_and_the_current_session(self) -> None:
         app = await self.store.credentials.add(self.account, NewCredential(hash="hash", name="phone"), count_max=9)
         await self.subscribe("app", app, None)
         await self.subscribe("page", self.credential, "enrolling")
@@ -53,14 +53,14 @@ class PushSubscriptionLifeTests(DatabaseTests):
         await self.store.second_factors.add_factors(self.account, [factor], are_first=True, session="enrolling")
         self.assertEqual(await self.claim_ids(), ["app", "page"])
 
-    async def test_requiring_two_factor_login_ends_push_subscriptions_made_with_the_main_password(self) -> None:
+    async def test_enforcing_two_factor_login_ends_push_subscriptions_of_the_main_password(self) -> None:
         await self.subscribe("page", self.credential, "without a factor")
         await self.store.second_factors.set_required("example.net", is_required=True)
         self.assertEqual(await self.claim_ids(), [SUBSCRIPTION.id, "page"])
         await self.store.second_factors.set_required("example.org", is_required=True)
         self.assertEqual(await self.claim_ids(), [])
 
-    async def test_change_in_another_account_triggers_a_push_only_for_a_shared_mailbox(self) -> None:
+    async def test_change_in_an_unshared_mailbox_triggers_no_push_to_other_users(self) -> None:
         bob = await self.store.accounts.create("bob@example.org", "hash", DEFAULT_MAILBOXES)
         ((inbox,),) = self.sql("SELECT id FROM mailboxes WHERE account_id = %s AND name = 'INBOX'", (bob,))
         self.sql("UPDATE push_subscriptions SET is_verified = true")

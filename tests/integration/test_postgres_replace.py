@@ -37,7 +37,7 @@ class ConcurrentReplaceTests(DatabaseTests):
     async def test_concurrent_imap_replaces_between_two_mailboxes_do_not_deadlock(self) -> None:
         await self.exchange()
 
-    async def test_concurrent_imap_replaces_between_two_mailboxes_do_not_deadlock_under_a_quota(self) -> None:
+    async def test_concurrent_imap_replace_commands_do_not_deadlock_when_a_quota_is_set(self) -> None:
         await self.store.quotas.set_limits(self.account, QuotaLimits(storage=10_000_000, messages=1_000))
         await self.exchange()
 

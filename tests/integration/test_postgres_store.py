@@ -153,7 +153,7 @@ class ScriptUploadTests(StoreTests):
         self.assertEqual(self.store.pool.counters.round_trips - before, 1)
         self.assertEqual(await scripts.read_scripts(list(texts)), texts)
 
-    async def test_account_at_its_sieve_script_limit_does_not_fail_other_uploads_in_the_same_batch(self) -> None:
+    async def test_sieve_upload_over_the_script_limit_does_not_fail_the_rest_of_its_batch(self) -> None:
         scripts, (full, *others) = self.store.scripts, await self.create_accounts(3)
         refused = scripts.store_script(full, "a", b"keep;", count_max=0)
         await gather([scripts.store_script(account, "a", b"keep;", count_max=1) for account in others])

@@ -7,7 +7,7 @@ from tests.integration.database import DatabaseTests
 
 
 class LinkCleanUpTests(DatabaseTests):
-    async def test_threading_job_deletes_its_database_rows_for_messages_that_were_removed(self) -> None:
+    async def test_threading_cleans_up_the_links_of_removed_messages(self) -> None:
         account = await self.store.accounts.create("ann@example.org", "hash", DEFAULT_MAILBOXES)
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id
         counts = []

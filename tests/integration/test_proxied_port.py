@@ -159,7 +159,7 @@ class OptionalHeaderCase(ProxiedPortCase):
         self.until(lambda: self.more)
         self.assertEqual(self.read(self.handshake(client) if self.secure else client, 5), b"hello")
 
-    def test_tls_port_closes_a_connection_that_starts_with_neither_a_proxy_header_nor_tls(self) -> None:
+    def test_tls_port_with_optional_proxy_header_disconnects_a_plaintext_client(self) -> None:
         if self.secure:
             self.assert_closed(self.connect_and_send(b"P", b"ASS"))
             self.assertIn("neither with a PROXY header nor with TLS", self.lines[0])

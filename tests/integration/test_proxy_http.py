@@ -27,7 +27,7 @@ class HttpClient(Client):
 class HttpProxyTests(ProxyTests):
     """A node that runs only the proxy."""
 
-    async def test_http_api_login_mailbox_list_and_event_stream_work_through_the_proxy(self) -> None:
+    async def test_user_api_requests_and_events_pass_through_the_http_proxy(self) -> None:
         backend = await self.backend(TABLE)
         await in_thread(backend.deliver, message("large", 2_000_000))
         sora, port = await self.proxy("user_api_proxy", backend.ports["http_user_api"])

@@ -183,7 +183,7 @@ class ImapProxyTests(ProxyTests):
         await self.wait_until_disconnected(sora)
 
     # Covers A9 of docs/develop/promises.md.
-    async def test_password_restricted_to_a_network_is_checked_against_the_client_ip_behind_a_proxy(self) -> None:
+    async def test_network_restriction_of_a_password_applies_to_the_real_client_behind_a_proxy(self) -> None:
         """A password that is restricted to a network or protocol is checked against the real client."""
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
@@ -312,7 +312,7 @@ class ImapProxyTests(ProxyTests):
             )
             self.assertTrue((await in_thread(talk, port)).endswith(large))
 
-    async def test_imap_proxy_answers_a_half_closed_client_on_the_twisted_transport(self) -> None:
+    async def test_imap_proxy_answers_a_half_closed_client_when_using_twisteds_own_transport(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], transport="stock")
 

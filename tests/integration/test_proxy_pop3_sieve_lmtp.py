@@ -113,7 +113,7 @@ class ManageSieveProxyTests(ProxyTests):
         self.assertEqual([line[:5] for line in lines], [b'OK "s', b'OK "s', b'"one"', b"OK", b'OK "g'], lines)
         await self.wait_until_disconnected(sora)
 
-    async def test_managesieve_proxy_refuses_a_wrong_password_and_says_trylater_if_the_backend_hangs(self) -> None:
+    async def test_managesieve_proxy_answers_trylater_if_the_backend_hangs(self) -> None:
         backend = await self.backend(SIEVE)
         _, port = await self.proxy("managesieve_proxy", backend.ports["managesieve"])
         wrong = b64encode(f"\0{ANNA}\0wrong".encode())

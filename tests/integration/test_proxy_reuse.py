@@ -101,7 +101,7 @@ class ReuseTests(ProxyTests):
             client.close()
             self.assertEqual(len(set(served)), expected, answer)
 
-    async def test_proxy_client_cannot_spoof_its_ip_with_the_unauthenticate_and_id_commands(self) -> None:
+    async def test_client_cannot_spoof_its_ip_address_through_the_imap_proxy(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
         client = await in_thread(signed_in, port)
@@ -110,7 +110,7 @@ class ReuseTests(ProxyTests):
         await in_thread(client.ask, b'c ID ("x-originating-ip" "192.0.2.9")')
         self.assertEqual([served.peer for served in backend.sora.servers.imap[0].connections], ["127.0.0.1"])
 
-    async def test_proxy_connection_counts_return_to_zero_when_backend_connections_are_reused(self) -> None:
+    async def test_reused_backend_connections_do_not_count_towards_the_per_user_limit(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="max_connections_per_user = 1")
         for _ in range(3):

@@ -176,7 +176,7 @@ class LookupTests(ProxyTests):
             'auth_token = "token", timeout = "0.5s", negative_ttl = "0s" }'
         )
 
-    async def test_proxy_routes_users_by_http_lookup_and_unknown_ones_to_the_default_backend(self) -> None:
+    async def test_proxy_finds_the_backend_of_a_user_by_http_lookup(self) -> None:
         backend = await self.backend()
         elsewhere, heard = self.start_scripted_server(b"* OK [CAPABILITY IMAP4rev1] ready\r\n", {})
         _, port = await self.proxy("imap_proxy", elsewhere, settings=self.settings_of_lookup)

@@ -30,7 +30,7 @@ class ProxyWorkerTests(ProcessTests):
             self.assertLess(time.monotonic(), deadline, self.log.read_text())
             time.sleep(0.05)
 
-    def test_proxy_workers_need_no_database_and_follow_config_changes(self) -> None:
+    def test_proxy_workers_reload_their_backends_on_sighup_without_a_database(self) -> None:
         self.configure_backend(1)
         process = self.twistd(ports=(self.imap,))
         self.until((self.state / SOCKET_NAME).exists)

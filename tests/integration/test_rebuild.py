@@ -183,7 +183,7 @@ class RebuildCase(DatabaseTests):
 class CommonRebuildTests(RebuildCase):
     """Behaviour that is the same for every object store, tested with S3."""
 
-    async def test_second_database_rebuild_does_not_restore_mail_deleted_since_the_first(self) -> None:
+    async def test_second_database_rebuild_does_not_bring_back_deleted_mail(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()
@@ -249,7 +249,7 @@ class CommonRebuildTests(RebuildCase):
         )
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_database_rebuild_from_s3_adds_mail_that_is_newer_than_a_restored_backup(self) -> None:
+    async def test_rebuild_from_s3_adds_the_mail_that_a_restored_backup_lacks(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()
@@ -284,7 +284,7 @@ class CommonRebuildTests(RebuildCase):
 class RebuildTests(RebuildCase):
     """Everything is lost except the bucket."""
 
-    async def test_database_rebuild_from_s3_restores_accounts_as_in_their_last_metadata_backup(self) -> None:
+    async def test_rebuilding_the_database_from_s3_uses_the_latest_metadata_backup(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()
@@ -327,7 +327,7 @@ class RebuildTests(RebuildCase):
                 mailboxes.pop("Entwürfe  und", None)
             self.assertEqual(found, expected)
 
-    async def test_database_rebuild_uses_the_metadata_backup_of_the_lost_database_not_of_the_new_one(self) -> None:
+    async def test_database_rebuild_ignores_metadata_backups_made_after_the_loss(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()
@@ -384,7 +384,7 @@ class RebuildTests(RebuildCase):
         self.assertEqual((total.recovered, total.unclaimed), (1, 0))
         self.assertEqual(len((await self.read_account_contents(BOB))["Recovered"][-1]), 2)
 
-    async def test_database_rebuild_from_s3_skips_a_deleted_account_and_reports_a_lost_body(self) -> None:
+    async def test_rebuilding_the_database_from_s3_reports_a_body_that_was_never_uploaded(self) -> None:
         await self.fill()
         await self.upload()
         await self.store.accounts.set_status(self.bob, AccountStatus.DELETED)

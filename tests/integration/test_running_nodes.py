@@ -45,7 +45,7 @@ class RunningNodeTests(MoveTestCase):
         )
         return [f"{finding.severity.value}: {finding.text}" for finding in await check_cells(service)]
 
-    async def test_server_registers_its_address_and_key_fingerprints_in_the_database_until_it_stops(self) -> None:
+    async def test_server_is_registered_in_the_database_only_while_it_runs(self) -> None:
         self.patch(node_presence, "_STOP_TIMEOUT", 600)
         self.patch(node_presence, "_LIFE", 600)
         await self.pretend_node("two", seconds=0)
@@ -63,7 +63,7 @@ class RunningNodeTests(MoveTestCase):
         self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_move_is_cancelled_if_the_last_target_server_dies_during_the_copy(self) -> None:
+    async def test_moving_an_account_fails_if_all_target_nodes_die_during_the_copy(self) -> None:
         async def let_announcement_expire() -> None:
             self.sql("two", "UPDATE leases SET until = now()")
 
@@ -76,7 +76,7 @@ class RunningNodeTests(MoveTestCase):
         self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_move_is_refused_if_a_host_lacks_an_encryption_key_of_the_source(self) -> None:
+    async def test_moving_an_account_is_refused_if_a_host_lacks_an_encryption_key(self) -> None:
         for source, text in (
             (RunningNode(sealing_keys=["k1"]), "this host lacks a key of storage.sealing.keys"),
             (RunningNode(second_factor_keys=["f1"]), "the target's nodes lack a key of auth.second_factor_keys"),
@@ -89,7 +89,7 @@ class RunningNodeTests(MoveTestCase):
         await self.assert_fails(Impossible, self.move("two"), "a node of the target lacks a key of storage.sealing")
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_doctor_reports_a_proxy_backend_that_belongs_to_another_cluster_than_its_pool(self) -> None:
+    async def test_doctor_reports_a_proxy_backend_in_the_wrong_pool(self) -> None:
         self.assertEqual(await self.examine(), [])
         await self.pretend_node("one", RunningNode(addresses=["127.0.0.1", "127.0.0.2"]))
         self.assertEqual(await self.examine(), ["error: the backend 127.0.0.2 of the pool two is a node of one"])

@@ -132,7 +132,7 @@ class OperationTests(S3Case):
         self.assertGreaterEqual(self.s3.connections, 3)
 
     @aio.returns_deferred
-    async def test_s3_client_counts_the_reset_of_a_new_connection_as_a_failed_attempt(self) -> None:
+    async def test_s3_client_counts_an_attempt_as_failed_if_a_new_connection_is_reset(self) -> None:
         self.s3.faults = script(Fault.RESET)
         await self.refused(self.store(attempts_max=1).put("a", b"x"), ObjectStoreUnavailable)
 

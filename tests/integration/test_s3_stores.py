@@ -71,7 +71,7 @@ class UploadTests(StoreCase):
         await store.put("a", DATA)
         self.assertEqual(await store.get("a"), DATA)
 
-    async def test_s3_client_reports_an_unknown_400_error_and_enables_no_compatibility_workaround(self) -> None:
+    async def test_unknown_s3_error_400_triggers_no_compatibility_workaround(self) -> None:
         self.s3.refuse = lambda _: Refusal(400, "KMS.DisabledException")
         store = self.store()
         error = await self.refused(store.put("a", DATA), S3Refused)
@@ -405,7 +405,7 @@ class ClockAndEndpointTests(StoreCase):
             self.assertEqual(self.verbs(), ["PUT", "PUT", "GET"])
         self.assertEqual(store.peculiarities, [StorePeculiarity.OTHER_TIME.value])
 
-    async def test_s3_temporary_redirect_is_followed_each_time(self) -> None:
+    async def test_s3_client_follows_temporary_redirects_for_every_operation(self) -> None:
         other = QuirkyServer(reactor)
         self.addCleanup(other.stop)
 
@@ -461,7 +461,7 @@ class ClockAndEndpointTests(StoreCase):
         self.assertEqual(names.asked, ["mail.store.test", "store.test"])
         self.assertEqual(store.peculiarities, [StorePeculiarity.BY_PATH.value])
 
-    async def test_s3_client_falls_back_to_path_style_even_if_wildcard_dns_resolves_the_bucket_host(self) -> None:
+    async def test_s3_client_falls_back_to_path_style_urls_on_a_host_with_wildcard_dns(self) -> None:
         names = FakeResolver(".store.test")
         self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(names))
         endpoint = self.server.endpoint.replace("127.0.0.1", "s3.store.test")

@@ -291,7 +291,7 @@ def _find_processes(state: Path) -> list[str]:
 class ProductionModeTests(ProcessTests):
     """A server that is started without --try."""
 
-    def test_server_outside_demo_mode_creates_no_demo_account_and_obeys_the_ports_option(self) -> None:
+    def test_production_server_creates_no_demo_account(self) -> None:
         other, free = free_ports(2)
         with self.output.open("wb") as output, self.log.open("ab") as log:
             ports = ("--ports", f"imap={other} lmtp={free}")

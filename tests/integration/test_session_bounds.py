@@ -59,7 +59,7 @@ class CommandTimeTests(ServiceTests):
 class ConnectionsTests(ServiceTests):
     """Many connections of one account."""
 
-    async def test_account_can_keep_twenty_connections_in_idle_while_it_opens_short_sessions(self) -> None:
+    async def test_short_imap_sessions_do_not_disturb_the_idle_connections_of_an_account(self) -> None:
         sora, answers = await self.serve()
         idlers: list[Idler] = [await self.idle(answers) for _ in range(WATCHED)]
         for _ in range(VISITS):

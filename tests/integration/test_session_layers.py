@@ -172,7 +172,7 @@ class FilterTests(ServiceTests):
 
         await in_thread(talk)
 
-    async def test_imap_capabilities_can_be_hidden_by_a_ja4_fingerprint_that_a_proxy_forwards(self) -> None:
+    async def test_imap_hides_capabilities_based_on_a_forwarded_ja4_fingerprint(self) -> None:
         # imaplib permanently remembers the state in which an extension command was first used.
         self.patch(imaplib, "Commands", {name: states for name, states in imaplib.Commands.items() if name != "ID"})
         _, answers = await self.serve(BEHIND)

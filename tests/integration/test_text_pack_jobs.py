@@ -60,7 +60,7 @@ class PackJobCase(test_text_packs.TextPackCase):
 
 
 class SecondNodeTests(PackJobCase):
-    async def test_search_text_of_a_message_is_stored_once_even_if_it_is_archived_twice(self) -> None:
+    async def test_archiving_the_search_text_of_a_message_twice_stores_it_once(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.sql("INSERT INTO waiting_texts SELECT min(body_id), 0, now() FROM packed_texts")
@@ -85,7 +85,7 @@ class SecondNodeTests(PackJobCase):
         subjects = await self.store.messages.read_search_column(self.inbox, "subject", after=0, uid_max=2, limit=9)
         self.assertEqual([text.strip() for text in subjects.texts], ["number 0", "number 1"])
 
-    async def test_job_that_archives_search_texts_skips_messages_parsed_by_a_newer_release(self) -> None:
+    async def test_search_text_is_not_archived_if_a_newer_release_parsed_the_message(self) -> None:
         await self.add_uploaded(3)
         self.sql("UPDATE bodies SET description = description + 1 WHERE id = (SELECT min(id) FROM bodies)")
         job = self.make_job()
@@ -93,7 +93,7 @@ class SecondNodeTests(PackJobCase):
         self.assertEqual(await self.list_packed_texts(), [b"secret word1.", b"secret word2."])
         self.assertEqual(await self.search_word("secret"), ([1, 2, 3], []))
 
-    async def test_concurrent_jobs_that_archive_search_texts_do_not_overwrite_each_other(self) -> None:
+    async def test_two_nodes_can_archive_search_texts_concurrently_without_loss(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         await self.add_uploaded(2, 2)
@@ -110,7 +110,7 @@ class SecondNodeTests(PackJobCase):
 
 
 class RaceTests(PackJobCase):
-    async def test_text_of_a_message_deleted_while_it_is_archived_is_removed_from_the_search_archive(self) -> None:
+    async def test_deleting_a_message_during_archiving_leaves_no_search_text_behind(self) -> None:
         await self.add_uploaded(2)
 
         async def delete_first() -> None:
@@ -122,7 +122,7 @@ class RaceTests(PackJobCase):
         await self.settle()
         self.assertEqual(await self.list_packed_texts(), [b"secret word1."])
 
-    async def test_search_uses_the_new_text_of_a_message_that_is_reparsed_while_being_archived(self) -> None:
+    async def test_reparsing_a_message_during_archiving_keeps_its_new_text_searchable(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=False)
         self.sql("UPDATE bodies SET description = 0; UPDATE body_texts SET body_text = 'outdated'")
         [(body,)] = self.sql("SELECT min(id) FROM bodies")
@@ -135,7 +135,7 @@ class RaceTests(PackJobCase):
         await self.settle(converts=True)
         self.assertEqual([await self.search_word(word) for word in ("secret", "outdated")], [([1], []), ([2], [])])
 
-    async def test_new_archive_of_search_texts_is_not_used_if_garbage_collection_may_delete_it(self) -> None:
+    async def test_archiving_job_abandons_an_upload_that_garbage_collection_may_delete(self) -> None:
         await self.add_uploaded(2)
 
         async def expire_announcement() -> None:
@@ -145,7 +145,7 @@ class RaceTests(PackJobCase):
         await self.make_job().step()
         self.assertEqual(self.sql("SELECT count(*) FROM text_packs"), [(0,)])
 
-    async def test_archiving_job_does_not_mark_search_texts_as_failed_during_an_s3_outage(self) -> None:
+    async def test_s3_outage_does_not_mark_the_archiving_of_search_texts_as_failed(self) -> None:
         await self.add_uploaded(2)
         self.empty_caches()
         self.stop_object_store()
@@ -193,7 +193,7 @@ class UnreadableTests(PackJobCase):
             await self.settle()
             self.assertEqual(self.sql("SELECT object_key FROM text_packs"), packs)
 
-    async def test_job_that_archives_search_texts_continues_after_a_parser_crash(self) -> None:
+    async def test_archiving_of_search_texts_continues_after_a_parser_crash(self) -> None:
         await self.add_uploaded(3)
         self.empty_caches()
         self.reader.run_parsing = lambda parse, raw: (
@@ -220,7 +220,7 @@ class LoadTests(PackJobCase):
         listed = await self.store.messages.fetch_columns(self.inbox, range(1, 5), FetchWant.PREVIEW)
         self.assertEqual((listed.previews[3], len(pauses)), (b"secret word3.", 2))
 
-    async def test_search_sends_no_more_requests_to_the_object_store_once_it_is_found_unavailable(self) -> None:
+    async def test_search_stops_querying_the_object_store_after_it_proves_unavailable(self) -> None:
         self.patch(text_packing, "PACK_BODIES_MAX", 1)
         self.patch(text_packing, "ENOUGH_BODIES", 1)
         await self.add(self.inbox, make_numbered_mail(3), packed=True)
@@ -230,7 +230,7 @@ class LoadTests(PackJobCase):
         self.patch(self.directory, "get_range", lambda *call: requests.append(call) or fail(ObjectStoreUnavailable("")))
         self.assertEqual((await self.search_word("secret"), len(requests)), (([], [1, 2, 3]), 1))
 
-    async def test_new_mail_stays_searchable_without_s3_while_the_texts_of_old_mail_are_archived(self) -> None:
+    async def test_archiving_old_search_texts_keeps_new_mail_searchable_without_s3(self) -> None:
         self.patch(text_packing, "PACK_BODIES_MAX", 1)
         await self.add(self.work, make_numbered_mail(5), packed=False)
         await self.add(self.inbox, make_numbered_mail(2), packed=True)

@@ -30,7 +30,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         await self.settle(converts=True)
         self.restart_with_keys(FIRST_KEY)
 
-    async def test_only_previews_encrypted_with_a_removed_key_are_returned_empty(self) -> None:
+    async def test_removing_an_encryption_key_blanks_only_the_previews_that_need_it(self) -> None:
         await self.convert_with_key_that_is_then_removed()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
         with capturedLogs() as events:
@@ -38,7 +38,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         self.assertEqual(listed.previews, [b"", b"", b"secret word2."])
         self.assertEqual([event.get("event") for event in events].count("preview-sealed"), 1)
 
-    async def test_fetch_returns_the_envelope_but_no_preview_if_the_encryption_key_is_missing(self) -> None:
+    async def test_fetch_returns_no_preview_if_the_encryption_key_is_missing(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         self.policy.summaries = SummaryCodec()
         rows = await self.store.messages.fetch(self.inbox, [1], FetchWant.PREVIEW | FetchWant.ENVELOPE)
@@ -53,7 +53,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         self.assertNotEqual(self.sql("SELECT object_key FROM text_packs"), former)
         self.assertEqual(self.sql("SELECT bodies FROM text_packs"), [(2,)])
 
-    async def test_job_that_archives_search_texts_continues_if_an_old_encryption_key_is_gone(self) -> None:
+    async def test_archiving_of_search_texts_continues_after_an_encryption_key_is_removed(self) -> None:
         await self.convert_with_key_that_is_then_removed()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
         await self.settle()

@@ -189,7 +189,7 @@ class AnswerTests(TextPackCase):
         self.empty_caches()
         await self.assert_same_answers(expected)
 
-    async def test_archived_search_texts_leave_postgresql_and_stay_searchable(self) -> None:
+    async def test_mail_stays_searchable_after_its_text_is_archived_out_of_postgresql(self) -> None:
         await self.add(self.inbox, MAIL, packed=False)
         expected = await self.read_everything(self.inbox)
         await self.settle()
@@ -214,7 +214,7 @@ class AnswerTests(TextPackCase):
         await self.settle()
         self.assertEqual([await self.search_word(word) for word in ("better", "secret")], [([], []), ([1, 2], [])])
 
-    async def test_expunged_message_is_listed_with_its_envelope_if_search_texts_are_archived(self) -> None:
+    async def test_archiving_the_search_text_keeps_the_envelope_for_the_list_of_expunged_mail(self) -> None:
         await self.add(self.inbox, MAIL[:2], packed=True)
         await self.change([1], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -244,7 +244,7 @@ class OutageTests(TextPackCase):
         with self.assertRaises(BodyUnavailable):
             await self.store.text_indexes.read_texts(self.inbox, after=0, limit=9, octets_max=999)
 
-    async def test_missing_or_corrupt_archive_of_search_texts_is_rebuilt_and_search_stays_correct(self) -> None:
+    async def test_damaged_archive_of_search_texts_is_rebuilt(self) -> None:
         await self.add(self.inbox, make_numbered_mail(3), packed=True)
         await self.settle()
         for damage in (Path.unlink, lambda file: file.write_bytes(file.read_bytes()[:-1] + b"?")):
@@ -267,7 +267,7 @@ class OutageTests(TextPackCase):
         self.assertEqual(self.sql("SELECT has_failed FROM waiting_texts"), [(True,)])
         self.assertEqual(await self.search_word("secret"), ([2, 3], [1]))
 
-    async def test_search_indexing_skips_a_lost_body_but_fails_during_an_s3_outage(self) -> None:
+    async def test_search_indexer_distinguishes_a_lost_message_body_from_an_s3_outage(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle(delay=3_600)
         await self.objects.delete(self.sql("SELECT object_key FROM bodies ORDER BY id LIMIT 1")[0])
@@ -280,7 +280,7 @@ class OutageTests(TextPackCase):
         with self.assertRaises(BodyUnavailable):
             await self.store.text_indexes.read_texts(self.inbox, after=0, limit=9, octets_max=999)
 
-    async def test_search_reparses_a_message_if_its_cached_text_claims_an_absurd_size(self) -> None:
+    async def test_search_still_finds_a_message_if_its_cached_text_has_a_corrupt_size(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle(delay=3_600)
         for size, file in zip((1 << 60, (1 << 63) - 1), (self.folder / "cache").iterdir(), strict=True):
@@ -288,7 +288,7 @@ class OutageTests(TextPackCase):
             file.write_bytes(len(frame).to_bytes(4, "little") + frame)
         self.assertEqual(await self.search_word("secret"), ([1, 2], []))
 
-    async def test_s3_object_of_search_texts_orphaned_by_a_crash_is_scheduled_for_deletion(self) -> None:
+    async def test_search_archive_that_a_crash_orphaned_in_s3_is_scheduled_for_deletion(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         self.patch(self.store.texts, "record_pack", lambda *_, **__: fail(ConnectionError()))
         with self.assertRaises(ConnectionError):
@@ -297,7 +297,7 @@ class OutageTests(TextPackCase):
 
 
 class PackingTests(TextPackCase):
-    async def test_new_search_texts_are_added_to_an_existing_archive_that_is_still_small(self) -> None:
+    async def test_small_archive_of_search_texts_is_extended_with_new_mail(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
@@ -307,7 +307,7 @@ class PackingTests(TextPackCase):
         await self.settle()
         self.assertEqual(self.sql("SELECT bodies, account_id FROM text_packs"), [(4, self.account)])
 
-    async def test_large_backlog_of_search_texts_is_archived_at_once_in_several_objects(self) -> None:
+    async def test_large_backlog_of_search_texts_is_archived_without_delay(self) -> None:
         self.patch(text_packing, "ENOUGH_BODIES", 4)
         self.patch(text_packing, "PACK_BODIES_MAX", 5)
         await self.add(self.inbox, make_numbered_mail(12), packed=True)

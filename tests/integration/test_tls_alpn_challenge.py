@@ -62,7 +62,7 @@ class ValidationTests(unittest.TestCase):
         self.assertTrue(extension.critical)
         self.assertEqual(extension.value.value, b"\x04\x20" + hashlib.sha256(b"token.digest").digest())
 
-    async def test_acme_tls_alpn_handshake_fails_for_an_unknown_host_or_during_a_database_outage(self) -> None:
+    async def test_acme_tls_alpn_handshake_fails_if_no_challenge_can_be_found(self) -> None:
         for name in ("other.example.org", None):
             with self.assertRaises(ssl.SSLError):
                 await self.shown(name, [ALPN_PROTOCOL])

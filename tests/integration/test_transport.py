@@ -134,7 +134,7 @@ class TransportContract(SteppedReactorCase):
         self.assertEqual(self.wait_for_close(), ConnectionDone)
         self.assertEqual(self.server.calls, ["made", "lost"])
 
-    def test_transport_closed_in_data_received_reports_the_disconnect_after_that_call(self) -> None:
+    def test_transport_reports_a_disconnect_only_after_the_read_callback_returns(self) -> None:
         seen: list[list[str]] = []
 
         def leave(server: Recorder, data: bytes) -> None:
@@ -172,7 +172,7 @@ class TransportContract(SteppedReactorCase):
         with contextlib.suppress(OSError):
             self.assertTrue(len(self.read_to_end(client)) < LARGE_SIZE)
 
-    def test_transport_aborted_in_data_received_reports_the_disconnect_after_that_call(self) -> None:
+    def test_abort_inside_data_received_does_not_report_the_disconnect_reentrantly(self) -> None:
         seen: list[list[str]] = []
 
         def abort(server: Recorder, data: bytes) -> None:
@@ -187,7 +187,7 @@ class TransportContract(SteppedReactorCase):
         self.wait_for_close()
         self.assertEqual((seen, self.server.calls), ([["made"]], ["made", "lost"]))
 
-    def test_transport_that_is_closed_and_then_aborted_reports_the_disconnect_once(self) -> None:
+    def test_aborting_a_closing_transport_reports_the_disconnect_only_once(self) -> None:
         self.connect()
         self.server.transport.write(b"x" * LARGE_SIZE)
         self.server.transport.loseConnection()
@@ -222,7 +222,7 @@ class TransportContract(SteppedReactorCase):
         self.turn(3)
         self.assertEqual(self.server.calls.count("lost"), 1)
 
-    def test_writing_to_a_transport_after_the_peer_has_reset_it_raises_no_exception(self) -> None:
+    def test_writing_to_a_reset_connection_raises_no_exception(self) -> None:
         client = self.connect()
         client.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", 1, 0))
         client.close()

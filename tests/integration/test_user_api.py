@@ -103,7 +103,7 @@ class UserApiTests(ServiceTests):
         self.assertEqual(done.returncode, 0, f"{done.stdout.decode()}{done.stderr.decode()}")
         self.assertEqual(len(done.stdout.splitlines()), len(lines) - 2)
 
-    async def test_user_api_announces_new_mail_in_its_event_stream_and_can_read_and_flag_it(self) -> None:
+    async def test_user_api_announces_new_mail_and_flag_changes_in_its_event_stream(self) -> None:
         _, answers = await self.serve(TABLE)
         browser = await self.browser(answers)
         listener = await in_thread(Listener, browser)
@@ -129,7 +129,7 @@ class UserApiTests(ServiceTests):
         self.assertEqual((await in_thread(listener.next))[1]["changed"], [id])
         await in_thread(listener.answer.close)
 
-    async def test_user_api_token_works_on_all_servers_until_it_is_revoked_on_one(self) -> None:
+    async def test_logout_revokes_the_user_api_token_on_all_servers(self) -> None:
         _, here = await self.serve(TABLE)
         _, there = await self.serve(TABLE, state=self.state / "other")
         browser = await self.browser(here)

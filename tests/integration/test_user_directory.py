@@ -103,7 +103,7 @@ class LdapDirectoryTests(DirectoryCase):
         head = '[directory]\ndomains = ["example.org"]\nunknown_ttl = "0s"\ntimeout = "30s"'
         return f"{head}\n{common}\n[directory.ldap]\n{lines}"
 
-    async def test_new_ldap_user_can_receive_mail_and_log_in_while_local_accounts_keep_working(self) -> None:
+    async def test_new_ldap_user_can_receive_mail_and_log_in(self) -> None:
         self.add_person("ben", mail="Ben@Example.ORG", mailLocalAddress="b@example.org", userPassword="word")
         _, running = await self.serve(self.make_text())
         refused = await deferToThread(running.deliver, message("hello"), "B+x@example.org", ANNA, CY)
@@ -141,7 +141,7 @@ class LdapDirectoryTests(DirectoryCase):
         now[0] += self.users.password_ttl
         self.assertIsNone(await self.sign_in(BEN, "ben's wörd"))
 
-    async def test_changing_an_ldap_password_ends_sessions_and_invalidates_the_cached_password(self) -> None:
+    async def test_changing_an_ldap_password_ends_the_users_login_sessions(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
         account = await self.sign_in(BEN, "ben's wörd")
@@ -184,7 +184,7 @@ class LdapDirectoryTests(DirectoryCase):
         former = await self.accounts.read_account(f"former-{old.id}@example.org")
         self.assertEqual((former.id, former.status, former.aliases), (old.id, AccountStatus.SUSPENDED, ()))
 
-    async def test_token_or_certificate_for_a_reassigned_address_does_not_open_the_old_account(self) -> None:
+    async def test_new_owner_of_an_ldap_address_cannot_log_in_to_the_old_owners_account(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
         old = await self.sign_in_with_token(BEN, "first")
@@ -201,7 +201,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertNotIn(await self.sign_in_with_token(BEN, "second"), (None, old))
         self.assertEqual(await self.sign_in_with_token(CY, "third"), old)
 
-    async def test_oauth_login_with_an_alias_fails_once_ldap_gives_that_address_to_another_user(self) -> None:
+    async def test_oauth_login_by_alias_fails_after_ldap_reassigns_the_alias(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
         account = await self.sign_in_with_token(BEN, "first")
@@ -222,7 +222,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(await self.sign_in_with_token(ANNA, "second"), self.account)
         self.assertNotIn("127.0.0.1", await self.assert_deferred(self.sign_in_with_token(BEN, "third")))
 
-    async def test_ldap_password_works_only_for_web_login_if_the_domain_requires_a_second_factor(self) -> None:
+    async def test_mandatory_two_factor_login_restricts_an_ldap_password_to_the_webmail(self) -> None:
         self.add_person("ben")
         await self.attach(self.make_text())
         account = await self.sign_in(BEN, "ben's wörd")
@@ -325,7 +325,7 @@ class LdapDirectoryTests(DirectoryCase):
         groups = {"$all@example.org": (), "$sales-team@example.org": (BEN,)}
         self.assertEqual(dict(await self.store.grants.list_groups()), groups)
 
-    async def test_ldap_sync_removes_a_quota_deleted_in_ldap_but_keeps_a_quota_set_locally(self) -> None:
+    async def test_ldap_sync_removes_only_quotas_that_came_from_ldap(self) -> None:
         dn = self.add_person("ben", roomNumber="2G")
         await self.attach(self.make_text(quota_attribute="roomNumber"))
         account = await self.sign_in(BEN, "ben's wörd")
@@ -337,7 +337,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).changed, 1)
         self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
 
-    async def test_ldap_sync_creates_accounts_for_a_group_only_if_mail_is_forwarded_to_that_group(self) -> None:
+    async def test_ldap_sync_creates_accounts_for_members_of_a_group_that_receives_mail(self) -> None:
         for name, uid in (("sales", "ben"), ("other", "cy")):
             self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
         await self.attach(self.make_text(group_base=self.base))
@@ -361,7 +361,7 @@ class LdapDirectoryTests(DirectoryCase):
             [(_, found)] = await self.store.grants.list_groups()
             self.assertEqual(list(found), [f"{uid}@example.org" for uid in kept])
 
-    async def test_mail_for_an_ldap_user_without_an_id_is_deferred_and_other_users_still_work(self) -> None:
+    async def test_mail_for_an_ldap_user_without_an_id_attribute_is_deferred(self) -> None:
         self.add_person("ben", employeeNumber="1")
         self.add_person("cy")
         await self.attach(self.make_text(id_attribute="employeeNumber"))
@@ -439,7 +439,7 @@ class SqlDirectoryTests(DirectoryCase):
 class OtherCellDirectoryTests(CellTests):
     """Postfix and verifying proxies sign in the accounts of all cells."""
 
-    async def test_oauth_login_to_an_account_in_another_cluster_is_checked_against_the_user_directory(self) -> None:
+    async def test_oauth_login_checks_the_user_directory_for_an_account_in_another_cluster(self) -> None:
         name = self.databases["directory"]
         self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
         query = "SELECT *, NULL::text[] AS aliases, '' AS password_hash FROM people"

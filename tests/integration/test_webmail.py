@@ -156,7 +156,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_archives_a_conversation_by_keyboard_shortcut_and_undo_brings_it_back(self) -> None:
+    async def test_webmail_can_archive_a_conversation_by_keyboard_and_undo_it(self) -> None:
         def visit(user: WebmailUser) -> None:
             for subject in ("first", "second"):
                 self.answers.deliver(make_message(subject))
@@ -219,7 +219,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_runs_no_scripts_and_loads_no_remote_content_in_html_mail(self) -> None:
+    async def test_webmail_blocks_scripts_and_remote_content_in_html_mail(self) -> None:
         stranger = PictureServer()
         self.addCleanup(stranger.close)
 
@@ -286,7 +286,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_login_form_stays_usable_if_a_request_fails_right_after_sign_in(self) -> None:
+    async def test_webmail_user_can_log_in_again_if_the_first_request_after_login_fails(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Identity/get")
             user.sign_in()
@@ -299,7 +299,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_late_401_response_from_an_old_webmail_session_does_not_end_the_new_session(self) -> None:
+    async def test_late_401_for_an_old_session_does_not_sign_the_webmail_user_out(self) -> None:
         def visit(user: WebmailUser) -> None:
             jmap = write_import("jmap/connection.js")
             user.sign_in()

@@ -214,7 +214,7 @@ class WebmailContactTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_always_shows_pictures_of_an_allowed_sender_unless_the_mail_may_be_forged(self) -> None:
+    async def test_webmail_shows_remote_pictures_only_in_genuine_mail_from_allowed_senders(self) -> None:
         sender = PictureServer()
         self.addCleanup(sender.close)
 

@@ -170,7 +170,7 @@ class ListTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_tells_of_messages_that_another_client_deletes_during_a_large_action(self) -> None:
+    async def test_webmail_warns_if_messages_vanish_during_a_bulk_action(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
 
@@ -264,7 +264,7 @@ class ListTests(WebmailTests):
         members = (ForwardTarget(ANNA, self.account),)
         await self.store.accounts.set_forward(team, ForwardRow(targets=members, keep_copy=True, members_may_send=True))
 
-    async def test_webmail_answers_an_invitation_in_a_shared_folder_from_the_address_of_its_owner(self) -> None:
+    async def test_webmail_answers_an_invitation_in_a_shared_folder_as_the_folder_owner(self) -> None:
         def visit(user: WebmailUser) -> None:
             invitation = make_message("Fair", INVITATION, more="Content-Type: multipart/mixed; boundary=x\r\n")
             self.append("Sales", invitation, address=TEAM)

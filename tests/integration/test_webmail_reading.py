@@ -85,7 +85,7 @@ class ReadingTests(WebmailTests):
         with self.answers.connect() as client:
             client.append(mailbox, "(\\Seen)", None, message)
 
-    async def test_webmail_keeps_unusual_html_mail_readable_and_warns_of_misleading_links(self) -> None:
+    async def test_webmail_warns_of_misleading_links_in_html_mail(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Sale", TRICKY_HTML, more=HTML))
             user.sign_in()
@@ -101,7 +101,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_shows_an_attached_message_and_recognizes_urls_that_contain_brackets(self) -> None:
+    async def test_webmail_shows_an_attached_message_in_a_dialog(self) -> None:
         def visit(user: WebmailUser) -> None:
             text = ATTACHED.replace("See.", "(https://example.org/a_(b)), [www.example.org/c[1]].")
             self.answers.deliver(make_message("Look", text, more="Content-Type: multipart/mixed; boundary=x\r\n"))

@@ -50,7 +50,7 @@ class WebmailSecondFactorTests(WebmailTests):
         await self.visit(visit)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_webmail_offers_app_passwords_after_the_user_sets_up_a_required_second_factor(self) -> None:
+    async def test_webmail_offers_app_passwords_after_mandatory_two_factor_setup(self) -> None:
         def visit(user: WebmailUser) -> None:
             factors, domain = self._sora.storage.store.second_factors, ANNA.partition("@")[2]
             blockingCallFromThread(reactor, factors.set_required, domain, is_required=True)

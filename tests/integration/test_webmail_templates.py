@@ -109,7 +109,7 @@ SCRIPT = """%s.then(({ html, svg, nothing, render, repeat, keyed, live, ref, cre
 
 
 class TemplateTests(WebmailTests):
-    async def test_webmail_templates_update_elements_in_place_and_never_treat_a_value_as_markup(self) -> None:
+    async def test_webmail_templates_never_treat_a_value_as_markup(self) -> None:
         def visit(user: WebmailUser) -> None:
             for statement, (script, expected) in CASES.items():
                 found = user.browser.run(SCRIPT % (write_import("templates.js"), json.dumps(HOSTILE), script))

@@ -221,7 +221,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_sends_addresses_images_and_tables_that_were_pasted_into_the_editor(self) -> None:
+    async def test_webmail_sends_pasted_addresses_images_and_tables(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.click("Write")
@@ -244,7 +244,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_can_send_an_unedited_or_expunged_draft(self) -> None:
+    async def test_webmail_can_send_a_draft_that_another_client_has_expunged(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("News", more="List-Unsubscribe: <mailto:leave@example.net>\r\n"))
             user.sign_in()
@@ -394,7 +394,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_sends_a_draft_from_another_client_with_a_new_date_and_the_same_reply_to(self) -> None:
+    async def test_webmail_updates_the_date_when_it_sends_an_old_draft(self) -> None:
         def visit(user: WebmailUser) -> None:
             head = "From: anna@example.org\r\nTo: bob@example.net\r\nReply-To: club@example.net\r\nSubject: Old\r\n"
             with self.answers.connect() as client:
@@ -448,7 +448,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_reply_with_an_attachment_can_be_sent_again_after_undo_send(self) -> None:
+    async def test_webmail_can_resend_a_reply_after_the_user_undoes_sending(self) -> None:
         def visit(user: WebmailUser) -> None:
             text = "<p>Shall we <b>meet</b>?</p>"
             self.answers.deliver(make_message("Plan", text, more=f"Content-Type: text/html\r\n{ONE}"))
@@ -535,7 +535,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_can_send_a_message_begun_before_identities_load(self) -> None:
+    async def test_webmail_user_can_start_a_message_before_the_sender_identities_have_loaded(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Identity/get")
             user.sign_in()

@@ -256,7 +256,7 @@ class ServingTests(WorkerTests):
         for client in (one, other):
             self.until(lambda client=client: b"ENVELOPE (better)" in told(client))
 
-    def test_search_cache_is_shared_by_workers_until_messages_are_reparsed(self) -> None:
+    def test_workers_share_the_search_cache_until_it_is_invalidated(self) -> None:
         process = self.serve()
         one, other = self.client_in(process, "0"), self.client_in(process, "1")
         count = 100
@@ -370,7 +370,7 @@ class TemplateTests(WorkerTests):
         os.kill(worker, signal.SIGKILL)
         self.wait_for_log("child 0 serves again")
 
-    def test_child_processes_share_only_the_socket_of_the_fork_server(self) -> None:
+    def test_child_processes_have_only_one_socket_in_common(self) -> None:
         process = self.serve()
         [template] = templates(process.pid)
         found = [sockets_of(pid) for pid in (template, *children(process.pid).values())]

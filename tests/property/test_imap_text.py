@@ -101,7 +101,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
     # Covers T7 of docs/develop/promises.md.
     @settings(deadline=None, max_examples=100)
     @given(data=st.binary(max_size=30) | st.text('\\"a (){%*\r\n', max_size=10).map(str.encode))
-    def test_strings_encoded_for_imap_parse_back_and_never_break_the_response_line(self, data: bytes) -> None:
+    def test_encoding_an_imap_string_is_reversible_for_any_octets(self, data: bytes) -> None:
         for written in (responses.encode_string(data), responses.encode_astring(data)):
             if written.startswith(b"{"):
                 self.assertEqual(written, b"{%d}\r\n" % len(data) + data)

@@ -72,7 +72,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertIn(error.type, ("notJSON", "notRequest", "limit"))
 
     @given(some.sampled_from(sorted(METHODS)), OBJECTS)
-    def test_arbitrary_jmap_method_arguments_are_parsed_or_refused_as_invalid_arguments(
+    def test_fuzzed_jmap_method_arguments_cause_no_error_except_invalidarguments(
         self, name: str, arguments: dict[str, Any]
     ) -> None:
         if METHODS[name].command is dict:
@@ -113,14 +113,16 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(json.dumps(value), before)
 
     @given(JSON, some.lists(NAMES | some.text(max_size=5), max_size=4).map(lambda words: "/" + "/".join(words)))
-    def test_random_jmap_reference_path_is_evaluated_or_refused(self, value: Any, path: str) -> None:
+    def test_fuzzed_jmap_reference_path_causes_no_error_except_invalidresultreference(
+        self, value: Any, path: str
+    ) -> None:
         try:
             evaluate_path(value, path)
         except MethodError as error:
             self.assertEqual(error.type, "invalidResultReference")
 
     @given(OBJECTS)
-    def test_arbitrary_jmap_result_references_are_resolved_or_refused(self, arguments: dict[str, Any]) -> None:
+    def test_fuzzed_jmap_result_references_cause_only_standard_method_errors(self, arguments: dict[str, Any]) -> None:
         resolver = ReferenceResolver([MethodCall("name", arguments, "c")], 10_000)
         resolver.add_response(MethodCall("name", {"ids": ["M1"]}, "ids"))
         try:

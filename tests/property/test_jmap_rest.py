@@ -59,7 +59,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
         self.assertLessEqual(len(preview.encode()), PREVIEW_SIZE_MAX)
 
     @given(JSON | PARTS | some.lists(PARTS, max_size=3).map(lambda parts: {"data": parts}))
-    def test_arbitrary_jmap_blob_upload_is_parsed_or_refused_as_invalid_properties(self, value: Any) -> None:
+    def test_fuzzed_jmap_blob_upload_causes_no_error_except_invalidproperties(self, value: Any) -> None:
         assume(isinstance(value, dict))
         try:
             read_new_blob(value)

@@ -42,7 +42,7 @@ class FramerPropertyTests(SynchronousTestCase):
 
     @settings(deadline=None, max_examples=150)
     @given(_STREAM)
-    def test_pop3_parser_turns_any_line_into_a_command_or_reports_it_as_malformed(self, stream: bytes) -> None:
+    def test_pop3_parser_either_parses_or_cleanly_refuses_any_line(self, stream: bytes) -> None:
         for event in events([stream]):
             if not isinstance(event, Pop3LineTooLong):
                 try:
@@ -56,9 +56,7 @@ class FramerPropertyTests(SynchronousTestCase):
 class MessagePropertyTests(SynchronousTestCase):
     @settings(deadline=None, max_examples=400)
     @given(_MESSAGE, st.integers(8, 16))
-    def test_strict_and_lenient_pop3_clients_both_find_the_end_of_any_dot_stuffed_message(
-        self, message: bytes, piece: int
-    ) -> None:
+    def test_pop3_clients_find_the_end_of_any_dot_stuffed_message(self, message: bytes, piece: int) -> None:
         sent = b"".join(stuff_dots(message, piece=piece))
         whole = message if not message or message.endswith(b"\r\n") else message + b"\r\n"
         # Strict: only CRLF ends a line; the first line of a dot alone is the end, and nothing follows it.

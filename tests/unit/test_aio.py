@@ -81,7 +81,7 @@ class StartTests(unittest.SynchronousTestCase):
         self.assertEqual(marker.get(), "here")
         return result
 
-    def test_started_coroutine_runs_in_its_own_context_and_returns_its_result(self) -> None:
+    def test_starting_a_coroutine_gives_it_a_separate_context(self) -> None:
         async def more() -> int:
             return 1 + await start(self.double())
 

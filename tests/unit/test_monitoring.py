@@ -105,7 +105,7 @@ class MonitoringTests(unittest.SynchronousTestCase):
             ["sora_nothing", "sora_logins_total{outcome=~ok|lost}"],
         )
 
-    def test_promtool_accepts_the_alert_rules_their_tests_and_the_exported_metrics(self) -> None:
+    def test_alert_rules_and_exported_metrics_pass_promtool(self) -> None:
         promtool = shutil.which("promtool")
         if promtool is None:
             raise unittest.SkipTest("promtool is not installed")

@@ -43,7 +43,7 @@ class ImapclientTests(ClientTestCase):
         oracle.append(self.lab, self.account, conversation())
         return self.client.select_folder("INBOX")
 
-    def test_imapclient_login_and_id_work_and_wrong_password_fails(self) -> None:
+    def test_imapclient_logs_in_only_with_the_right_password(self) -> None:
         self.assertIn(b"IMAP4REV1", self.client.capabilities())
         self.assertIn(b"sora", self.client.id_({"name": "imapclient"})[0])
         self.assertRaises(LoginError, self.connect, Account(self.account.address, "wrong"))
@@ -90,7 +90,7 @@ class ImapclientTests(ClientTestCase):
         self.assertEqual(client.add_flags([1], [b"$Later"]), {1: (b"\\Flagged", b"\\Recent", b"$Later")})
         self.assertEqual(client.remove_flags([1], [b"\\Flagged"]), {1: (b"\\Recent", b"$Later")})
 
-    def test_imapclient_idle_reports_new_and_expunged_messages(self) -> None:
+    def test_imapclient_library_sees_new_and_expunged_messages_during_idle(self) -> None:
         self.select_conversation()
         client = self.client
         client.idle()
@@ -105,7 +105,7 @@ class ImapclientTests(ClientTestCase):
         client.idle_done()
         self.assertEqual(client.search(), [1, 3, 4, 5, 6])
 
-    def test_imapclient_condstore_fetch_and_search_return_changed_messages(self) -> None:
+    def test_imapclient_library_finds_changed_messages_with_condstore(self) -> None:
         client = self.client
         self.assertEqual(client.enable("CONDSTORE"), [b"CONDSTORE"])
         before = self.select_conversation()[b"HIGHESTMODSEQ"]
@@ -122,7 +122,7 @@ class ImapclientTests(ClientTestCase):
         roots, _ = self.client.get_quota_root("INBOX")
         self.assertEqual((roots.mailbox, roots.quota_roots), ("INBOX", [f"#user/{self.account.address}"]))
 
-    def test_imapclient_shares_a_mailbox(self) -> None:
+    def test_imapclient_library_can_share_a_mailbox_with_another_user(self) -> None:
         client, other = self.client, self.lab.account()
         client.create_folder("Team")
         client.setacl("Team", other.address, "lrs")

@@ -90,7 +90,7 @@ class NeomuttTests(ClientTestCase):
             found = [one.content(ADDED) for one in maildirs.read_messages(self.directory / f"saved{tls}")]
             self.assertEqual(sorted(found), sorted(map(oracle.digest, sent)))
 
-    def test_neomutt_syncs_seen_flagged_and_deleted_to_the_server(self) -> None:
+    def test_neomutt_sends_flag_changes_and_deletions_to_the_server(self) -> None:
         sent = corpus.messages(6)
         oracle.append(self.lab, self.account, sent)
         screen = self.neomutt(
@@ -120,7 +120,7 @@ class NeomuttTests(ClientTestCase):
             self.assertEqual([one.data for one in found], expected)
             self.assertTrue(all("\\Flagged" in one.flags for one in found))
 
-    def test_neomutt_header_cache_is_brought_up_to_date_by_condstore(self) -> None:
+    def test_neomutt_updates_its_header_cache_with_condstore(self) -> None:
         self.check_header_cache(False, r"a\d+ UID FETCH 1:\d+ \(FLAGS\) \(CHANGEDSINCE \d+\)")
 
     def test_neomutt_header_cache_is_brought_up_to_date_by_qresync(self) -> None:

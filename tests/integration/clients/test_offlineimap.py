@@ -98,7 +98,7 @@ class OfflineimapTests(ClientTestCase):
         self.assertRegex(said, r"COMPRESS DEFLATE(?s:.)*OK DEFLATE active")
         self.assert_same(7)
 
-    def test_offlineimap_creates_a_local_mailbox_on_the_server(self) -> None:
+    def test_offlineimap_uploads_a_new_local_mailbox_to_the_server(self) -> None:
         sent = corpus.messages(3)
         maildirs.make(self.directory / "mail" / "Near")
         maildirs.write_messages(self.directory / "mail" / "Near", sent, "near")

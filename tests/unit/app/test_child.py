@@ -70,7 +70,7 @@ class SignInTests(unittest.SynchronousTestCase):
         here.record_success("ann@example.org", PEER)
         self.assertEqual(there.find_delay("ann@example.org", PEER, there.make_digest(b"four")), 0.0)
 
-    def test_login_failure_shared_between_workers_contains_no_password(self) -> None:
+    def test_workers_share_login_failures_without_the_password(self) -> None:
         here = self.throttle(self.here)
         here.record_failure("ann@example.org", PEER, here.make_digest(b"sesame"))
         [content] = self.messages
@@ -92,7 +92,7 @@ class SignInTests(unittest.SynchronousTestCase):
 
 
 class OperationTests(unittest.SynchronousTestCase):
-    def test_worker_sends_an_error_instead_of_an_oversized_reply_to_its_parent(self) -> None:
+    def test_worker_replaces_an_oversized_reply_with_an_error(self) -> None:
         async def run_operation(request: dict[str, Any]) -> dict[str, Any]:
             return {"status": 200, "value": "x" * request["size"]}
 

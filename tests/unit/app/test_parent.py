@@ -89,7 +89,7 @@ class OrphanTests(unittest.SynchronousTestCase):
     def end(self, bond: EmbeddedPostgresBond) -> "Deferred[bool]":
         return Deferred.fromCoroutine(bond.stop_postgres_if_last(self.clock))
 
-    def test_last_orphaned_worker_stops_embedded_postgres_and_waits_for_its_exit(self) -> None:
+    def test_last_orphaned_worker_shuts_down_embedded_postgres(self) -> None:
         one, two = EmbeddedPostgresBond(self.state), EmbeddedPostgresBond(self.state)
         self.assertFalse(self.successResultOf(self.end(one)))
         self.assertEqual(self.sent, [])
@@ -103,7 +103,7 @@ class OrphanTests(unittest.SynchronousTestCase):
         self.assertTrue(self.successResultOf(last))
         self.assertTrue(StateLock(self.state).try_acquire())
 
-    def test_worker_of_a_dead_server_does_not_stop_the_postgresql_of_the_next_server(self) -> None:
+    def test_orphaned_worker_does_not_stop_the_postgresql_of_a_new_server(self) -> None:
         bond, lock = EmbeddedPostgresBond(self.state), StateLock(self.state)
         self.assertTrue(lock.try_acquire())
         self.assertFalse(self.successResultOf(self.end(bond)))

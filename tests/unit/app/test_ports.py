@@ -49,7 +49,7 @@ class PortsTests(unittest.SynchronousTestCase):
 
 
 class OptionalServerTests(unittest.SynchronousTestCase):
-    def test_startup_skips_a_listener_whose_port_needs_privileges_only_if_it_is_optional(self) -> None:
+    def test_startup_skips_an_optional_listener_if_it_may_not_bind_the_port(self) -> None:
         text = """
             [servers.imap]
             addr = ":143"

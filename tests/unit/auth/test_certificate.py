@@ -78,7 +78,7 @@ class SignInTests(LoginTestCase):
             user = self.successResultOf(self.sign_in_by_certificate("nobody@example.org", "alias-" + USER, login=login))
             self.assertEqual((user.account, user.address, user.expires_at), (self.account, USER, END.timestamp()))
 
-    def test_client_certificate_login_is_refused_for_another_or_a_suspended_account(self) -> None:
+    def test_client_certificate_cannot_log_in_to_a_different_or_suspended_account(self) -> None:
         other = self.create("other@example.org", "secret")
         for names, login in (
             ((USER,), "other@example.org"),

@@ -59,7 +59,7 @@ class PoolTests(unittest.TestCase):
         self.failureResultOf(pool.run(ANY_REQUESTER, done.append, "z"), Busy)
         self.assertEqual(done, [])
 
-    async def test_password_hashing_serves_priority_jobs_first_then_networks_in_rotation(self) -> None:
+    async def test_password_hashing_queue_is_ordered_by_priority_then_round_robin(self) -> None:
         pool, gate, done = await self.make_busy_pool(100, ANY_REQUESTER)
         waits = [pool.run(HashingRequester("a"), done.append, f"a{number}") for number in range(3)]
         waits += [pool.run(HashingRequester("b"), done.append, f"b{number}") for number in range(2)]

@@ -290,7 +290,7 @@ class CacheTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 3)
 
-    def test_logout_extends_the_lifetime_of_the_cached_login(self) -> None:
+    def test_logout_renews_the_entry_in_the_login_cache(self) -> None:
         user = self.successResultOf(self.sign_in())
         self.clock.advance(86_400)
         self.authenticator.remember_sign_out(user)
@@ -512,11 +512,11 @@ class PasswordInUseTests(LoginTestCase):
             self.sign_in_repeatedly(interval=interval, days=3)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_password_is_hashed_again_after_a_day_without_use(self) -> None:
+    def test_cached_login_expires_after_a_day_without_use(self) -> None:
         self.sign_in_repeatedly(interval=LIFETIME_MAX, days=2)
         self.assertEqual(self.hashing.verified, 2)
 
-    def test_sign_ins_do_not_extend_a_configured_login_cache_ttl(self) -> None:
+    def test_repeated_logins_do_not_extend_the_configured_ttl_of_the_login_cache(self) -> None:
         self.cache.ttl = 3_600.0
         self.sign_in_repeatedly(interval=900, days=0.25)
         self.assertEqual(self.hashing.verified, 6)
@@ -559,7 +559,7 @@ class PasswordInUseTests(LoginTestCase):
         assert login is not None
         self.assertFalse(passwords.needs_rehash(login.credentials[0].hash, COST + 1))
 
-    def test_default_login_cache_has_room_for_two_logins_for_each_of_ten_thousand_accounts(self) -> None:
+    def test_default_login_cache_holds_twenty_thousand_logins(self) -> None:
         table = SharedLoginCache(bytearray(compute_size(AuthSection().cache_size)))
         cache, credentials = VerifiedCache(clock=self.clock.seconds, shared_cache=table), [StoredCredentialHash(1, "x")]
         digests = [
@@ -612,7 +612,7 @@ class ProcessesTests(LoginTestCase):
         self.successResultOf(second)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_identical_wrong_logins_in_two_processes_each_hash_the_password(self) -> None:
+    def test_failed_password_check_is_not_shared_between_processes(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(password="wrong"), self.sign_in_there("wrong")
         self.hashing.release()
@@ -622,7 +622,7 @@ class ProcessesTests(LoginTestCase):
         self.hashing.release()
         self.failureResultOf(second, AuthenticationFailed)
 
-    def test_login_stops_waiting_for_the_password_check_of_a_dead_process(self) -> None:
+    def test_login_does_not_wait_forever_for_a_password_check_in_another_process(self) -> None:
         self.hashing.held = True
         self.sign_in()
         second = self.sign_in_there()
@@ -716,7 +716,7 @@ class DelayTests(LoginTestCase):
             # A success ends it, so that the next spelling begins anew.
             self.successResultOf(waiting)
 
-    def test_throttled_login_hashes_no_password_before_its_delay_is_over(self) -> None:
+    def test_throttled_login_waits_before_the_password_is_checked(self) -> None:
         self.refusal(password="wrong")
         self.refusal(password="wrong too")
         waiting = self.sign_in(password="third")
@@ -758,7 +758,7 @@ class DelayTests(LoginTestCase):
         self.hashing.busy = False
         self.successResultOf(self.sign_in())
 
-    def test_logins_from_known_networks_are_hashed_before_those_of_clients_that_keep_failing(self) -> None:
+    def test_password_hashing_prefers_known_networks_to_clients_that_keep_failing(self) -> None:
         self.successResultOf(self.sign_in())
         self.refusal(password="wrong", peer="192.0.2.8")
         self.refusal(password="wrong", peer="192.0.2.8")
@@ -768,7 +768,7 @@ class DelayTests(LoginTestCase):
             [HashingPriority.NEXT, HashingPriority.NEXT, HashingPriority.LAST, HashingPriority.FIRST],
         )
 
-    def test_peer_with_failed_logins_is_refused_early_when_the_hashing_queue_is_full(self) -> None:
+    def test_client_with_failed_logins_is_refused_early_if_password_hashing_is_overloaded(self) -> None:
         self.refusal(password="wrong")
         self.patch(self.store.accounts, "find_login_account", None)
         self.hashing.busy = True
@@ -799,30 +799,30 @@ class UnfinishedGuessTests(LoginTestCase):
         self.hashing.release()
         self.successResultOf(right)
 
-    def test_login_cache_is_bypassed_after_a_client_abandons_many_password_guesses(self) -> None:
+    def test_client_that_abandons_many_login_attempts_cannot_use_the_login_cache(self) -> None:
         self.abandon_guesses([self.OTHER] * 20)
         self.assert_needs_hash(self.OTHER)
 
-    def test_login_cache_is_bypassed_after_abandoned_password_guesses_from_many_networks(self) -> None:
+    def test_abandoned_password_guesses_from_many_networks_disable_the_login_cache(self) -> None:
         self.abandon_guesses([f"203.0.113.{number}" for number in range(20)])
         self.assert_needs_hash(self.OTHER)
 
-    def test_login_cache_is_bypassed_after_abandoned_password_guesses_from_a_known_network(self) -> None:
+    def test_abandoned_password_guesses_from_a_known_network_disable_the_login_cache(self) -> None:
         self.abandon_guesses([PEER] * 20)
         self.assert_needs_hash(PEER)
 
-    def test_login_cache_is_bypassed_after_many_password_guesses_hit_a_full_hashing_queue(self) -> None:
+    def test_password_guesses_during_overload_cannot_probe_the_login_cache(self) -> None:
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "secret"):
             self.failureResultOf(self.sign_in(password=password, peer=self.OTHER), Busy)
 
-    def test_password_of_a_cached_account_is_hashed_again_after_many_abandoned_guesses(self) -> None:
+    def test_abandoned_password_guesses_force_a_full_password_check_for_a_cached_account(self) -> None:
         login = self.successResultOf(self.store.accounts.find_login_account(USER))
         self.patch(self.authenticator, "_find_cached_login", lambda _: login)
         self.abandon_guesses([self.OTHER] * 20)
         self.assert_needs_hash(self.OTHER)
 
-    def test_remote_guessing_does_not_disable_the_login_cache_for_the_users_network(self) -> None:
+    def test_password_guessing_from_elsewhere_does_not_block_logins_from_a_known_network(self) -> None:
         self.abandon_guesses([self.OTHER] * 20)
         self.successResultOf(self.sign_in(peer="127.0.0.1"))
         self.successResultOf(self.sign_in())
@@ -830,33 +830,33 @@ class UnfinishedGuessTests(LoginTestCase):
     def guess_many_names(self, count: int = 101) -> "list[Deferred[SignedIn]]":
         return [self.sign_in(f"user{number}@example.org", peer=self.OTHER) for number in range(count)]
 
-    def test_cached_password_is_refused_from_a_client_that_has_many_guesses_pending(self) -> None:
+    def test_login_cache_is_not_used_for_a_client_with_many_pending_password_guesses(self) -> None:
         attempts = [*self.guess_many_names(), self.sign_in(peer=self.OTHER)]
         self.hashing.release()
         for attempt in attempts:
             self.failureResultOf(attempt, AuthenticationFailed)
 
-    def test_login_cache_is_bypassed_after_a_client_abandons_password_guesses_for_many_users(self) -> None:
+    def test_client_that_abandons_many_password_guesses_cannot_use_the_login_cache(self) -> None:
         for guess in self.guess_many_names():
             guess.cancel()
             self.failureResultOf(guess)
         self.hashing.drop_all()
         self.assert_needs_hash(self.OTHER)
 
-    def test_guessing_does_not_disable_the_login_cache_for_other_clients(self) -> None:
+    def test_password_guessing_by_one_client_keeps_the_login_cache_on_for_others(self) -> None:
         self.successResultOf(self.sign_in(peer=self.OTHER))
         self.guess_many_names()
         self.successResultOf(self.sign_in(peer=self.OTHER))
         self.successResultOf(self.sign_in(peer="203.0.113.200"))
 
-    def test_login_cache_stays_in_use_after_many_logins_were_refused_for_a_wrong_password(self) -> None:
+    def test_wrong_passwords_do_not_evict_the_right_password_from_the_login_cache(self) -> None:
         self.hashing.held = False
         for number in range(20):
             self.refusal(password=f"typo {number}")
             self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 21)
 
-    def test_full_hashing_queue_does_not_evict_a_cached_login(self) -> None:
+    def test_cached_login_still_works_while_the_password_hashing_queue_is_full(self) -> None:
         self.abandon_guesses([self.OTHER] * 20)
         self.hashing.busy = True
         self.failureResultOf(self.sign_in(peer=self.OTHER), Busy)
@@ -884,11 +884,11 @@ class SimultaneousGuessTests(LoginTestCase):
             self.failureResultOf(guess, AuthenticationFailed)
         return right
 
-    def test_queued_login_with_the_right_password_is_refused_if_the_user_is_blocked_meanwhile(self) -> None:
+    def test_blocking_a_user_also_fails_a_queued_login_with_the_right_password(self) -> None:
         right = self.sign_in_behind([self.sign_in(password=f"guess {number}") for number in range(20)])
         self.failureResultOf(right, AuthenticationFailed)
 
-    def test_queued_login_with_the_right_password_is_refused_if_its_network_gets_blocked(self) -> None:
+    def test_correct_password_is_refused_when_queued_behind_100_guesses_from_its_network(self) -> None:
         right = self.sign_in_behind([self.sign_in(f"user{number}@example.org") for number in range(100)])
         self.failureResultOf(right, AuthenticationFailed)
 
@@ -905,11 +905,11 @@ class SimultaneousGuessTests(LoginTestCase):
         for guess in guesses:
             self.failureResultOf(guess, AuthenticationFailed)
 
-    def test_queued_password_guesses_from_a_known_network_are_not_hashed_once_it_is_blocked(self) -> None:
+    def test_blocking_a_known_network_skips_its_queued_password_checks(self) -> None:
         self.successResultOf(self.sign_in_behind([]))
         self.test_queued_password_guesses_are_not_hashed_once_the_client_is_blocked()
 
-    def test_login_succeeds_even_if_a_blocked_client_sends_the_same_password_at_the_same_time(self) -> None:
+    def test_login_succeeds_while_a_blocked_client_tries_the_same_password(self) -> None:
         guesses = [*(self.sign_in(password=f"guess {number}") for number in range(20)), self.sign_in()]
         owner = self.sign_in(peer="198.51.100.9")
         self.hashing.release_wanted()
@@ -929,7 +929,7 @@ class SimultaneousGuessTests(LoginTestCase):
             self.abandon_during_hash(USER, f"guess {number}")
         self.refusal()
 
-    def test_abandoned_login_of_an_unknown_user_counts_as_a_failure(self) -> None:
+    def test_abandoned_login_attempt_for_an_unknown_user_is_counted_as_failed(self) -> None:
         self.abandon_during_hash("nobody@example.org", "guess")
         self.assertTrue(self.throttle.has_failures_from(PEER))
 
@@ -946,7 +946,7 @@ class SimultaneousGuessTests(LoginTestCase):
         self.assertEqual(self.hashing.verified, 30)
         self.refusal()
 
-    def test_password_guesses_from_many_networks_do_not_delay_the_users_own_network(self) -> None:
+    def test_user_can_log_in_from_a_known_network_during_distributed_password_guessing(self) -> None:
         self.successResultOf(self.sign_in_behind([]))
         self.guess_from_many_networks()
         self.successResultOf(self.sign_in())
@@ -966,12 +966,12 @@ class SimultaneousGuessTests(LoginTestCase):
         self.hashing.drop_all()
         self.assertGreater(self.throttle.find_delay(USER, PEER), 0.0)
 
-    def test_unblocking_a_user_ends_the_login_delay_caused_by_abandoned_guesses(self) -> None:
+    def test_unblocking_a_user_ends_the_delay_from_abandoned_password_guesses(self) -> None:
         self.abandon_guesses_from_many_networks()
         self.throttle.clear_entries(USER)
         self.successResultOf(self.sign_in_behind([]))
 
-    def test_unblocking_all_users_ends_the_login_delay_caused_by_abandoned_guesses(self) -> None:
+    def test_clearing_the_login_throttle_also_forgets_abandoned_attempts(self) -> None:
         self.abandon_guesses_from_many_networks()
         self.throttle.clear_entries()
         self.successResultOf(self.sign_in_behind([]))
@@ -1000,7 +1000,7 @@ class NamelessTokenTests(LoginTestCase):
     def send_token(self, token: str, peer: str = PEER) -> "Deferred[SignedIn]":
         return start(self.authenticator.sign_in_with_token("", token, mechanism="HTTP", protocol="jmap", peer=peer))
 
-    def test_invalid_oauth_tokens_from_other_networks_do_not_delay_a_valid_token(self) -> None:
+    def test_valid_oauth_token_is_not_delayed_by_failed_logins_from_other_networks(self) -> None:
         for number in range(10):
             self.failureResultOf(self.send_token(f"old {number}", f"203.0.113.{number}"), AuthenticationFailed)
         self.successResultOf(self.send_token("valid"))

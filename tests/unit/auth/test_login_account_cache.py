@@ -67,7 +67,7 @@ class LoginAccountCacheTests(SynchronousTestCase):
         self.assertEqual(self.successResultOf(waiting), self.found(ANN))
         self.assertEqual(self.collect_lookups(ANN), [ANN])
 
-    def test_account_cache_is_bypassed_while_database_notifications_lag(self) -> None:
+    def test_login_bypasses_the_account_cache_while_database_notifications_are_delayed(self) -> None:
         self.collect_lookups(BOB)
         self.hears = False
         self.assertEqual(self.collect_lookups(ANN, ANN, BOB), [ANN, ANN, BOB])

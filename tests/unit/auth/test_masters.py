@@ -46,7 +46,7 @@ class MasterTests(LoginTestCase):
         return [past.use for past in self.successResultOf(self.store.masters.list_uses(limit=10))]
 
     # Covers A6 of docs/develop/promises.md.
-    def test_master_user_logs_in_with_its_own_password_and_the_login_is_recorded(self) -> None:
+    def test_login_of_a_master_user_is_recorded(self) -> None:
         user = self.successResultOf(self.open())
         self.assertEqual((user.account, user.address, user.master), (self.account, USER, "admin"))
         self.assertEqual(user.actor, MASTERED)
@@ -62,14 +62,14 @@ class MasterTests(LoginTestCase):
             self.clock.advance(15 * 3_600)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_login_cache_is_bypassed_after_master_password_guesses_hit_a_full_hashing_queue(self) -> None:
+    def test_cached_master_password_cannot_be_guessed_while_the_hashing_queue_is_full(self) -> None:
         self.authenticator = self.make(self.throttle)
         self.successResultOf(self.open())
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "sesame"):
             self.failureResultOf(self.open(password=password), Busy)
 
-    def test_allowed_networks_of_a_master_user_are_checked_against_the_address_of_the_proxy(self) -> None:
+    def test_network_restriction_of_a_master_user_applies_to_the_proxy_address(self) -> None:
         self.add_master("proxy", networks=(ip_network("198.51.100.0/24"),))
         name = f"{USER}*proxy"
         self.successResultOf(self.open(name, hop="198.51.100.1"))
@@ -81,7 +81,7 @@ class MasterTests(LoginTestCase):
         self.failureResultOf(self.open(), DatabaseUnavailable)
 
     # Covers A6 of docs/develop/promises.md.
-    def test_all_refusals_of_master_user_logins_have_the_same_text_and_hashing_cost(self) -> None:
+    def test_failed_master_user_logins_are_indistinguishable_from_each_other(self) -> None:
         self.create("suspended@example.org", "secret")
         row = self.successResultOf(self.store.accounts.read_account("suspended@example.org"))
         self.successResultOf(self.store.accounts.set_status(row.id, AccountStatus.SUSPENDED))

@@ -69,18 +69,18 @@ class DocumentsTests(SynchronousTestCase):
         self.provider.body = json.dumps({"keys": "x" * ANSWER_MAX}).encode()
         self.assertIn("is larger than", self.refusal())
 
-    def test_oauth_client_form_encodes_its_id_and_secret(self) -> None:
+    def test_oauth_client_sends_its_id_and_secret_url_encoded(self) -> None:
         for secret, written in (("plain-1_2.3", b"plain-1_2.3"), ("a+b%2B c:&é", b"a%2Bb%252B+c%3A%26%C3%A9")):
             self.provider.clients = {b"mail%3Asora:" + written}
             self.assertEqual(self.ask(form={"token": "x"}, user=("mail:sora", secret)), {"active": True})
 
-    def test_oauth_client_retries_a_rejected_secret_without_form_encoding(self) -> None:
+    def test_oauth_client_falls_back_to_sending_its_secret_unencoded(self) -> None:
         self.provider.clients = {b"sora:a+b"}
         for _ in range(2):
             self.assertEqual(self.ask(form={"token": "x"}, user=("sora", "a+b")), {"active": True})
         self.assertEqual(self.provider.shown, [b"sora:a%2Bb", b"sora:a+b", b"sora:a+b"])
 
-    def test_oauth_client_sends_a_refused_authorization_code_only_once(self) -> None:
+    def test_oauth_client_does_not_retry_a_refused_authorization_code(self) -> None:
         self.provider.body = b'{"error": "invalid_grant"}'
         self.refusal(form={"code": "x"}, user=("sora", "a+b"))
         self.assertEqual(self.provider.shown, [b"sora:a%2Bb"])

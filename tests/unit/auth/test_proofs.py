@@ -48,7 +48,7 @@ class ProofsTests(SynchronousTestCase):
             self.assertEqual((found.keys, found.claim.address), (parse_keys(MAIN), USER))
             self.assertIs(found.credential and found.credential.kind, CredentialKind.MAIN)
 
-    def test_scram_uses_the_only_usable_app_password_if_the_account_has_no_main_password(self) -> None:
+    def test_scram_uses_the_sole_app_password_if_there_is_no_main_password(self) -> None:
         account = self.create(hash=None)
         self.add(account, "phone", protocols=("imap",))
         self.add(account, "office", protocols=("pop3",), networks=(ip_network("10.0.0.0/8"),))
@@ -125,7 +125,7 @@ class GuessingTests(LoginTestCase):
         self.patch(self.store.accounts, "read_former_scrams", read)
         return queries
 
-    def test_pending_scram_login_with_the_right_proof_is_refused_if_the_user_gets_blocked(self) -> None:
+    def test_blocking_a_user_also_fails_a_scram_login_in_progress(self) -> None:
         queries = self.hold_queries()
         attempts = [self.send_proof(password) for password in (*"abcde", "first")]
         for query in queries:
@@ -133,14 +133,14 @@ class GuessingTests(LoginTestCase):
         for attempt in attempts:
             self.failureResultOf(attempt, AuthenticationFailed)
 
-    def test_scram_login_with_the_right_proof_waits_for_the_database_as_a_wrong_one_does(self) -> None:
+    def test_correct_scram_proof_is_not_answered_before_the_database_replies(self) -> None:
         queries = self.hold_queries()
         right = self.send_proof("first")
         self.assertNoResult(right)
         queries[0].callback([])
         self.successResultOf(right)
 
-    def test_right_and_wrong_scram_proofs_get_the_same_error_if_the_database_is_busy(self) -> None:
+    def test_scram_reveals_nothing_about_the_password_while_the_database_is_busy(self) -> None:
         queries = self.hold_queries()
         for password in ("guess", "first"):
             attempt = self.send_proof(password)
@@ -171,7 +171,7 @@ class GuessingTests(LoginTestCase):
             self.assertFalse(self.is_accepted("second"))
         self.assertTrue(self.is_accepted("third"))
 
-    def test_scram_logins_to_a_suspended_account_do_not_count_towards_a_block(self) -> None:
+    def test_scram_logins_to_a_suspended_account_do_not_cause_a_lockout(self) -> None:
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
         for _ in range(20):
             self.assertFalse(self.is_accepted("first"))

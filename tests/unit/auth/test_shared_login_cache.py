@@ -32,20 +32,20 @@ class SharedLoginCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(self.cache.find(digest(1, 7)), (0.0, 0))
         self.assertEqual(self.cache.find(digest(1, 0)), (NOW + 100, 7))
 
-    def test_pending_password_check_does_not_evict_a_verified_login_from_the_cache(self) -> None:
+    def test_full_login_cache_does_not_evict_a_verified_login_for_an_unverified_one(self) -> None:
         for number in range(8):
             self.assertTrue(self.store_entry(1, number, NOW + 100))
         self.assertFalse(self.store_entry(1, 8, -NOW - 10))
         self.assertTrue(self.store_entry(2, 8, -NOW - 10))
         self.assertEqual(self.cache.count_logins(NOW), 8)
 
-    def test_clearing_the_logins_of_one_account_keeps_other_accounts_cached(self) -> None:
+    def test_login_cache_can_be_cleared_for_a_single_account(self) -> None:
         self.store_entry(1, 1, NOW + 5)
         self.store_entry(2, 1, NOW + 5)
         self.cache.clear_row(digest(1, 0))
         self.assertEqual([self.cache.find(digest(place, 1))[0] for place in (1, 2)], [0.0, NOW + 5])
 
-    def test_partly_written_login_cache_entry_matches_no_credential(self) -> None:
+    def test_half_written_entry_in_the_login_cache_is_not_accepted(self) -> None:
         self.store_entry(1, 1, NOW + 5, credential=7)
         memory = bytearray(compute_size(100))
         SharedLoginCache(memory).store_login(digest(1, 2), NOW + 5, 7, now=NOW)
@@ -53,7 +53,7 @@ class SharedLoginCacheTests(unittest.SynchronousTestCase):
         memory[at : at + 24] = digest(1, 1)[:24]
         self.assertNotEqual(SharedLoginCache(memory).find(digest(1, 1))[1], 7)
 
-    def test_unexpired_logins_are_restored_into_a_login_cache_of_another_size(self) -> None:
+    def test_resizing_the_login_cache_keeps_unexpired_logins(self) -> None:
         self.store_entry(1, 1, NOW + 5, credential=3)
         self.store_entry(2, 2, NOW)
         self.store_entry(3, 3, -NOW - 10)

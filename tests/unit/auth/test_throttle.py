@@ -73,7 +73,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.throttle.record_failure(USER, PEER, "mistyped again")
         self.assertEqual(self.throttle.find_delay(USER, PEER, "new"), 2.0)
 
-    def test_devices_with_old_passwords_do_not_delay_other_logins_from_their_network(self) -> None:
+    def test_device_that_retries_an_old_password_does_not_throttle_its_network(self) -> None:
         names = [f"user{number}@example.org" for number in range(FREE_FAILURES_PER_NETWORK)]
         for _ in range(100):
             # As often as mail is looked for: some within the window, some after it.
@@ -93,7 +93,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.clock.advance(40)
         self.assertEqual(self.throttle.find_delay("fresh@example.org", PEER), 0.0)
 
-    def test_successful_sign_ins_reduce_the_login_delay_of_their_network(self) -> None:
+    def test_successful_logins_reduce_the_throttling_of_their_network(self) -> None:
         names = [f"user{number}@example.org" for number in range(FREE_FAILURES_PER_NETWORK + 4)]
         for name in names:
             self.throttle.record_failure(name, PEER)
@@ -188,7 +188,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.throttle.release_wait(taken[0])
         self.assertTrue(self.throttle.reserve_wait(USER, PEER))
 
-    def test_login_throttle_limits_how_many_logins_from_new_ip_addresses_may_wait_at_once(self) -> None:
+    def test_number_of_delayed_logins_from_unfamiliar_ip_addresses_is_limited(self) -> None:
         self.throttle.record_success(USER, PEER)
         self.throttle.record_success(USER, "192.0.2.200")
         everywhere = [
@@ -227,7 +227,7 @@ class BlockTests(unittest.SynchronousTestCase):
     def blocked(self, name: str = USER, peer: str = PEER) -> bool:
         return self.throttle.find_delay(name, peer) == math.inf
 
-    def test_many_wrong_passwords_block_logins_of_a_user_only_from_that_ip_address(self) -> None:
+    def test_wrong_passwords_block_only_that_pair_of_user_and_ip_address(self) -> None:
         self.assertEqual(self.guess(4), [])
         self.assertFalse(self.blocked())
         self.assertEqual(self.guess(5), [ThrottleFact(ThrottleEvent.BLOCKED, USER, PEER, seconds=900.0)])
@@ -238,13 +238,13 @@ class BlockTests(unittest.SynchronousTestCase):
         self.clock.advance(1)
         self.assertFalse(self.blocked())
 
-    def test_old_password_repeated_for_weeks_causes_no_login_block(self) -> None:
+    def test_retrying_the_same_wrong_password_for_weeks_does_not_block_the_user(self) -> None:
         for _ in range(14 * 24 * 60):
             self.assertEqual(self.throttle.record_failure(USER, PEER, "old"), [])
             self.clock.advance(60)
         self.assertEqual(self.throttle.find_delay(USER, PEER, "new"), 0.0)
 
-    def test_user_who_logged_in_from_a_network_before_can_still_log_in_after_it_is_blocked(self) -> None:
+    def test_returning_user_can_still_log_in_from_a_blocked_network(self) -> None:
         self.throttle.record_success("resident@example.org", PEER)
         names = [f"user{number}@example.org" for number in range(30)]
         blocks = [block for name in names for block in self.throttle.record_failure(name, PEER, "spring2026")]
@@ -253,7 +253,7 @@ class BlockTests(unittest.SynchronousTestCase):
         self.assertEqual(self.throttle.find_delay("resident@example.org", PEER), 0.0)
         self.assertFalse(self.blocked("fresh@example.org", "192.0.2.8"))
 
-    def test_blocked_network_may_still_connect_only_if_a_user_has_logged_in_from_it_before(self) -> None:
+    def test_blocked_network_may_still_connect_if_it_has_had_a_successful_login(self) -> None:
         for peer in (PEER, "2001:db8::1"):
             for number in range(30):
                 self.throttle.record_failure(f"user{number}@example.org", peer, "spring2026")
@@ -283,7 +283,7 @@ class BlockTests(unittest.SynchronousTestCase):
             self.clock.advance(60)
         self.assertFalse(self.blocked("fresh@example.org"))
 
-    def test_password_guessing_from_many_networks_does_not_delay_logins_from_the_users_network(self) -> None:
+    def test_distributed_password_guessing_does_not_delay_logins_from_a_known_network(self) -> None:
         self.throttle.record_success(USER, PEER)
         for number in range(8):
             self.throttle.record_failure(USER, f"198.51.100.{number}", f"guess {number}")
@@ -434,14 +434,14 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "new"), 0)
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "old"), 1)
 
-    def test_login_blocks_and_unblocks_replicate_to_other_processes(self) -> None:
+    def test_login_lockout_and_its_removal_reach_other_processes(self) -> None:
         for number in range(ThrottleRules().max_attempts_per_ip_username):
             self.here.record_failure("anna@example.org", "192.0.2.1", str(number))
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1"), math.inf)
         self.here.clear_entries("anna@example.org")
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1"), 0)
 
-    def test_new_process_takes_over_the_state_of_the_login_throttle(self) -> None:
+    def test_new_process_imports_the_login_throttle_state_of_another_process(self) -> None:
         here, later = (SignInThrottle(clock=self.clock.seconds, key=b"k" * 32) for _ in range(2))
         here.record_success("anna@example.org", "192.0.2.1")
         self.clock.advance(60)

@@ -143,7 +143,7 @@ class SignedTokensTests(TokensCase):
 
     # ------------------------------------------------------------ keys
 
-    def test_jwts_with_unknown_key_ids_cause_the_jwks_to_be_fetched_again_at_a_limited_rate(self) -> None:
+    def test_unknown_jwt_key_id_triggers_a_rate_limited_jwks_refresh(self) -> None:
         self.good(self.issuer.token())
         asked = len(self.issuer.asked)
         self.issuer.keys["second"] = rsa.generate_private_key(65_537, 2_048)
@@ -218,7 +218,7 @@ class IntrospectedTokensTests(TokensCase):
             self.issuer, wanted, url=url, client=CLIENT, now=self.clock.seconds, introspection_ttl=60.0
         )
 
-    def test_token_introspection_result_is_cached_until_the_ttl_or_the_token_expires(self) -> None:
+    def test_result_of_token_introspection_is_cached_for_a_limited_time(self) -> None:
         self.assertEqual(self.good("good"), TokenIdentity(NAME, 1_000.0))
         self.clock.advance(59)
         self.good("good")

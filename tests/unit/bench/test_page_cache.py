@@ -10,7 +10,7 @@ from twisted.trial import unittest
 class PageCacheTests(unittest.SynchronousTestCase):
     """The pages of files that are in memory."""
 
-    def test_benchmark_counts_the_cached_pages_of_a_new_file_and_evicts_them(self) -> None:
+    def test_benchmark_counts_the_pages_of_a_file_in_the_page_cache(self) -> None:
         folder = Path(self.mktemp())
         folder.mkdir()
         path = folder / "file"

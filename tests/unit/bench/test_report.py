@@ -16,7 +16,7 @@ class CompareRunsTests(unittest.SynchronousTestCase):
     def test_comparing_two_benchmark_results_within_the_tolerance_reports_no_difference(self) -> None:
         self.assertEqual(compare_runs([self.make_run(100), self.make_run(105)], 0.1)[1], [])
 
-    def test_comparison_of_benchmark_runs_names_the_workload_and_server_that_differ(self) -> None:
+    def test_benchmark_comparison_names_each_workload_whose_results_differ(self) -> None:
         table, differing = compare_runs([self.make_run(100), self.make_run(150)], 0.1)
         self.assertEqual(differing, ["append on sora: rate of 2 runs, 50 % apart"])
         self.assertIn("1.00 1.50", table)
@@ -61,7 +61,7 @@ class ReportTests(unittest.SynchronousTestCase):
             for name, rate in rates.items()
         }
 
-    def test_benchmark_baseline_is_the_fastest_dovecot_for_each_workload(self) -> None:
+    def test_benchmark_compares_each_workload_with_the_fastest_dovecot_setup(self) -> None:
         results = {
             "store": self.make_rounds(sora=100, dovecot=50, dovecot_mdbox=400),
             "append": self.make_rounds(sora=100, dovecot=50, dovecot_mdbox=20),
@@ -73,7 +73,7 @@ class ReportTests(unittest.SynchronousTestCase):
         self.assertEqual(ratios, [("dovecot-mdbox", 0.25), ("dovecot", 2.0)])
         self.assertIsNone(workloads["store"]["dovecot"]["rate_ratio"])
 
-    def test_benchmark_summary_lists_workloads_that_repeat_one_query_in_a_separate_row(self) -> None:
+    def test_benchmark_summary_has_a_separate_row_for_repeated_queries(self) -> None:
         rates = {"store": 50, "append": 90, "copy": 300, "sort": 20_000}
         results = {name: self.make_rounds(sora=rate, dovecot=100) for name, rate in rates.items()}
         table = format_overview({**results, "size": self.make_rounds(sora=0, dovecot=0)}, ["sort"])

@@ -33,12 +33,12 @@ class SlowSyncTests(unittest.SynchronousTestCase):
         self.directory.mkdir()
         self.slow_sync = compile_slow_sync(self.directory, SECONDS)
 
-    def test_simulated_slow_fsync_waits_and_preserves_errors(self) -> None:
+    def test_slow_fsync_simulator_delays_each_call_without_hiding_errors(self) -> None:
         command = [sys.executable, "-c", PROGRAM, str(self.directory / "file")]
         output = subprocess.check_output(command, env=self.slow_sync.environment, text=True, timeout=30)
         *durations, error = output.split()
         self.assertEqual(([float(seconds) >= SECONDS for seconds in durations], error), ([True, True], "EBADF"))
 
-    def test_benchmark_detects_a_process_without_the_slow_fsync_library(self) -> None:
+    def test_benchmark_detects_a_process_that_lacks_the_fsync_delay_library(self) -> None:
         tree = ProcessTree(os.getpid(), {}, "all")
         self.assertGreater(tree.count_without_library(self.slow_sync.library), 0)

@@ -26,6 +26,6 @@ class FindGrowthTests(unittest.SynchronousTestCase):
         samples = [self.make_sample(n * 10.0, min(100.0 + n, 115.0)) for n in range(60)]
         self.assertEqual(find_growth(samples)[1], [])
 
-    def test_soak_test_reports_no_memory_growth_from_fewer_than_two_samples(self) -> None:
+    def test_soak_test_needs_two_samples_to_report_memory_growth(self) -> None:
         self.assertEqual(find_growth([self.make_sample(0.2, 100.0)])[1], [])
         self.assertEqual(find_growth([]), ([], []))

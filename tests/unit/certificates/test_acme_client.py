@@ -65,7 +65,7 @@ class ErrorTests(unittest.TestCase):
         error = self.assertRaises(AuthorityUnavailable, self.request_account, wrapped)
         self.assertIn("cannot be verified: CA cert does not include key usage extension; see `ca_file`", str(error))
 
-    def test_acme_unauthorized_rate_limited_and_malformed_errors_count_as_refusals(self) -> None:
+    def test_acme_client_treats_errors_such_as_unauthorized_as_a_refusal(self) -> None:
         for code in ("unauthorized", "rateLimited", "malformed"):
             with self.subTest(code=code), self.assertRaises(AuthorityRefused):
                 self.request_account(code)

@@ -28,7 +28,7 @@ class SealingTests(unittest.TestCase):
         configuration = parse_configuration(sealing if keys else "").with_state_directory(self.state)
         return PrivateKeyVault(open_objects(configuration, reactor, []), self.accounts)
 
-    async def test_certificate_key_stored_before_encryption_was_enabled_stays_readable(self) -> None:
+    async def test_unencrypted_certificate_key_stays_readable_after_encryption_is_enabled(self) -> None:
         key = await self.vault().put({"key": "secret"})
         self.assertEqual(await self.vault("first", "first").get(key), {"key": "secret"})
 

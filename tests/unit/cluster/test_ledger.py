@@ -58,7 +58,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual([self.two.ledger.apply_batch(round_trip(part)) for _ in range(2)], [True, False])
         self.assertEqual(self.two.reported, [ClusterFact("kick", "a", {"name": "ann@example.org"}, 2.0, "one")])
 
-    def test_cluster_node_rejects_gossip_that_arrives_out_of_order_and_catches_up_by_resync(self) -> None:
+    def test_cluster_node_recovers_from_out_of_order_gossip_by_a_resync(self) -> None:
         parts = []
         for key in "ab":
             self.one.ledger.add_fact(KICK, key, 1)
@@ -68,7 +68,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         sync_ledger(self.two, self.one)
         self.assertEqual(self.two.keys(), ["a", "b"])
 
-    def test_gossip_entries_relayed_through_other_nodes_arrive_once(self) -> None:
+    def test_node_applies_a_gossip_entry_once_even_if_two_peers_send_it(self) -> None:
         self.one.ledger.add_fact(KICK, "a", 1)
         sync_ledger(self.two, self.one)
         sync_ledger(self.three, self.two)
@@ -98,7 +98,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual([len(one.ledger) for one in (self.one, self.two, self.three)], [0, 0, 0])
         self.assertEqual(self.three.reported, [])
 
-    def test_gossip_entry_revoked_during_an_outage_is_dropped_after_resync(self) -> None:
+    def test_cluster_resync_drops_an_entry_that_was_revoked_during_an_outage(self) -> None:
         for number in range(2 * FACTS_PER_MESSAGE):
             self.one.ledger.add_fact(CONNECTIONS, str(number), 1)
         self.one.ledger.add_fact(KICK, "kick", 1, life=9_999.0)

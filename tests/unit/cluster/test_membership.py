@@ -49,7 +49,7 @@ class MembershipTests(unittest.SynchronousTestCase):
         network.passes = lambda _, __: True
         self.assertLess(network.run(20.0, network.agree), 20.0)
 
-    def test_indirectly_reachable_node_is_not_declared_dead(self) -> None:
+    def test_node_is_not_declared_dead_if_only_one_peer_cannot_reach_it(self) -> None:
         network, _ = self.start_cluster(5)
         network.passes = lambda one, other: {one.number, other.number} != {1, 2}
         network.run(60.0)
@@ -93,7 +93,7 @@ class MembershipTests(unittest.SynchronousTestCase):
         self.assertLess(network.run(5.0, network.agree), 5.0)
         self.assertEqual(nodes[0].membership.others["node-003"].claim.run_id, again.membership.own_claim.run_id)
 
-    def test_duplicate_node_name_is_refused_until_its_owner_is_gone(self) -> None:
+    def test_node_cannot_join_the_cluster_while_its_name_is_in_use(self) -> None:
         network, nodes = self.start_cluster(3)
         twin = network.start(9, ["192.0.2.1:7946"], name="node-002")
         network.run(10.0)

@@ -64,7 +64,7 @@ class AutoconfigTests(SynchronousTestCase):
             self.list_services(named)[:3], ["imap://out.example.org:1443", "submissions://smtp.example.org", running[2]]
         )
 
-    def test_autoconfig_service_url_needs_scheme_and_host_with_optional_port(self) -> None:
+    def test_autoconfig_refuses_a_malformed_service_url(self) -> None:
         for service in ("imaps://MÜNCHEN.example", "pop3://a.example:1110", "sieve://a.example/"):
             self.list_services(f'[autoconfig]\nservices = ["{service}"]')
         self.assertEqual(
@@ -86,12 +86,12 @@ class AutoconfigTests(SynchronousTestCase):
                 "autoconfig.services", self.read_complaint(f'[autoconfig]\nservices = ["{service}"]'), service
             )
 
-    def test_autoconfig_requires_a_service_for_sending_and_one_for_reading_mail(self) -> None:
+    def test_autoconfig_requires_services_for_both_sending_and_reading_mail(self) -> None:
         parse_configuration(SENDING + IMAPS + SERVER)
         self.assertIn("needs a service for sending mail", self.read_complaint(IMAPS + SERVER))
         self.assertIn("needs a service for reading mail", self.read_complaint(SENDING + SERVER))
 
-    def test_autoconfig_refuses_invalid_oauth_display_name_or_documentation_settings(self) -> None:
+    def test_invalid_autoconfig_settings_are_reported_by_name(self) -> None:
         issuer = '\n[oauth]\nissuer = "https://login.example.org/"\naudience = ["mail"]'
         urls = '\noauth_auth_url = "https://a.example/"\noauth_token_url = "https://a.example/"'
         client = '[autoconfig]\noauth_client_id = "mail"'

@@ -16,7 +16,7 @@ def write_pool(name: str, storage: str) -> str:
 
 
 class CellSettingsTests(unittest.SynchronousTestCase):
-    def test_config_refuses_database_cells_that_are_incomplete_or_share_their_storage(self) -> None:
+    def test_invalid_settings_for_multiple_databases_are_refused(self) -> None:
         for text, complaint in (
             ("[cells]\n", r"needs \[cells.directory\]"),
             ("[cells.directory]\n", "cells.directory.hosts: must name"),
@@ -30,7 +30,7 @@ class CellSettingsTests(unittest.SynchronousTestCase):
             with self.assertRaisesRegex(ConfigurationInvalid, complaint):
                 parse_configuration(text)
 
-    def test_config_for_one_database_cell_uses_the_storage_of_that_cell_and_disables_backups(self) -> None:
+    def test_selecting_one_of_several_databases_also_selects_its_object_store(self) -> None:
         configuration = parse_configuration(
             f'{_DIRECTORY}[backup]\nplace = "/b"\n' + write_pool("two", 'objects = "/a"')
         )

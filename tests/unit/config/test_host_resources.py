@@ -46,7 +46,7 @@ class ProcessorsTests(unittest.SynchronousTestCase):
         files = {"system.slice/cpu.max": "400000 100000", "system.slice/sora.service/cpu.max": "800000 100000"}
         self.assertEqual(self.count_processors("0::/system.slice/sora.service", V2.format(shown="/"), **files), 4)
 
-    def test_cgroup_v1_cpu_quota_is_found_in_a_container_that_sees_the_cgroup_paths_of_its_host(self) -> None:
+    def test_cgroup_v1_cpu_quota_is_detected_inside_a_docker_container(self) -> None:
         groups = "5:memory:/docker/ab\n4:cpu,cpuacct:/docker/ab\n0::/docker/ab"
         files = {"cpu,cpuacct/cpu.cfs_quota_us": "200000", "cpu,cpuacct/cpu.cfs_period_us": "100000"}
         for shown in ("/docker/ab", "/elsewhere"):

@@ -186,7 +186,7 @@ class MistakesTests(unittest.SynchronousTestCase):
     def test_enabled_server_without_an_address_is_a_config_error(self) -> None:
         self.assertIn("needs an addr", list_complaints("[servers.imap]\n")[0])
 
-    def test_config_requires_trusted_networks_for_proxy_protocol_and_a_ca_file_for_tls_verify(self) -> None:
+    def test_proxy_protocol_and_tls_options_require_their_companion_settings(self) -> None:
         imap = '[servers.imap]\naddr = ":143"\n'
         (proxies,) = list_complaints(imap + "proxy_protocol = true\n")
         self.assertIn("servers.imap.proxy_protocol: needs the addresses of the proxies in trusted_networks", proxies)
@@ -499,7 +499,7 @@ class SecretsTests(unittest.SynchronousTestCase):
         (told,) = list_complaints(f'[database]\nhosts = ["x"]\npassword = "file:{file}"\n')
         self.assertIn(f"the file {file} is empty", told)
 
-    def test_missing_secret_fails_only_its_own_config_section(self) -> None:
+    def test_missing_secret_is_an_error_only_when_its_config_section_is_needed(self) -> None:
         text = (
             '[database]\nhosts = ["x"]\npassword = "env:NAME"\n[storage.sealing]\nenabled = true\nactive = "k"\n'
             'keys = { k = "file:/no/such" }\n[servers.metrics]\naddr = ":1"\napi_key = "env:OTHER"\n'

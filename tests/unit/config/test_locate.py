@@ -59,5 +59,5 @@ class LinesTests(unittest.SynchronousTestCase):
         }
         self.assertEqual({key: lines.find_line(key) for key in expected}, expected)
 
-    def test_unknown_config_key_has_no_line_number(self) -> None:
+    def test_looking_up_the_line_of_a_missing_config_key_returns_none(self) -> None:
         self.assertIs(TomlKeyLines("a = 1\n").find_line(("b", "c")), None)

@@ -38,7 +38,7 @@ class BreakerTests(unittest.SynchronousTestCase):
         self.breaker.enter()
         self.assertIs(self.breaker.state, BreakerState.CLOSED)
 
-    def test_circuit_breaker_backs_off_after_each_failed_trial(self) -> None:
+    def test_circuit_breaker_waits_longer_after_a_failed_trial_request(self) -> None:
         self.fail_times(3)
         for pause in (10.0, 15.0, 15.0):
             self.clock.advance(pause - 0.1)

@@ -44,7 +44,7 @@ class SignatureTests(unittest.SynchronousTestCase):
                 left_out += len(texts) - len(found)
         self.assertGreater(left_out, 10_000)
 
-    def test_search_index_excludes_most_messages_without_the_text(self) -> None:
+    def test_search_index_gives_few_false_positives(self) -> None:
         chance = random.Random(7)  # noqa: S311  the same each time
         texts = [" ".join(f"{chance.randrange(10**6):06}" for _ in range(100)) for _ in range(64)]
         bits = build_bits(list(texts))
@@ -52,7 +52,7 @@ class SignatureTests(unittest.SynchronousTestCase):
             having = [at for at, text in enumerate(texts) if needle in text]
             self.assertLess(len(find_candidates(bits, 64, needle)) - len(having), 8, needle)
 
-    def test_search_index_is_used_for_a_query_of_one_cjk_character_but_not_of_two_ascii_letters(self) -> None:
+    def test_search_index_can_look_up_a_single_cjk_character(self) -> None:
         self.assertEqual(
             [bool(find_needle_places(text)) for text in ("日", "ab", "a b c", "éa", "é", "", " \n")],
             [1, 0, 0, 1, 0, 0, 0],
@@ -60,11 +60,11 @@ class SignatureTests(unittest.SynchronousTestCase):
         texts = ["東京", "京都", "日本"]
         self.assertEqual(find_candidates(build_bits([*texts, *["x" * 40] * 5]), 8, "京"), [0, 1])
 
-    def test_search_index_is_not_fooled_by_scattered_trigrams(self) -> None:
+    def test_search_index_does_not_match_a_word_by_its_scattered_trigrams(self) -> None:
         bits = build_bits(["the station", "sta tat ati tio ion"])
         self.assertEqual(find_candidates(bits, 2, "station"), [0])
 
-    def test_search_index_never_excludes_a_message_whose_text_is_unknown(self) -> None:
+    def test_search_index_treats_a_message_with_unknown_text_as_a_possible_match(self) -> None:
         bits = build_bits(["some words", None, "other words", None])
         self.assertEqual(find_candidates(bits, 4, "nothing of it"), [1, 3])
 
@@ -90,7 +90,7 @@ class SignatureTests(unittest.SynchronousTestCase):
             for word in text.split()[::500]:
                 self.assertIn(at, find_candidates(bits, 8, word))
 
-    def test_search_index_offers_a_message_of_random_data_as_candidate_for_every_query(self) -> None:
+    def test_search_index_cannot_rule_out_a_large_message_of_random_data(self) -> None:
         noise = random.Random(4).randbytes(60_000).hex()  # noqa: S311  the same each time
         self.assertEqual(find_candidates(build_bits([noise, "word"]), 2, "nothing of it"), [0])
 

@@ -28,17 +28,17 @@ class LdapEntryTests(unittest.SynchronousTestCase):
         person = read_person(objectGUID=[b"\0 *\xff%"])
         self.assertEqual(make_id_filter(SECTION, person.id), r"(&(a=b)(objectGUID=\00\20\2a\ff\25))")
 
-    def test_ldap_user_gets_only_plain_addresses_in_hosted_domains(self) -> None:
+    def test_invalid_and_foreign_addresses_of_an_ldap_user_are_ignored(self) -> None:
         values = [b"smtp:a@example.org", b"sip:s@example.org", b"SMTP:Z@example.org", b"smtp:*@example.org"]
         person = read_person(proxyAddresses=[*values, b"smtp:a@example.net", b"smtp:@example.org", b"smtp:\xff"])
         self.assertEqual(person.addresses, ("z@example.org", "a@example.org"))
 
-    def test_directory_quota_may_have_a_fraction_and_a_unit(self) -> None:
+    def test_ldap_quota_value_may_have_a_fraction_and_a_unit(self) -> None:
         texts = ("1.5G", "0.5 GiB", "2", "2.5", "7b", "5g", "0", "-1", "1e3", "1,5G", "9" * 50, "")
         quotas = [3 << 29, 1 << 29, 2000, 2500, 7, 5 << 30, *[None] * 6]
         self.assertEqual([read_quota(text, 1000) for text in texts], quotas)
 
-    def test_ldap_user_counts_as_disabled_if_expired_but_not_if_temporarily_locked_out(self) -> None:
+    def test_expired_or_permanently_locked_ldap_user_is_disabled(self) -> None:
         for name, value, is_enabled in (
             ("userAccountControl", b"512", True),
             ("userAccountControl", b"66050", False),

@@ -27,16 +27,16 @@ class BinariesChoiceTests(unittest.SynchronousTestCase):
         choice = embedded_binaries.choose_binaries(Path("/absent"), account, None, made_by, prefer_system=prefer_system)
         return choice.binaries.major, None if choice.former is None else choice.former.major
 
-    def test_new_embedded_database_uses_the_system_postgresql_only_if_that_is_preferred(self) -> None:
+    def test_embedded_database_follows_the_preference_for_the_system_postgresql(self) -> None:
         self.install_versions(18, 15)
         self.assertEqual(self.choose_versions(None, prefer_system=True), (15, None))
         self.assertEqual(self.choose_versions(None, prefer_system=False), (18, None))
 
-    def test_embedded_database_is_converted_to_an_older_system_postgresql_if_that_is_preferred(self) -> None:
+    def test_prefer_system_option_selects_the_system_postgresql_even_if_it_is_older(self) -> None:
         self.install_versions(18, 15)
         self.assertEqual(self.choose_versions(18, prefer_system=True), (15, 18))
 
-    def test_database_is_converted_to_the_newest_tested_postgresql_after_a_system_upgrade(self) -> None:
+    def test_embedded_database_is_upgraded_to_the_newest_tested_postgresql_version(self) -> None:
         self.install_versions(14, NEWEST_MAJOR + 1, 17, 15)
         self.assertEqual(self.choose_versions(15, prefer_system=True), (17, 15))
 

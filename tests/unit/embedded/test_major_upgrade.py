@@ -36,7 +36,7 @@ class DumpTests(unittest.TestCase):
                 statement = f"ALTER TABLE ONLY public.notes ALTER COLUMN {column} SET (pg_attver=22228488);\n"
                 self.assertEqual(filtered(f"BEGIN;\n{statement}COMMIT;\n"), "BEGIN;\nCOMMIT;\n")
 
-    def test_postgres_upgrade_keeps_other_column_options_when_it_removes_pg_attver(self) -> None:
+    def test_postgres_upgrade_removes_only_pg_attver_from_the_column_options(self) -> None:
         for given, kept in (
             ("n_distinct=3, pg_attver=7", "n_distinct=3"),
             ("pg_attver=7, n_distinct=3", "n_distinct=3"),
@@ -50,7 +50,7 @@ class DumpTests(unittest.TestCase):
     def test_postgres_upgrade_does_not_mistake_data_rows_for_statements(self) -> None:
         self.assertEqual(filtered(ROWS * 2), ROWS * 2)
 
-    def test_postgres_conversion_removes_builtin_locales_only_for_versions_before_17(self) -> None:
+    def test_downgrade_to_postgres_16_removes_builtin_locales_from_the_dump(self) -> None:
         scripts: list[str] = []
 
         async def record_script(_: moves.VersionMove, command: list[str]) -> None:
@@ -86,7 +86,7 @@ class FailedUpgradeTests(unittest.TestCase):
         with self.assertRaisesRegex(moves.VersionMoveFailed, "has 4096 MB"):
             self.move._check_free_space(4 << 30)
 
-    def test_postgres_upgrade_is_retried_after_a_pg_attver_error(self) -> None:
+    def test_postgres_upgrade_is_retried_if_it_failed_on_the_pg_attver_parameter(self) -> None:
         self.move._record_failure('ERROR:  unrecognized parameter "pg_attver"')
         self.move._check_former_failure()
         self.assertEqual(list(self.home.iterdir()), [])

@@ -70,7 +70,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.store_outdated(5)
         self.assertFalse(self.step())
 
-    def test_second_process_takes_over_reparsing_messages_after_the_job_lock_expires(self) -> None:
+    def test_second_process_takes_over_the_reparsing_job_after_its_lock_expires(self) -> None:
         self.patch(job, "_CHECKED_AGAIN", 0)
         self.store_outdated(6)
         other = self.make_describer()
@@ -94,7 +94,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.clock.advance(0.2)
         self.assertTrue(self.successResultOf(ended))
 
-    def test_reparse_job_picks_up_outdated_messages_added_later(self) -> None:
+    def test_reparse_job_finds_outdated_messages_that_arrive_after_its_first_pass(self) -> None:
         self.store_outdated(1)
         self.assertEqual([self.step(), self.step()], [True, False])
         self.fixture.get_result(
@@ -126,7 +126,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.assertEqual([self.step(), self.step()], [True, False])
         self.assertEqual(self.previews(), ["number 0", "number 1"])
 
-    def test_reparsing_job_reads_bodies_in_batches_of_limited_size(self) -> None:
+    def test_bodies_for_reparsing_are_split_into_batches_of_limited_size(self) -> None:
         refs = [new_body(message(f"{n}", text="x" * size)) for n, size in enumerate((10, 10, 300, 10))]
         for body in refs:
             self.fixture.get_result(self.fixture.store.messages.insert([new_message(self.inbox, body=body)]))

@@ -180,7 +180,7 @@ class RelayTests(RelayTestCase):
         self.assertNotIn("body", returned.get_payload())
         self.assertEqual([row.state for row in self.queue()], [OutboxState.FAILED])
 
-    def test_no_bounce_is_sent_for_automatic_mail_or_if_dsn_notify_excludes_failure(self) -> None:
+    def test_failed_delivery_sends_no_bounce_if_the_sender_wants_none(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierRefused("550 no"))
         for around in (
             {"sender": ""},
@@ -300,7 +300,7 @@ class RelayTests(RelayTestCase):
                 tried.append(int(self.clock.seconds() - began))
         self.assertEqual(tried, [0, 5, 15, 35, 65])
 
-    def test_relay_is_not_marked_as_down_if_it_refuses_only_an_additional_connection(self) -> None:
+    def test_relay_is_not_marked_as_down_for_refusing_a_second_connection(self) -> None:
         taken: Deferred[CarrierAccepted] = Deferred()
         turned_away: Deferred[CarrierAccepted] = Deferred()
         answers = [taken, turned_away]
@@ -313,7 +313,7 @@ class RelayTests(RelayTestCase):
         self.assertEqual(self.sent_to()[2:], ["c@example.com"])
         self.assertEqual([row.attempts for row in self.queue()], [0])
 
-    def test_maximum_age_of_queued_mail_is_measured_from_the_first_time_the_relay_answers(self) -> None:
+    def test_queued_mail_does_not_age_until_the_relay_first_answers(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierUnreachable("away"))
         self.add()
         for _ in range(200):
@@ -392,7 +392,7 @@ class RelayTests(RelayTestCase):
         limits = [one.wishes.by for one in self.carrier.letters]
         self.assertEqual(limits, ["100;R", "100;N", "39;R", "39;N"])
 
-    def test_late_message_with_deliverby_in_notify_mode_causes_one_delay_report(self) -> None:
+    def test_missed_deliverby_deadline_in_notify_mode_causes_one_delay_report(self) -> None:
         self.successResultOf(self.relay.stopService())
         self.make(max_attempts=9, max_age=100_000.0)
         self.carrier.answer = lambda letter: (
@@ -405,7 +405,7 @@ class RelayTests(RelayTestCase):
         (told,) = [one for one in self.carrier.letters if not one.sender]
         self.assertIn(b"Action: delayed\r\nStatus: 4.4.7", told.content)
 
-    def test_late_message_with_deliverby_in_return_mode_is_bounced(self) -> None:
+    def test_overdue_message_is_bounced_if_its_deliverby_mode_is_return(self) -> None:
         self.carrier.answer = lambda letter: (
             fail(CarrierPostponed("451 later")) if letter.sender else succeed(CarrierAccepted("x"))
         )

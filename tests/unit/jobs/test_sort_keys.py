@@ -10,7 +10,7 @@ from sora.jobs.sort_keys import SortKeyPacker
 class SortKeyPackerTests(unittest.SynchronousTestCase):
     """jobs/sort_keys.py"""
 
-    def test_job_that_precomputes_sort_keys_pauses_for_longer_than_each_step_took(self) -> None:
+    def test_background_job_for_sort_keys_rests_longer_than_it_works(self) -> None:
         clock, asked = Clock(), list[Deferred[bool]]()
 
         class Messages:

@@ -42,7 +42,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         """Read the index of INBOX."""
         return self.fixture.store.text_indexes.read_rows(self.inbox, (0,), creates_missing=want)
 
-    def test_search_indexer_indexes_only_searched_mailboxes_and_only_full_batches(self) -> None:
+    def test_mailbox_is_indexed_only_after_it_has_been_searched(self) -> None:
         self.fixture.deliver(*[None] * (2 * SEGMENT + 3))
         self.assertFalse(self.step())
         self.want()
@@ -60,7 +60,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.indexes.calls, ["claim_mailbox", "read_texts", "read_texts", "add_segment"])
         self.assertEqual(self.segments(), [[1, 2, 3, 4]])
 
-    def test_search_indexer_waits_for_a_full_batch_again_if_a_message_is_expunged_meanwhile(self) -> None:
+    def test_search_indexer_postpones_a_batch_that_an_expunge_made_incomplete(self) -> None:
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         self.indexes.holding.add("claim_mailbox")

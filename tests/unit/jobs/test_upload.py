@@ -148,7 +148,7 @@ class UploaderTests(unittest.SynchronousTestCase):
     def settle(self) -> None:
         self.clock.pump([0] * 5)
 
-    def test_failed_uploads_are_retried_at_most_once_a_minute_after_s3_recovers(self) -> None:
+    def test_s3_recovery_triggers_a_retry_of_failed_uploads_at_most_once_a_minute(self) -> None:
         self.uploader.startService()
         releases = []
         for number, error in enumerate((None, ObjectStoreUnavailable("away"), None) * 2):
@@ -210,7 +210,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.advance(10)
         self.assertIn("key/1", self.objects.in_flight)
 
-    def test_uploader_measures_its_backlog_at_intervals_and_not_on_every_run(self) -> None:
+    def test_uploader_measures_its_backlog_only_at_intervals(self) -> None:
         self.uploader.startService()
         for _ in range(5):
             self.uploader.wake()
@@ -220,7 +220,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.advance(10)
         self.assertEqual(self.bodies.measured, 2)
 
-    def test_uploader_starts_once_mailbox_changes_have_paused_briefly(self) -> None:
+    def test_uploader_waits_for_a_short_pause_in_mailbox_activity(self) -> None:
         self.uploader.startService()
         self.bodies.stage(1, b"one")
         for _ in range(5):
@@ -402,17 +402,17 @@ class PackedTests(unittest.SynchronousTestCase):
         self.assertEqual(read_value(metrics.UPLOAD_DONE) - before, 4)
         self.objects.finish("key/3")
 
-    def test_uploader_uploads_small_bodies_singly_if_there_are_too_few_to_combine(self) -> None:
+    def test_small_bodies_are_uploaded_separately_if_too_few_are_waiting(self) -> None:
         self.run_with(10, 10, 10)
         self.assertEqual((self.packer.in_flight, list(self.objects.in_flight)), ([], ["key/1", "key/2"]))
         self.objects.finish("key/1")
         self.assertEqual(list(self.objects.in_flight), ["key/2", "key/3"])
 
-    def test_uploader_stops_combining_bodies_that_keep_failing(self) -> None:
+    def test_bodies_are_uploaded_separately_after_their_combined_upload_keeps_failing(self) -> None:
         self.run_with(10, 10, 10, 10, attempts=PACK_ATTEMPTS)
         self.assertEqual((self.packer.in_flight, list(self.objects.in_flight)), ([], ["key/1", "key/2"]))
 
-    def test_uploader_leaves_a_damaged_body_out_when_it_combines_bodies_into_one_object(self) -> None:
+    def test_uploader_omits_a_damaged_body_from_a_combined_object(self) -> None:
         self.bodies.stage(9, b"changed", hash=b"h" * 32)
         self.run_with(10, 10, 10, 10)
         self.assertEqual(self.packer.in_flight[0][0], [1, 2, 3, 4])
@@ -420,7 +420,7 @@ class PackedTests(unittest.SynchronousTestCase):
         self.packer.in_flight[0][1].errback(ObjectStoreUnavailable("slow down"))
         self.assertEqual(self.bodies.log[1:], [("failed", body, "slow down", 1.0) for body in (1, 2, 3, 4)])
 
-    def test_uploader_uploads_several_objects_of_combined_bodies_concurrently(self) -> None:
+    def test_uploader_sends_several_combined_objects_concurrently(self) -> None:
         self.run_with(*[10] * (PACK_BODIES * 2 + 5))
         self.assertEqual([len(members) for members, _ in self.packer.in_flight], [PACK_BODIES, PACK_BODIES])
         self.packer.in_flight[0][1].callback(PACK_BODIES)

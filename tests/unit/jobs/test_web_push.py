@@ -93,7 +93,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.change("s2")
         self.assertEqual(self.client.sent, [])
 
-    def test_failed_web_push_is_resent_with_the_newest_jmap_states(self) -> None:
+    def test_retry_of_a_failed_web_push_carries_the_newest_state(self) -> None:
         self.subscribe()
         self.client.error = PushFailed("503")
         self.change("s2")
@@ -117,7 +117,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.client.sent), CODE_ATTEMPTS_MAX)
         self.assertEqual(self.successResultOf(self.store.push_subscriptions.list_subscriptions(self.owner)), [])
 
-    def test_verification_code_refused_by_the_push_service_is_not_resent(self) -> None:
+    def test_web_push_does_not_resend_a_refused_verification_code(self) -> None:
         self.client.error = PushFailed("400", was_received=True)
         self.subscribe(is_verified=False)
         self.clock.pump([600] * 10)
@@ -132,7 +132,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.clock.pump([100] * 2)
         self.assertEqual(len(self.client.sent), 2)
 
-    def test_deleting_the_newest_email_sends_no_web_push_for_the_jmap_type_emaildelivery(self) -> None:
+    def test_deleting_the_newest_email_is_not_pushed_as_a_new_delivery(self) -> None:
         self.states["EmailDelivery"] = "d10"
         self.subscribe()
         for number, newest in enumerate(("d9", "d11")):

@@ -45,7 +45,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
     def insert(self, name: str) -> None:
         self.successResultOf(self.store.messages.insert([new_message(self.ids[name])]))
 
-    def test_account_cache_opens_only_non_empty_mailboxes_and_picks_up_their_changes(self) -> None:
+    def test_account_cache_does_not_open_empty_mailboxes(self) -> None:
         self.patch(account_view_cache, "_OPENED_MAX", 2)
         for name in "ab":
             self.insert(name)
@@ -69,7 +69,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
             self.read_uids_and_flags(), {"INBOX": ([], []), "a": ([1], [SEEN]), "b": ([1, 2], [0, 0]), "c": ([], [])}
         )
 
-    def test_forced_refresh_of_the_account_cache_finds_changes_whose_notification_was_missed(self) -> None:
+    def test_forced_refresh_of_the_account_cache_finds_unannounced_changes(self) -> None:
         self.insert("a")
         # The feed is silent, and so says that nothing has changed.
         self.patch(self.store.mailboxes, "make_unchanged_check", lambda *_: lambda modseq: True)
@@ -89,7 +89,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.views._views), 1)
         self.assertEqual(self.read_uids_and_flags()["b"], ([1], [0]))
 
-    def test_requests_waiting_for_the_account_cache_to_load_see_mail_delivered_meanwhile(self) -> None:
+    def test_account_cache_includes_mail_that_arrives_while_it_is_loading(self) -> None:
         waiting: list[Deferred[None]] = []
         original = self.store.mailboxes.read_listing
 

@@ -30,7 +30,7 @@ class AppendTests(DeliverCase):
             self.appender.append(target, raw, account=self.owner, address="a@example.org", flags=1)
         )
 
-    def test_small_message_body_goes_to_the_database_and_not_yet_to_the_object_store(self) -> None:
+    def test_small_message_body_is_stored_in_the_database_first(self) -> None:
         body = self.run_now(prepare_body(self.appender, SMALL, account=AccountId(7), address="a@example.org"))
         self.assertEqual((body.data, body.size, body.scope), (SMALL, 1000, "domain/example.org"))
         self.assertEqual(self.objects.objects, {})
@@ -120,7 +120,7 @@ class AppendTests(DeliverCase):
         self.patch(self.messages, "confirm_durability", lambda _: fail(CommitUnknown("no standby has it")))
         self.failureResultOf(self.append(SMALL), CommitUnknown)
 
-    def test_append_fails_if_the_commit_response_is_lost_and_the_message_is_not_found(self) -> None:
+    def test_append_fails_if_its_commit_cannot_be_confirmed(self) -> None:
         self.successResultOf(self.append(SMALL))
         self.patch(self.messages, "insert", lambda _: fail(CommitUnknown("lost")))
         self.failureResultOf(self.append(SMALL), CommitUnknown)
@@ -163,13 +163,13 @@ class AppendTests(DeliverCase):
         assert first.body is not None
         self.assertEqual(list(self.objects.objects), [first.body.object_key])
 
-    def test_multiappend_uploads_bodies_directly_to_s3_once_their_total_size_exceeds_a_limit(self) -> None:
+    def test_large_multiappend_uploads_the_excess_bodies_directly_to_s3(self) -> None:
         self.patch(append, "STAGED_TOGETHER_MAX", 2000)
         done = self.successResultOf(self.append_all(SMALL, b"t" * 900, b"u" * 500, b"v" * 90))
         staged = [one.body is not None and one.body.staged for one in done]
         self.assertEqual((staged, len(self.objects.objects)), ([True, True, False, True], 1))
 
-    def test_multiappend_of_new_mail_succeeds_even_if_the_reply_to_its_database_commit_is_lost(self) -> None:
+    def test_multiappend_succeeds_if_its_commit_acknowledgement_is_lost(self) -> None:
         insert = self.messages.insert_all_or_none
         self.successResultOf(self.append(SMALL))
 

@@ -165,7 +165,7 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.read(ref(1, b"cached", staged=True)), {1: b"cached"})
         self.assertEqual(read_value(metrics.READ_DISK) - before, 1)
 
-    def test_body_reader_waits_for_a_slow_disk_cache_and_uses_s3_only_on_a_miss(self) -> None:
+    def test_body_is_read_from_s3_only_after_the_disk_cache_reports_a_miss(self) -> None:
         body = ref(1, b"large")
         self.objects.held["key/1"] = b"large"
         for answer, calls in ((b"large", 0), (None, 1)):
@@ -206,7 +206,7 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.reader._memory_octets, 0)
         self.assertEqual(self.read(body), {1: b"one"})
 
-    def test_message_bodies_in_memory_do_not_expire_if_there_is_no_disk_cache(self) -> None:
+    def test_memory_cache_never_expires_bodies_if_there_is_no_disk_cache(self) -> None:
         self.reader = CachedBodyReader(self.bodies, self.objects, clock=self.clock)
         self.reader.offer_to_caches(ref(1, b"one"), b"one")
         self.assertEqual(self.clock.getDelayedCalls(), [])
@@ -303,7 +303,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.held["key/1"] = b"one"
 
     # Covers U8 of docs/develop/promises.md.
-    def test_body_reader_can_be_asked_for_the_same_body_again_from_a_callback(self) -> None:
+    def test_callback_of_a_body_read_can_read_the_same_body_again(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)
         one = ref(1, b"large")

@@ -30,7 +30,7 @@ class LabelTests(unittest.SynchronousTestCase):
         self.assertTrue(text.isascii() and text.isprintable() and " " not in text)
         self.assertEqual(catalogue.decode_label(text), (places, []))
 
-    def test_s3_metadata_lists_as_many_message_copies_as_fit(self) -> None:
+    def test_list_of_message_locations_is_truncated_to_fit_the_s3_metadata(self) -> None:
         text = catalogue.encode_label([make_location(uid=uid) for uid in range(1, 50)])
         self.assertLessEqual(len(text), LABEL_MAX)
         self.assertEqual(
@@ -39,13 +39,13 @@ class LabelTests(unittest.SynchronousTestCase):
         )
         self.assertGreater(len(catalogue.decode_label(text)[0]), 3)
 
-    def test_s3_metadata_omits_received_headers_or_mailboxes_that_are_too_long(self) -> None:
+    def test_overlong_values_are_left_out_of_s3_object_metadata(self) -> None:
         long = make_location(trace=b"Received: " + b"x" * LABEL_MAX)
         self.assertEqual(catalogue.decode_label(catalogue.encode_label([long])), ([make_location(trace=b"")], []))
         self.assertEqual(catalogue.encode_label([make_location(mailbox="ü" * 500)]), "")
         self.assertEqual(catalogue.encode_label([]), "")
 
-    def test_addresses_of_the_owners_of_a_message_body_can_be_read_back_from_its_s3_metadata(self) -> None:
+    def test_owner_addresses_round_trip_through_s3_metadata(self) -> None:
         self.assertEqual(
             catalogue.decode_label(catalogue.encode_owners(["a@b.example", "ü@b.example"])),
             ([], ["a@b.example", "ü@b.example"]),

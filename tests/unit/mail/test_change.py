@@ -31,7 +31,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual((gone, list(self.mailbox.version.uids)), ([1], [2, 3]))
         self.assertEqual(self.fixture.mailboxes.calls, [])
 
-    def test_batch_of_flag_changes_is_applied_in_full_to_the_selected_mailbox(self):
+    def test_selected_mailbox_shows_every_flag_change_of_a_batch(self):
         self.disconnect_feed()
         changes = [
             FlagChange((1,), FlagChangeMode.ADD, DELETED, ()),
@@ -48,7 +48,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.fixture.get_result(self.changer.store(self.mailbox, changes))
         self.assertEqual((self.mailbox.version.flags[0], self.mailbox.version.keywords), (1, {1: ("b",)}))
 
-    def test_store_or_expunge_fails_and_reloads_the_mailbox_if_commit_outcome_is_unknown(self):
+    def test_mailbox_is_reloaded_if_the_outcome_of_a_commit_is_unknown(self):
         self.disconnect_feed()
         self.fixture.messages.failing["store_flags"] = CommitUnknown("lost")
         self.failureResultOf(start(self.delete(1)), CommitUnknown)
@@ -80,21 +80,21 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["copy"])
         self.assertEqual(list(self.fixture.open("Sent").version.uids), [1])
 
-    def test_move_fails_and_reloads_the_mailbox_if_the_commit_outcome_is_unknown(self):
+    def test_mailbox_is_reloaded_after_a_move_with_an_unknown_outcome(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
         self.assertEqual(list(self.mailbox.version.uids), [2, 3])
 
-    def test_move_reports_an_uncertain_commit_even_if_the_reload_fails(self):
+    def test_failed_mailbox_reload_does_not_mask_the_unknown_outcome_of_a_move(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
 
-    def test_committed_move_succeeds_even_if_reloading_the_mailbox_fails(self):
+    def test_move_succeeds_if_the_mailbox_reload_after_the_commit_fails(self):
         self.disconnect_feed()
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
         moved = self.fixture.get_result(

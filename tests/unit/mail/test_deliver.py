@@ -79,7 +79,7 @@ class StoringTests(DeliverCase):
         self.assertEqual(ids[0], ids[1])
         self.assertNotEqual(ids[0], ids[2])
 
-    def test_deduplication_setting_decides_which_recipients_share_a_stored_body(self) -> None:
+    def test_deduplication_scope_determines_how_many_copies_of_a_body_are_stored(self) -> None:
         for scope, count in ((DedupScope.ACCOUNT, 3), (DedupScope.GLOBAL, 1)):
             self.make(scope=scope)
             raw = f"Subject: {scope}\r\n\r\n".encode()
@@ -168,7 +168,7 @@ class RetryTests(DeliverCase):
         self.deliver("a@example.org")
         self.assertEqual(len(self.inbox("a@example.org")), 2)
 
-    def test_identical_message_sent_to_an_account_and_its_alias_is_stored_twice(self) -> None:
+    def test_separate_deliveries_to_an_account_and_its_alias_are_both_stored(self) -> None:
         self.deliver("a@example.org")
         self.deliver("alias@example.org")
         self.assertEqual(len(self.inbox("a@example.org")), 2)

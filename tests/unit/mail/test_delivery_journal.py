@@ -137,7 +137,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
         self.assertEqual((self.lost() - before, self.clock.getDelayedCalls()), (1, []))
 
-    def test_hanging_database_delays_delivery_log_shutdown_only_briefly(self) -> None:
+    def test_delivery_log_stops_after_a_timeout_if_the_database_hangs(self) -> None:
         asked: Deferred[None] = Deferred()
 
         async def hanging(some: Sequence[int]) -> None:

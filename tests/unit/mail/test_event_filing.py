@@ -137,7 +137,7 @@ class EventFailureTests(EventCase):
 
     script = 'require "imap4flags"; addflag "\\\\Seen";'
 
-    def test_imapsieve_retries_an_event_whose_message_is_unreadable_and_finally_gives_up(self) -> None:
+    def test_imapsieve_retries_an_unreadable_message_a_limited_number_of_times(self) -> None:
         async def read(refs: Sequence[BodyRef]) -> dict[Any, Any]:
             return {ref.id: BodyUnavailable("away") for ref in refs}
 
@@ -202,7 +202,7 @@ class EventRecordingTests(EventCase):
         self.copy(1, to="Other")
         self.assertEqual(self.asked, [(EventCause.COPY, [EventMessages((2,))])])
 
-    def test_imapsieve_assumes_that_a_mailbox_has_a_script_if_the_script_list_cannot_be_loaded(self) -> None:
+    def test_imapsieve_assumes_a_mailbox_has_a_script_if_the_lookup_fails(self) -> None:
         notes = MailboxEventRecorder(self.world.store.mailbox_events, self.world.store.feed)
         other = self.open("Other").row.id
         self.assertTrue(notes.may_have_script(other))
@@ -218,7 +218,7 @@ class EventRecordingTests(EventCase):
         self.world.store.interrupt_feed()
         self.assertTrue(notes.may_have_script(other))
 
-    def test_imapsieve_records_one_event_for_all_messages_with_the_same_flag_change(self) -> None:
+    def test_imapsieve_groups_messages_with_the_same_flag_change_into_one_event(self) -> None:
         self.copy(1, 2, 3)
         self.asked.clear()
         forward = self.open("Forward")

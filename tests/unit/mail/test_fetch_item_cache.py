@@ -37,7 +37,7 @@ class FetchItemCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(self.get_texts([3, 4]), [])
         self.assertEqual(self.get_texts(what=b"BODY"), [])
 
-    def test_bulk_lookup_in_the_envelope_cache_returns_all_entries_or_none(self):
+    def test_envelope_cache_returns_nothing_if_one_requested_uid_is_missing(self):
         self.assertIsNone(self.kept.get_all(self.box, b"ENVELOPE", UIDS))
         self.keep()
         counted = read_value(TEXTS_KEPT), read_value(TEXTS_READ)
@@ -52,7 +52,7 @@ class FetchItemCacheTests(unittest.SynchronousTestCase):
         anew = attrs.evolve(self.box, uid_validity=self.box.uid_validity + 1)
         self.assertEqual(self.get_texts(box=anew), [])
 
-    def test_envelope_cache_does_not_store_entries_that_were_read_before_it_was_invalidated(self):
+    def test_envelope_cache_discards_a_write_that_raced_with_an_invalidation(self):
         other = attrs.evolve(self.box, id=MailboxId(99))
         self.keep()
         self.keep(box=other)

@@ -159,7 +159,7 @@ class FilingTests(FilingCase):
         self.send()
         self.assertEqual(self.counts(), {"A/B": 1, "C": 1, "INBOX": 1})
 
-    def test_several_fileinto_actions_for_missing_mailboxes_give_one_copy_in_inbox(self) -> None:
+    def test_sieve_stores_one_copy_in_inbox_if_several_target_mailboxes_are_missing(self) -> None:
         self.make_mailbox("A")
         self.script('require "fileinto"; fileinto "A"; fileinto "None"; fileinto "Neither"; keep;')
         self.assertIsInstance(self.send(), InsertedMessage)
@@ -211,7 +211,7 @@ class FilingTests(FilingCase):
         self.assertIsInstance(self.send(), DatabaseUnavailable)
         self.assertEqual(self.counts(), {})
 
-    def test_global_sieve_script_that_follows_the_users_script_runs_only_if_that_took_no_action(self) -> None:
+    def test_global_sieve_script_runs_afterwards_only_if_the_user_script_took_no_action(self) -> None:
         spam = 'require ["fileinto", "mailbox", "special-use"]; if header "x-spam" "yes" { fileinto :create "Junk"; }'
         self.build(after=spam)
         marked = b"X-Spam: Yes\r\nSubject: %b\r\n\r\n"
@@ -221,7 +221,7 @@ class FilingTests(FilingCase):
         self.send(marked % b"three")
         self.assertEqual(self.counts(), {"Junk": 2, "INBOX": 1})
 
-    def test_sieve_tests_mailboxexists_and_duplicate_use_the_accounts_mailboxes_and_earlier_mail(self) -> None:
+    def test_sieve_detects_existing_mailboxes_and_duplicate_messages_at_delivery(self) -> None:
         self.make_mailbox("News")
         self.script(
             'require ["mailbox", "fileinto", "subaddress", "envelope", "variables", "duplicate"];'
@@ -244,7 +244,7 @@ class FilingTests(FilingCase):
 
     # ------------------------------------------------------------ sending
 
-    def test_sieve_redirect_queues_the_unchanged_message_once_even_if_redelivered(self) -> None:
+    def test_redelivery_does_not_repeat_a_sieve_redirect(self) -> None:
         self.script('require "copy"; redirect :copy "c@example.com"; redirect "d@example.com";')
         for _ in range(2):
             self.send()
@@ -258,7 +258,7 @@ class FilingTests(FilingCase):
         self.assertEqual(lines[-3:], [b"Delivered-To: a@example.org", b"X-Sora-Loop: 1", b""])
         self.assertEqual(self.counts(), {})
 
-    def test_sieve_redirects_a_redelivered_message_again_if_duplicate_detection_is_off(self) -> None:
+    def test_sieve_redirects_duplicates_if_duplicate_detection_is_off(self) -> None:
         self.build(duplicate_window=0.0)
         for script in ('redirect "c@example.com";', 'redirect "c@example.com"; keep;'):
             self.script(script)
@@ -282,7 +282,7 @@ class FilingTests(FilingCase):
         subjects = [message_from_bytes(one.head)["subject"] for one in self.queue()]
         self.assertEqual(subjects, ["one", "two"])
 
-    def test_sieve_vacation_does_not_reply_again_to_a_retried_delivery_even_with_a_zero_period(self) -> None:
+    def test_sieve_vacation_does_not_reply_twice_to_a_retried_delivery(self) -> None:
         self.script('require "vacation-seconds"; vacation :seconds 0 "x"; discard;')
         for raw in (MAIL, MAIL, MAIL + b"again"):
             self.send(raw)
@@ -311,7 +311,7 @@ class FilingTests(FilingCase):
             self.send(MAIL + b"%d" % number)
         self.assertEqual((len(self.queue()), self.counts()), (40, {"INBOX": 11}))
 
-    def test_sieve_redirect_keeps_the_mail_if_over_the_rate_limit_or_without_a_relay(self) -> None:
+    def test_sieve_keeps_mail_in_inbox_if_it_cannot_be_redirected(self) -> None:
         self.build(redirects={"redirect_rate_limit": 2})
         self.script('redirect "c@example.com";')
         for number in range(4):
@@ -389,7 +389,7 @@ class FilingTests(FilingCase):
             shown = {kind: None if part is None else part.get_content().strip() for kind, part in parts.items()}
             self.assertEqual(shown, {"plain": text, "html": markup})
 
-    def test_no_vacation_reply_is_sent_for_mail_that_sieve_discards_rejects_or_files_into_junk(self) -> None:
+    def test_vacation_does_not_reply_to_discarded_rejected_or_junk_mail(self) -> None:
         self.make_mailbox("Work")
         self.successResultOf(self.store.vacations.set_vacation(self.owner, VacationRow(text="form")))
         for number, (script, answered) in enumerate(

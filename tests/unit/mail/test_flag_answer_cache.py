@@ -23,7 +23,7 @@ class FlagAnswerCacheTests(SynchronousTestCase):
     def get_answer(self, which, seen, text, part=ALL):
         return self.kept.get_or_write(which, seen, part, lambda: text)
 
-    def test_fetch_flags_response_is_cached_while_the_messages_are_unchanged(self):
+    def test_response_to_fetch_flags_is_cached_until_a_message_changes(self):
         words = {2: ("Work",)}
         self.assertEqual(self.get_answer("inbox", version(keywords=words), b"first"), b"first")
         self.assertEqual(self.get_answer("inbox", version(keywords={2: ("Work",)}), b"second"), b"first")
@@ -64,7 +64,7 @@ class FlagAnswerCacheTests(SynchronousTestCase):
         self.get_answer("inbox", version(flags=(1, 1, 1)), b"text")
         self.assertEqual(self.kept.octets, before)
 
-    def test_fetch_flags_cache_of_size_zero_stores_nothing(self):
+    def test_size_zero_disables_the_cache_of_fetch_responses(self):
         self.kept = FlagAnswerCache(0)
         self.get_answer("inbox", version(), b"first")
         self.assertEqual((self.get_answer("inbox", version(), b"second"), self.kept.octets), (b"second", 0))

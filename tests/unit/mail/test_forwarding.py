@@ -45,7 +45,7 @@ class ForwardingTests(FilingCase):
     def list_queued(self) -> list[Any]:
         return list(self.successResultOf(self.store.outbox.list_messages()))
 
-    def test_member_of_nested_mailing_lists_gets_one_copy_even_if_also_addressed_directly(self) -> None:
+    def test_member_of_nested_mailing_lists_gets_only_one_copy(self) -> None:
         self.forward(TEAM, ANN, BOB, EVE)
         self.forward(INFO, ANN, TEAM, EVE)
         for _ in range(2):
@@ -54,7 +54,7 @@ class ForwardingTests(FilingCase):
         self.assertEqual(self.count(ANN, BOB, INFO, TEAM), [1, 1, 0, 0])
         self.assertEqual([(one.sender, one.recipient) for one in self.list_queued()], [("sender@example.net", EVE)])
 
-    def test_large_list_mail_for_a_member_over_quota_is_queued_with_its_body(self) -> None:
+    def test_large_list_mail_is_queued_for_a_member_who_is_over_quota(self) -> None:
         self.forward(INFO, BOB)
         self.limit(BOB)
         self.assertIsInstance(self.send(MAIL + b"x" * 2000, to=INFO), HandledWithoutFiling)
@@ -70,7 +70,7 @@ class ForwardingTests(FilingCase):
         self.limit(member, None)
         return b"Received: by relay\r\n" + bytes(self.list_queued()[-1].head) + MAIL
 
-    def test_queued_list_mail_is_dropped_if_the_member_already_received_the_message_directly(self) -> None:
+    def test_list_member_gets_no_second_copy_of_a_directly_received_message(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.send(MAIL, to=BOB)
         self.assertIsInstance(self.send(copy, to=BOB), HandledWithoutFiling)
@@ -78,7 +78,7 @@ class ForwardingTests(FilingCase):
         self.send(copy + b"other text\r\n", to=BOB)
         self.assertEqual(self.count(BOB), [2])
 
-    def test_member_of_two_mailing_lists_gets_one_copy_if_both_lists_queued_the_same_message(self) -> None:
+    def test_member_of_two_mailing_lists_gets_a_queued_cross_post_only_once(self) -> None:
         for copy in [self.queue_copy(address, BOB) for address in (INFO, TEAM)]:
             self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
@@ -88,14 +88,14 @@ class ForwardingTests(FilingCase):
         outcome = self.send(b"%bX-Sora-Member: 0 %b\r\n%b" % (fields, member.encode(), MAIL), to=member)
         self.assertNotIsInstance(outcome, Exception)
 
-    def test_forged_list_mail_with_misleading_headers_does_not_suppress_the_real_message(self) -> None:
+    def test_forged_copy_of_a_list_message_does_not_suppress_the_real_one(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         for fields in (b"Content-Type: image/gif\r\n", b"Received: x\n\n", b"X-Padding: x\r\n" * 600):
             self.forge_copy(BOB, fields)
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [4])
 
-    def test_forged_list_mail_that_sieve_discards_or_flags_does_not_suppress_the_real_message(self) -> None:
+    def test_forged_copy_of_list_mail_does_not_suppress_the_real_message(self) -> None:
         copy = self.queue_copy(INFO, ANN)
         self.script('require "imap4flags"; if exists "x-a" { discard; } if exists "x-b" { addflag "\\\\Seen"; }')
         for fields in (b"X-A: 1\r\n", b"X-B: 1\r\n"):
@@ -103,32 +103,32 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=ANN)
         self.assertEqual(self.count(ANN), [2])
 
-    def test_forged_duplicate_does_not_stop_a_mailing_list_from_forwarding_the_real_message(self) -> None:
+    def test_forged_duplicate_cannot_suppress_a_mailing_list_message(self) -> None:
         self.forward(TEAM, EVE)
         for fields in (b"Subject: other\r\n", b"X-Sora-Loop: 9\r\n", b"X-Spam-Flag: YES\r\n"):
             self.forge_copy(TEAM, fields)
         self.forge_copy(TEAM, b"Received: by relay\r\n")
         self.assertEqual(len(self.list_queued()), 2)
 
-    def test_sender_cannot_exclude_a_mailing_list_member_by_forging_the_x_sora_member_header(self) -> None:
+    def test_forged_header_cannot_exclude_a_member_from_a_mailing_list(self) -> None:
         self.forward(INFO, ANN, BOB)
         self.deliver(INFO, BOB, raw=b"X-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL))
         self.assertEqual(self.count(ANN, BOB), [1, 1])
 
-    def test_redirected_message_is_delivered_even_if_the_sender_forged_an_x_sora_member_header(self) -> None:
+    def test_forged_mailing_list_header_cannot_suppress_a_redirected_message(self) -> None:
         self.script(f'redirect "{BOB}";')
         raw = b"Received: by mx\r\nX-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL)
         self.send(raw, to=ANN)
         self.send(bytes(self.list_queued()[0].head) + raw, to=BOB)
         self.assertEqual(self.count(BOB), [1])
 
-    def test_mailing_list_forwards_a_message_once_if_it_arrives_directly_and_via_another_list(self) -> None:
+    def test_mailing_list_forwards_a_message_only_once_if_it_arrives_twice(self) -> None:
         self.forward(TEAM, ANN, EVE)
         self.send(MAIL, to=TEAM)
         self.send(b"X-Sora-Member: %d %b\r\n" % (self.ids[TEAM], TEAM.encode()) + MAIL, to=TEAM)
         self.assertEqual((self.count(ANN, TEAM), len(self.list_queued())), ([1, 0], 1))
 
-    def test_queued_list_mail_is_refused_if_the_members_address_now_belongs_to_a_new_account(self) -> None:
+    def test_queued_list_mail_does_not_reach_the_new_owner_of_a_reassigned_address(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         self.assertIsInstance(self.send(copy, to=BOB), Rejected)
@@ -146,13 +146,13 @@ class ForwardingTests(FilingCase):
         self.patch(accounts, "find_cached_recipient", lambda _: None)
         self.patch(accounts, "find_recipients", lambda names: fail(error) if address in names else find(names))
 
-    def test_queued_list_mail_for_a_deleted_member_is_refused_whatever_text_its_trace_fields_contain(self) -> None:
+    def test_list_mail_for_a_deleted_member_is_refused_despite_a_fake_loop_header(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         for field in (b'Received: for <"info+X-Sora-Loop: 1"@example.org>', b"X-Note: a\r\n X-Sora-Loop: 1"):
             self.assertIsInstance(self.send(field + b"\r\n" + copy, to=BOB), Rejected)
 
-    def test_queued_list_mail_is_deferred_while_the_holder_of_the_members_address_cannot_be_found(self) -> None:
+    def test_queued_list_mail_is_deferred_if_the_lookup_of_the_member_fails(self) -> None:
         copy = b"X-Sora-Member: 999 alias@example.org\r\n" + MAIL
         self.fail_lookups("alias@example.org", DirectoryUnavailable("away"))
         self.assertIsInstance(self.send(copy, to=BOB), DirectoryUnavailable)
@@ -160,7 +160,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
 
-    def test_list_mail_is_queued_for_a_moved_member_who_has_the_address_of_a_deleted_member(self) -> None:
+    def test_list_mail_is_queued_once_for_a_moved_member_with_a_reused_address(self) -> None:
         deleted = self.ids[BOB]
         self.replace_account(BOB)
         row = ForwardRow(targets=(ForwardTarget(BOB, deleted), ForwardTarget(BOB, self.ids[BOB])))
@@ -171,7 +171,7 @@ class ForwardingTests(FilingCase):
         field = b"X-Sora-Member: %d " % self.ids[BOB]
         self.assertEqual(sum(field in bytes(one.head) for one in self.list_queued()), 1)
 
-    def test_list_member_over_quota_does_not_block_other_members_even_without_a_relay(self) -> None:
+    def test_list_mail_reaches_the_other_members_if_one_is_over_quota(self) -> None:
         self.rules = ForwardRules(has_relay=False)
         self.build(sends=False)
         self.forward(INFO, BOB, ANN)
@@ -195,7 +195,7 @@ class ForwardingTests(FilingCase):
         self.send(b"X-Spam-Flag: YES\r\n" + MAIL, to=INFO)
         self.assertEqual((self.count(ANN, INFO), self.list_queued()), ([1, 1], []))
 
-    def test_forwarded_message_that_comes_back_is_kept_and_not_forwarded_again(self) -> None:
+    def test_forwarded_message_that_loops_back_is_not_forwarded_again(self) -> None:
         self.forward(INFO, ANN, EVE)
         self.send(MAIL, sender="", to=INFO)
         (queued,) = self.list_queued()
@@ -203,7 +203,7 @@ class ForwardingTests(FilingCase):
         self.send(queued.head + MAIL, to=INFO)
         self.assertEqual((self.count(ANN, INFO), len(self.list_queued())), ([1, 1], 1))
 
-    def test_message_is_not_lost_if_two_accounts_forward_to_each_other_without_keeping_copies(self) -> None:
+    def test_forwarding_loop_between_two_accounts_loses_no_mail(self) -> None:
         self.forward(INFO, TEAM)
         self.forward(TEAM, INFO)
         self.deliver(INFO, TEAM, raw=MAIL)

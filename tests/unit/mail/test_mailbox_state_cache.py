@@ -44,7 +44,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
     def open_without_query(self, name="INBOX", *, claim_recent=True):
         return self.fixture.mailbox_states.open_if_current(self.fixture.account, name, claim_recent=claim_recent)
 
-    def test_cached_mailbox_known_to_be_unchanged_is_opened_without_a_query(self):
+    def test_opening_an_unchanged_cached_mailbox_needs_no_database_query(self):
         fixture, stands = self.fixture, []
         self.patch(
             fixture.mailboxes, "make_unchanged_check", lambda *_: lambda modseq: stands.pop() if stands else True
@@ -77,7 +77,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         selected.close()
         self.assertEqual(self.fixture.open().recent_from, 3)
 
-    def test_select_claims_the_recent_flag_without_an_extra_query(self):
+    def test_select_assigns_the_recent_flag_without_an_extra_database_query(self):
         fixture = self.fixture
         fixture.deliver(None)
         fixture.open().close()
@@ -134,7 +134,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.assertEqual(list(opened.opened_version.uids), uids[2:])
         self.assertIsNone(self.successResultOf(self.opened_since(since + 9)).vanished_uids)
 
-    def test_qresync_select_discards_its_list_of_vanished_uids_after_a_concurrent_expunge(self):
+    def test_concurrent_expunge_invalidates_the_vanished_list_of_a_qresync_select(self):
         fixture = self.fixture
         uids = fixture.deliver(None, None, flags=DELETED)
         mailbox = fixture.open()
@@ -147,7 +147,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertIsNone(opened.vanished_uids)
         self.assertEqual(list(opened.opened_version.uids), uids[1:])
 
-    def test_vanished_lookup_at_the_current_modseq_needs_no_query(self):
+    def test_listing_vanished_uids_needs_no_query_if_the_modseq_is_current(self):
         fixture = self.fixture
         fixture.deliver(flags=DELETED)
         mailbox = fixture.open()
@@ -158,7 +158,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture.get_result(MessageChanger(fixture.messages).expunge(mailbox, None, fixture.actor))
         self.assertEqual(list(fixture.get_result(mailbox.find_vanished_since(since))), [1])
 
-    def test_opening_a_mailbox_created_under_the_old_name_of_a_renamed_one_gives_the_new_mailbox(self):
+    def test_reusing_the_name_of_a_renamed_mailbox_opens_a_new_empty_mailbox(self):
         fixture = self.fixture
         fixture.deliver(name="Sent")
         old = fixture.open("Sent")
@@ -262,7 +262,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.failureResultOf(start(mailbox.refresh()), DatabaseUnavailable)
         fixture.get_result(mailbox.refresh())
 
-    def test_open_mailboxes_are_refreshed_after_change_notifications_were_interrupted(self):
+    def test_open_mailboxes_are_refreshed_after_an_outage_of_notifications(self):
         fixture = self.fixture
         mailbox = fixture.open()
         listeners, fixture.store.state.listeners = fixture.store.state.listeners, {}
@@ -320,7 +320,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(fixture.mailboxes.calls, ["read_changes"])
         self.assertEqual((list(mailbox.version.uids), list(mailbox.version.flags)), ([1, 2, 3], [SEEN, 0, 0]))
 
-    def test_notification_of_a_sessions_own_flag_change_causes_no_query(self):
+    def test_session_needs_no_database_query_to_see_its_own_flag_change(self):
         fixture = self.fixture
         fixture.deliver(None, None)
         mailbox = fixture.open()
@@ -368,7 +368,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.successResultOf(reaching)
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), (["read_changes"], [1]))
 
-    def test_session_sees_its_own_append_without_another_query(self):
+    def test_imap_session_sees_the_message_it_appended_without_a_database_query(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.calls.clear()
@@ -378,7 +378,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             fixture.get_result(mailbox.absorb_inserted(attrs.evolve(inserted, same_modseq=came)))
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), ([], [1]))
 
-    def test_append_after_a_concurrent_delivery_refreshes_the_mailbox_once(self):
+    def test_append_that_races_with_a_delivery_causes_only_one_mailbox_refresh(self):
         fixture = self.fixture
         mailbox = fixture.open()
         with mailbox.hold_for_write():
@@ -428,7 +428,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIsNot(self.first.version, self.owners.version)
         self.assertEqual((self.owners.reader, self.first.reader), (None, self.bob))
 
-    def test_seen_flag_set_by_another_user_of_a_shared_mailbox_causes_no_query_for_the_owner(self):
+    def test_marking_shared_mail_as_seen_causes_no_database_query_for_the_owner(self):
         before, heard = self.owners.version, []
         self.owners.listen(lambda: heard.append("owner"))
         self.second.listen(lambda: heard.append("reader"))
@@ -442,13 +442,13 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.mailboxes.calls, ["read_changes"])
         self.assertEqual((self.first.version.flags[0], self.owners.version.flags[0]), (SEEN | DELETED, DELETED))
 
-    def test_users_of_a_shared_mailbox_see_each_others_flag_changes_except_for_the_seen_flag(self):
+    def test_only_the_seen_flag_is_private_in_a_shared_mailbox(self):
         self.add_flags(self.first)
         self.add_flags(self.owners, DELETED)
         self.assertEqual(self.owners.version.flags[0], DELETED)
         self.assertEqual(self.first.version.flags[0], SEEN | DELETED)
 
-    def test_users_of_a_shared_mailbox_use_one_cached_state_if_the_seen_flag_is_not_per_user(self):
+    def test_users_share_one_mailbox_cache_if_they_share_the_seen_flag(self):
         mailbox_states = MailboxStateCache(
             self.fixture.mailboxes,
             self.fixture.store.feed,

@@ -65,7 +65,7 @@ class UseCaseTests(unittest.SynchronousTestCase):
     def refused(self, error, work):
         self.failureResultOf(start(work), error)
 
-    def test_failure_to_create_the_default_mailboxes_logs_a_warning_unless_storage_is_full(self):
+    def test_creating_default_mailboxes_on_a_full_disk_logs_no_warning(self):
         log = self.cases.log = Mock()
         for error, warnings in ((StorageFull("the disk is full"), 0), (DatabaseUnavailable("it is away"), 1)):
             self.patch(self.fixture.store.mailboxes, "create_first_mailboxes", lambda *_, error=error: fail(error))
@@ -86,7 +86,7 @@ class UseCaseTests(unittest.SynchronousTestCase):
         self.refused(MailboxExists, self.cases.create(fixture.account, "Inbox"))
         self.refused(Impossible, self.cases.delete(fixture.account, "inbox", fixture.actor))
 
-    def test_creating_a_mailbox_creates_its_parents_and_lookup_of_inbox_ignores_case(self):
+    def test_creating_a_mailbox_creates_its_missing_parents(self):
         self.fixture.get_result(self.cases.create(self.fixture.account, "a/b/"))
         self.assertLessEqual({"a", "a/b"}, self.names())
         self.assertEqual(self.fixture.get_result(self.cases.find(self.fixture.account, "iNBOX")).name, "INBOX")

@@ -20,7 +20,7 @@ def make_maildrop(mailbox: MailboxId, *uids: int, validity: int = 7, marked: int
 
 
 class ListingCacheTests(SynchronousTestCase):
-    def test_cached_uidl_response_is_reused_only_for_the_same_messages(self) -> None:
+    def test_cached_uidl_response_is_not_reused_after_the_maildrop_changes(self) -> None:
         nothing: Any = None
         drops = Maildrops(nothing, nothing, nothing)
         drops.keep_listing_answer(make_maildrop(FIRST, 1, 2), "UIDL", b"all")

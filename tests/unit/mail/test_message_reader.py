@@ -60,7 +60,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual([[one.row.uid for one in page] for page in pages], [[1, 2], [3], [4]])
         self.assertEqual([one.data for page in pages for one in page], raws)
 
-    def test_message_reader_keeps_uid_order_if_some_bodies_are_cached_or_unreadable(self):
+    def test_message_reader_keeps_uid_order_when_only_some_bodies_are_cached(self):
         raws = [message(str(n), text="x" * size) for n, size in enumerate((100, 100, 5_000, 100, 100))]
         self.fixture.deliver(*raws, trace=b"X: y\r\n")
         self.fixture.deliver(body=new_body(message("two"), staged=False))
@@ -135,7 +135,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["fetch", "fetch"])
         self.fixture.get_result(pages.aclose())
 
-    def test_message_reader_prefetches_exactly_one_batch_of_message_sizes(self):
+    def test_message_reader_reads_message_sizes_exactly_one_batch_ahead(self):
         uids = self.fixture.deliver(*[None] * 8)
         self.fixture.messages.calls.clear()
         reader = MessageReader(self.fixture.messages, self.bodies, listing_page=2)

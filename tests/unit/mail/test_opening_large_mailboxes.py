@@ -64,7 +64,7 @@ class OpeningLargeMailboxesTests(unittest.SynchronousTestCase):
         self.assertEqual((len(opened.version.uids), opened.recent_from, opened.claims_recent), (7, 1, True))
         self.assertEqual(self.fixture.mailboxes.calls.count("read_flags"), 3)
 
-    def test_changes_made_while_select_loads_a_large_mailbox_are_reported_afterwards(self):
+    def test_session_learns_of_changes_that_happen_during_a_slow_select(self):
         self.fixture.deliver(*[None] * 7)
 
         def change():

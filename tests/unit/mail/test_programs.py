@@ -34,7 +34,7 @@ class ScriptTests(DeliverCase):
         )
         self.assertEqual(self.warnings('require "vacation"; vacation :from "Ann <Alias+x@example.org>" "x";'), ())
 
-    def test_checking_a_sieve_script_warns_about_its_from_address_only_if_the_account_is_known(self) -> None:
+    def test_sieve_validation_needs_the_account_to_warn_of_a_foreign_from_address(self) -> None:
         text = b'require "vacation"; vacation :from "boss@example.org" "x";'
         self.assertEqual(self.run_now(self.scripts.check(text)).warnings, ())
         self.assertEqual(len(self.run_now(self.scripts.check(text, self.owner)).warnings), 1)

@@ -60,7 +60,7 @@ class ReportTests(SynchronousTestCase):
         text, _, _ = self.parts(recipient="jürgen@example.net")
         self.assertIn("<jürgen@example.net>", text.get_content())
 
-    def test_bounce_attaches_the_original_mail_or_its_header_with_the_right_content_type(self) -> None:
+    def test_bounce_attaches_the_original_with_the_right_content_type(self) -> None:
         umlaut = "Subject: ü\r\n\r\nbody".encode()
         for content, ret, kind, encoding in (
             (b"Subject: x\r\n\r\nbody", "HDRS", "text/rfc822-headers", None),

@@ -29,7 +29,7 @@ class SpamTests(unittest.TestCase):
     def test_huge_number_in_a_spam_score_header_raises_no_exception(self) -> None:
         self.assertIsNotNone(self.spam(f"X-Spam-Status: Yes, score={'9' * 400} required={'9' * 400}"))
 
-    def test_mail_is_recognised_as_spam_from_x_spam_x_spam_flag_or_x_spam_status(self) -> None:
+    def test_spam_is_recognised_by_any_of_the_three_x_spam_headers(self) -> None:
         for header, marked in {
             "X-Spam-Flag: YES": True,
             "X-Spam: yes": True,

@@ -74,7 +74,7 @@ class SenderTests(ScriptMailCase):
         self.assertEqual(self.senders(answer % "boss@example.org"), [ANN])
         self.assertEqual(self.senders(answer % "alias@example.org, boss@example.org"), [ANN])
 
-    def test_sieve_script_of_a_catch_all_account_may_send_from_addresses_that_no_account_has(self) -> None:
+    def test_sieve_lets_a_catch_all_account_send_from_unassigned_addresses(self) -> None:
         self.account("boss@example.org")
         self.owner = self.account("rest@example.org", "*@example.org")
         for wanted, used in (("sales@example.org",) * 2, ("boss@example.org", "rest@example.org")):
@@ -98,7 +98,7 @@ class SenderTests(ScriptMailCase):
 class NotificationTests(ScriptMailCase):
     """`notify` (RFC 5436)."""
 
-    def test_sieve_notify_also_fires_for_bounces_lists_and_bulk_mail(self) -> None:
+    def test_sieve_sends_notifications_even_for_bounces_and_bulk_mail(self) -> None:
         self.script('require "enotify"; notify "mailto:phone@example.com";')
         for line in (b"List-Id: <crew.example.net>\r\n", b"Precedence: bulk\r\n", b"X-Auto-Response-Suppress: All\r\n"):
             (told,) = self.deliver(line + MAIL)
@@ -154,7 +154,7 @@ class AnswerTests(ScriptMailCase):
         self.account("colleague@example.org")
         self.assertFalse(self.is_answered(MAIL.replace(b"To: a@", b"To: colleague@")))
 
-    def test_vacation_reply_uses_the_display_name_only_if_the_from_header_matches_the_sender(self) -> None:
+    def test_vacation_reply_addresses_the_sender_by_name_if_the_from_header_matches(self) -> None:
         raw = b"From: =?utf-8?Q?M=C3=BCller=2C_Zoe?= <zoe@example.net>\r\nTo: a@example.org\r\n\r\n"
         for sender, name in (("zoe@example.net", "Müller, Zoe"), ("carl@example.net", "")):
             [reply] = self.deliver(raw, sender=sender)
@@ -237,7 +237,7 @@ class MailboxTests(FilingCase):
         self.send()
         self.assertEqual((self.flags("Box"), self.flags("INBOX")), ((0, ("Todo",)), (4, ("New",))))
 
-    def test_fileinto_two_missing_mailboxes_stores_one_inbox_copy(self) -> None:
+    def test_sieve_stores_one_copy_in_inbox_if_both_fileinto_targets_are_missing(self) -> None:
         self.script('require ["fileinto", "imap4flags"]; fileinto :flags "A" "None"; fileinto :flags "B" "Neither";')
         self.send()
         self.assertEqual(self.flags("INBOX"), (0, ("B",)))
@@ -282,13 +282,13 @@ class OperatorTests(FilingCase):
         self.send(b"X-Keep: yes\r\nX: 2\r\n" + MAIL)
         self.assertEqual(self.counts(), {"Work": 1})
 
-    def test_implicit_keep_sets_the_flags_of_both_the_global_and_the_user_script(self) -> None:
+    def test_implicit_keep_combines_the_flags_of_global_and_user_sieve_scripts(self) -> None:
         self.script('require "imap4flags"; addflag "mine";')
         self.send(b"X-Keep: yes\r\n" + MAIL)
         opened = self.successResultOf(self.store.mailboxes.open(self.owner, "INBOX", claim_recent=False))
         self.assertEqual(opened.columns.keywords, {1: ("$global", "mine")})
 
-    def test_user_script_does_not_run_after_fileinto_in_the_global_sieve_script(self) -> None:
+    def test_fileinto_in_the_global_sieve_script_skips_the_script_of_the_user(self) -> None:
         self.build(before='require "fileinto"; fileinto "Work";')
         self.script("discard;")
         self.send()
@@ -349,7 +349,7 @@ class GateTests(ScriptMailCase):
         self.assertEqual(self.deliver(), [])
         self.assertEqual(self.successResultOf(self.store.mailboxes.read_listing(self.owner)).mailboxes[0].messages, 1)
 
-    def test_sieve_vacation_ignores_its_from_option_if_text_follows_the_address(self) -> None:
+    def test_sieve_vacation_ignores_a_from_address_with_trailing_text(self) -> None:
         self.script(f'require "vacation"; vacation :from "<{ANN}> boss@example.org" "Away";')
         [reply] = self.deliver()
         self.assertIn(f"From: {ANN}\r\n".encode(), reply.head)

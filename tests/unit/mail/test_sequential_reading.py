@@ -15,7 +15,7 @@ class ReadAheadTests(unittest.SynchronousTestCase):
         turn = SequentialReading()
         return [list(turn.predict_next(UIDS, at)) for at in places]
 
-    def test_fetch_read_ahead_starts_at_the_third_consecutive_message_and_doubles(self):
+    def test_fetch_starts_to_read_ahead_at_the_third_consecutive_message(self):
         found = self.read(5, 6, 7, 8, 9)
         self.assertEqual([len(beside) for beside in found], [0, 0, 2, 4, 8])
         self.assertEqual(found[2], [1_009, 1_010])
@@ -30,6 +30,6 @@ class ReadAheadTests(unittest.SynchronousTestCase):
         self.assertEqual(max(map(len, found)), limits.IMAP_READ_AHEAD)
         self.assertEqual(found[-1], [])
 
-    def test_fetch_read_ahead_restarts_after_a_jump(self):
+    def test_prefetching_starts_over_when_the_client_skips_messages(self):
         self.assertEqual([len(beside) for beside in self.read(1, 2, 3, 9, 10, 11, 10, 9)], [0, 0, 2, 0, 0, 2, 0, 2])
         self.assertEqual([len(beside) for beside in self.read(4, 4, 4)], [0, 0, 0])

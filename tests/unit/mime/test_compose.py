@@ -17,7 +17,7 @@ class FieldTests(unittest.TestCase):
         (value,) = message_from_bytes(field + b"\r\n", policy=policy.default).values()
         return str(value)
 
-    def test_composed_subject_is_folded_and_is_encoded_only_if_not_ascii(self) -> None:
+    def test_composed_subject_survives_folding_and_encoding(self) -> None:
         self.assertEqual(compose.write_text_field("Subject", " Lunch  at\r\n\tnoon "), b"Subject: Lunch  at noon\r\n")
         for text in (
             "Grüße aus Köln",

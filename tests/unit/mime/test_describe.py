@@ -45,7 +45,7 @@ class UsualMessageTests(unittest.SynchronousTestCase):
         for raw in (USUAL, USUAL.removesuffix(b"\r\n"), plain, b"Bcc: \r\n" + plain):
             self.assertIsNotNone(self.read(raw), raw)
 
-    def test_c_mime_parser_never_contradicts_python_on_mutated_mail(self) -> None:
+    def test_c_and_python_mime_parsers_never_disagree_on_mutated_mail(self) -> None:
         left = 0
         for at in range(len(USUAL)):
             left += self.read(USUAL[:at] + PIECES[at % len(PIECES)] + USUAL[at:]) is None

@@ -89,7 +89,7 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(header[:60]), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"{header}\r\nText".encode())
 
-    def test_sender_check_reads_from_sender_resent_from_and_resent_sender(self) -> None:
+    def test_originator_addresses_are_read_from_all_four_sender_headers(self) -> None:
         found = read_originators(b"Resent-From: a@x\r\nResent-Sender: b@x\r\nFrom: c@x, D <d@x>\r\nSender: e@x")
         self.assertEqual((found.authors, found.sender, found.resenders), (("c@x", "d@x"), "e@x", ("a@x", "b@x")))
 
@@ -145,7 +145,7 @@ class PlainFormTests(SynchronousTestCase):
         ):
             self.assertEqual(self.rewrite(value), expected)
 
-    def test_from_fields_that_could_spoof_another_author_are_rewritten(self) -> None:
+    def test_display_name_that_spoofs_another_author_is_rewritten(self) -> None:
         for name in (
             '=?utf-8?q?"?= <boss@example.org> =?utf-8?q?"?=',
             "=?utf-8?Q?a (?= <boss@example.org> )",
@@ -181,7 +181,7 @@ class PlainFormTests(SynchronousTestCase):
         for more in (b",a@b", b",a@b" * 3_000, b"\r\nResent-From: a@b"):
             self.assertIn("addresses", str(self.assertRaises(OriginatorsInvalid, read_originators, most + more)))
 
-    def test_from_header_with_a_random_display_name_is_refused_or_rewritten_unambiguously(self) -> None:
+    def test_random_display_names_never_make_the_from_header_ambiguous(self) -> None:
         pieces = [*'"()<>\\,:;.@ é', "\r\n ", "boss@example.org", "=?utf-8?q?", "?=", "=40", "=22", "a b " * 30]
         generator = random.Random(37)  # noqa: S311
         for _ in range(1_500):
@@ -191,11 +191,11 @@ class PlainFormTests(SynchronousTestCase):
                 if read_originators(f"From: {value}\r\n\r\n".encode()).addresses == {ANN}:
                     self.assert_plain(value)
 
-    def test_outgoing_from_and_sender_headers_are_normalized_but_to_is_left_alone(self) -> None:
+    def test_only_the_originator_headers_of_outgoing_mail_are_normalized(self) -> None:
         header = b"From : a@b (A),c@d\r\nTo: a@b (A)\r\nSender:a@b (A)\r\nResent-From: a@b\r\n\r\n"
         expected = b"From: A <a@b>, c@d\r\nTo: a@b (A)\r\nSender: A <a@b>\r\nResent-From: a@b\r\n\r\n"
         self.assertEqual(rewrite_originators(header), expected)
 
-    def test_sender_check_counts_field_names_towards_its_header_size_limit(self) -> None:
+    def test_size_limit_for_sender_headers_includes_the_field_names(self) -> None:
         header = b"From: a@b\r\n" + b"Resent-From:%b@b\r\n" % (b"a" * (limits.ORIGINATOR_FIELDS_MAX // 80 - 8)) * 80
         self.assertIn("octets", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))

@@ -71,7 +71,7 @@ class MultipartWithoutPartsTests(unittest.SynchronousTestCase):
             self.assertTrue(described.structure.startswith(b'(("text" "plain" NIL NIL NIL "7bit" %d ' % len(shown)))
             self.assertEqual(described.preview, shown.decode().strip())
 
-    def test_text_in_a_multipart_without_parts_uses_the_charset_and_encoding_of_the_multipart(self) -> None:
+    def test_multipart_without_parts_is_decoded_as_plain_text(self) -> None:
         described = make_description(
             b"Content-Type: multipart/mixed; boundary=b; charset=iso-8859-1\r\n"
             b"Content-Transfer-Encoding: quoted-printable\r\n\r\nGr=FC=DFe\r\n"

@@ -101,7 +101,7 @@ class TnefTests(unittest.SynchronousTestCase):
         data = write_tnef(write_properties(1, by_number, by_name, write_property(0x1000, "Text")))
         self.assertEqual(list_parts(data)[0][2].strip(), b"Text")
 
-    def test_message_attached_inside_winmail_dat_is_extracted_as_another_winmail_dat_file(self) -> None:
+    def test_message_inside_winmail_dat_is_extracted_as_a_tnef_attachment(self) -> None:
         inner = write_property(0x3701, bytes(16) + WINMAIL, 0x0D)
         data = write_tnef(write_attachment(b"", b"", write_property(0x3001, "Offer"), inner))
         self.assertEqual(list_parts(data)[1], ("application/ms-tnef", "Offer", WINMAIL))
@@ -126,7 +126,7 @@ class TnefTests(unittest.SynchronousTestCase):
             self.assertEqual([type for type, _, _ in parts], types)
             self.assertIn(b"Words", parts[-1][2])
 
-    def test_unpacking_randomly_corrupted_winmail_dat_or_smime_data_raises_no_exception(self) -> None:
+    def test_corrupt_winmail_dat_or_smime_data_raises_no_exception(self) -> None:
         chance = random.Random(1)  # noqa: S311  the same mutations in each run
         for original in (WINMAIL, write_signed(ENTITY), write_signed(ENTITY, is_streamed=True)) * 200:
             data = bytearray(original)
@@ -137,12 +137,12 @@ class TnefTests(unittest.SynchronousTestCase):
 class RtfTests(unittest.SynchronousTestCase):
     """MS-OXRTFCP and MS-OXRTFEX."""
 
-    def test_rtf_decompression_resolves_references_to_the_preset_dictionary_and_earlier_output(self) -> None:
+    def test_rtf_decompression_resolves_back_references(self) -> None:
         # Eleven octets of the dictionary, two literals, a run that overlaps itself, and the end mark.
         runs = b"\x19" + struct.pack(">H2sHH", 9, b"ab", (218 << 4) + 3, 225 << 4) + b"ignored"
         self.assertEqual(decompress_rtf(bytes(8) + b"LZFu" + bytes(4) + runs, 100), rb"{\rtf1\ansiabababa")
 
-    def test_winmail_dat_whose_rtf_grows_beyond_the_limit_is_not_unwrapped(self) -> None:
+    def test_winmail_dat_is_not_unpacked_if_its_decompressed_rtf_is_too_large(self) -> None:
         for count, is_read in ((5, True), (10, False)):
             compressed = bytes(8) + b"LZFu" + bytes(4) + (b"\xff" + b"\0\x0f" * 8) * count
             data = write_tnef(write_properties(1, write_property(0x1009, compressed)))
@@ -183,7 +183,7 @@ class SignedDataTests(unittest.SynchronousTestCase):
         ):
             self.assertIsNone(unwrap_message(data, size_max))
 
-    def test_no_message_is_extracted_from_a_detached_smime_signature_or_truncated_signed_data(self) -> None:
+    def test_detached_or_truncated_smime_signature_yields_no_message(self) -> None:
         streamed = write_signed(ENTITY, is_streamed=True)
         for data in (
             write_signed(None),
@@ -193,6 +193,6 @@ class SignedDataTests(unittest.SynchronousTestCase):
         ):
             self.assertIsNone(unwrap_message(data))
 
-    def test_encrypted_smime_and_plain_mail_are_not_mistaken_for_winmail_dat_or_signed_data(self) -> None:
+    def test_encrypted_or_plain_mail_is_not_mistaken_for_tnef_or_signed_data(self) -> None:
         for data in (write_element(0x30, ENVELOPED_DATA), ENTITY, b""):
             self.assertFalse(is_wrapped_message(data))

@@ -120,11 +120,11 @@ class ConversationTests(SynchronousTestCase):
         self.assertTrue(self.transport.disconnecting)
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_connection_handles_an_internally_queued_event_like_client_input(self) -> None:
+    def test_connection_handles_an_internal_event_like_client_input(self) -> None:
         self.echo.push_event(b"p")
         self.assertEqual(self.transport.value(), b"p")
 
-    def test_timeout_closes_the_connection_and_a_disconnect_cancels_the_timeout(self) -> None:
+    def test_connection_times_out_unless_it_is_already_closed(self) -> None:
         self.echo.set_timeout(5)
         self.clock.pump([1.0] * 4)
         self.assertFalse(self.transport.disconnecting)
@@ -193,7 +193,7 @@ class ConversationTests(SynchronousTestCase):
         self.successResultOf(sent)
         self.assertEqual(len(self.transport.value()), 2 * piece)
 
-    def test_closing_connection_is_aborted_if_it_does_not_finish_in_time(self) -> None:
+    def test_connection_is_aborted_if_a_graceful_close_takes_too_long(self) -> None:
         self.echo.dataReceived(b"q")
         self.assertTrue(self.transport.disconnecting)
         self.clock.pump([1.0] * int(limits.LINGER_TIME_MAX - 1))

@@ -404,7 +404,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.pass_time(5_000)
         self.assertNotIn(b"bye", toy[1].value())
 
-    def test_command_times_out_if_it_is_stuck_but_not_if_the_client_reads_slowly(self) -> None:
+    def test_command_timeout_closes_a_stuck_connection_but_spares_a_slow_reader(self) -> None:
         self.factory = self.server(command_timeout=300.0)
         stuck, slow, silent = self.connect(), self.connect(), self.connect()
         self.exchange(stuck, b"pass ann secret\nwait")
@@ -427,7 +427,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.pass_time(limits.SLOW_READER_TIME_MAX + 1)
         self.assertTrue(toy[1].disconnected)
 
-    def test_login_timeout_waits_for_a_pending_password_check(self) -> None:
+    def test_login_timeout_is_postponed_while_the_password_is_being_checked(self) -> None:
         verdict: Deferred[SignedIn] = Deferred()
         self.patch(self.authenticator, "sign_in", lambda *_, **__: verdict)
         toy = self.connect()
@@ -439,7 +439,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.pass_time(SIGN_IN_GRACE + 1)
         self.assertTrue(toy[1].disconnecting)
 
-    def test_command_timeout_restarts_after_a_slow_sign_in(self) -> None:
+    def test_slow_login_does_not_use_up_the_command_timeout(self) -> None:
         verdict: Deferred[SignedIn] = Deferred()
         self.patch(self.authenticator, "sign_in", lambda *_, **__: verdict)
         self.factory = self.server(command_timeout=300.0)

@@ -138,7 +138,7 @@ class ReactorTests(SynchronousTestCase):
         self.turn((7, select.EPOLLIN | select.EPOLLOUT), _7=both)
         self.assertEqual(both.calls, ["read", "write"])
 
-    def test_call_postponed_to_the_end_of_a_reactor_iteration_runs_after_all_socket_events(self) -> None:
+    def test_postponed_call_runs_after_all_socket_events_of_the_reactor_iteration(self) -> None:
         self.reactor.running = True
         done: list[str] = []
 
@@ -160,7 +160,7 @@ class ReactorTests(SynchronousTestCase):
         self.reactor.doIteration(None)
         self.assertEqual(poller.asked[-1], (-1, lean_reactor.EVENTS_PER_POLL))
 
-    def test_reactor_polls_again_while_no_other_work_is_pending(self) -> None:
+    def test_reactor_keeps_polling_until_it_has_other_work(self) -> None:
         self.reactor.running = True
         self.assertEqual([wait for wait, _ in self.turn((7, select.EPOLLIN), _7=Selectable()).asked], [0.5, -1])
         for does in (

@@ -104,7 +104,7 @@ class LeanTests(SynchronousTestCase):
         self.assertEqual(connection.fileno(), -1)
         self.assertRaises(OSError, connection.getHost)
 
-    def test_connection_closed_inside_a_read_callback_ends_at_once_without_scheduling_a_timer(self) -> None:
+    def test_closing_a_connection_in_its_read_callback_needs_no_timer(self) -> None:
         connection = self.connect()
         lost: list[Failure] = []
         self.protocol.dataReceived = lambda data: connection.loseConnection()  # type: ignore[method-assign]
@@ -140,7 +140,7 @@ class LeanTests(SynchronousTestCase):
             connection.doWrite()
         self.assertEqual((len(self.socket.sent), self.socket.largest), (SEND_SIZE * 3, SEND_SIZE))
 
-    def test_paused_connection_is_removed_from_epoll_only_when_data_arrives(self) -> None:
+    def test_paused_connection_stays_in_epoll_until_data_arrives(self) -> None:
         connection = self.connect()
         connection.pauseProducing()
         self.assertEqual(self.reactor.registrations, ["+read"])
@@ -157,7 +157,7 @@ class LeanTests(SynchronousTestCase):
         connection.registerProducer(object(), True)
         self.assertRaises(RuntimeError, connection.registerProducer, object(), True)
 
-    def test_transport_sends_all_buffered_data_before_closing_even_if_its_producer_is_paused(self) -> None:
+    def test_closing_a_transport_first_sends_all_buffered_data(self) -> None:
         calls: list[str] = []
 
         class Producer:

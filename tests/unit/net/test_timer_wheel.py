@@ -57,7 +57,7 @@ class WheelTests(SynchronousTestCase):
         self.clock.pump([1.0] * 2)
         self.assertEqual(len(member.expired), 1)
 
-    def test_timer_wheel_fires_a_shortened_deadline_once_it_is_registered_again(self) -> None:
+    def test_timer_wheel_fires_earlier_when_a_deadline_is_brought_forward(self) -> None:
         member = self.watch(100)
         member.expires_at = 3
         self.wheel.add(member)

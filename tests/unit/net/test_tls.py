@@ -76,7 +76,7 @@ class CertificateTests(SynchronousTestCase):
             self.now += tls.FILE_CHECK_INTERVAL
             self.assertIs(self.served(certificates), first)
 
-    def test_certificate_reload_retries_an_unreadable_key_even_if_the_files_are_unchanged(self) -> None:
+    def test_unreadable_tls_key_is_retried_until_it_can_be_loaded(self) -> None:
         cert, key = tls.ensure_self_signed(self.directory, "h")
         certificates = tls.ServerCertificates(cert, key, clock=lambda: self.now)
         first = certificates.ssl_context()

@@ -69,7 +69,7 @@ class LevelTests(LogTests):
         self.observe({"log_format": "plain"})
         self.assertEqual(self.stream.getvalue(), "1970-01-01T00:00:00.000+00:00 info  plain\n")
 
-    def test_list_of_recent_warnings_is_kept_even_if_the_log_level_hides_them(self) -> None:
+    def test_recent_warnings_are_remembered_even_at_log_level_error(self) -> None:
         log.configure_log(level="error", json_lines=False)
         log.recent_trouble.clear()
         for level in (LogLevel.info, LogLevel.warn, LogLevel.error):

@@ -37,7 +37,7 @@ class MeterTests(unittest.SynchronousTestCase):
         ]
         self.assertEqual(self.lines(), [*buckets, "t_seconds_count 4.0", "t_seconds_sum 8.1"])
 
-    def test_gauge_named_like_a_counter_is_exported_as_untyped(self) -> None:
+    def test_gauge_with_the_suffix_total_is_exported_as_untyped(self) -> None:
         self.registry.add_gauge("t_things_total", "Things.").set(2)
         text = render_metrics(self.registry.take_snapshot(), self.registry)
         self.assertIn(b"# TYPE t_things_total untyped\nt_things_total 2.0\n", text)

@@ -19,7 +19,7 @@ class TenantTests(unittest.SynchronousTestCase):
         counting.count_user_sign_in("t1", "a@example.org")
         self.assertNotIn("t1", str(tenant_metrics.DOMAIN_CONNECTIONS.collect()))
 
-    def test_per_domain_metrics_count_domains_beyond_the_limit_as_other(self) -> None:
+    def test_domains_beyond_the_metrics_limit_share_one_label(self) -> None:
         self.patch(tenant_metrics, "DOMAINS_MAX", 2)
         counting = TenantMetrics(TenantMetricSettings(enable_domain_metrics=True))
         for domain in ("a.example", "b.example", "c.example", "d.example", "a.example"):
@@ -28,7 +28,7 @@ class TenantTests(unittest.SynchronousTestCase):
         self.assertEqual([value(tenant_metrics.DOMAIN_CONNECTIONS, "t2", one) for one in ("a.example", OTHER)], [2, 2])
         self.assertEqual(value(tenant_metrics.DOMAIN_OCTETS, "t2", OTHER, "out"), 10)
 
-    def test_per_user_metrics_label_busy_users_with_a_keyed_hash_of_their_address(self) -> None:
+    def test_per_user_metrics_identify_users_by_a_keyed_hash(self) -> None:
         counting = TenantMetrics(TenantMetricSettings(max_tracked_users=1, user_metrics_threshold=2, key=b"secret"))
         for _ in range(4):
             counting.count_user_command("t3", "a@example.org", "NOOP")

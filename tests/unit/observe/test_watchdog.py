@@ -80,7 +80,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertEqual(self.count() - self.before, 1)
         self.assertEqual((self.lines, self.levels), (["the reactor was busy for 80 ms"], [LogLevel.debug]))
 
-    def test_watchdog_warns_of_a_long_stall_even_right_after_logging_a_short_one(self) -> None:
+    def test_watchdog_warns_of_a_long_stall_that_directly_follows_a_short_stall(self) -> None:
         self.turn(0.08)
         self.turn(WARN_LIMIT)
         self.assertEqual(self.levels, [LogLevel.debug, LogLevel.warn])
@@ -108,7 +108,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertIn("test_watchdog_logs_the_stack_of_a_reactor_stall", self.lines[0])
         self.assertNotIn(__file__, linecache.cache, "the program's own text would stay in memory")
 
-    def test_watchdog_does_not_log_the_stack_of_an_earlier_reactor_stall_with_a_later_one(self) -> None:
+    def test_watchdog_does_not_log_a_stale_stack_trace_for_a_new_stall(self) -> None:
         self.reactor._poller.poll(0.0, 1)
         self.now += 0.2
         self.watchdog.record_stack(threading.get_ident(), self.now)
@@ -139,7 +139,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertEqual(done, ["waits", "looks", "looks"])
         self.assertEqual(watched.last_turn_began_at, self.now)
 
-    def test_watchdog_wraps_the_reactors_poller_and_restores_it_on_stop(self) -> None:
+    def test_stopping_the_watchdog_restores_the_original_poller_of_the_reactor(self) -> None:
         self.assertEqual(self.reactor._poller.poll(1.5, 3), [(7, 1)])
         self.reactor._poller.register(5, 1)
         self.assertEqual(self.inner.calls, [(1.5, 3), (5, 1)])

@@ -61,7 +61,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertEqual(people, [("Jürgen Müller", "j@example.org"), ("Ädam", "a@xn--exmple-cua.net")])
         self.assertEqual(cast(Any, message["to"]).groups[0].display_name, "Café")
 
-    def test_only_the_header_is_converted_to_ascii_for_a_relay_with_8bitmime_but_no_smtputf8(self) -> None:
+    def test_relay_without_smtputf8_gets_an_ascii_header_and_an_unchanged_8bit_body(self) -> None:
         converted = convert(TEXT, eight_bit=True, utf8=False)
         head, _, body = converted.partition(b"\r\n\r\n")
         self.assertTrue(head.isascii())
@@ -113,7 +113,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertTrue(converted.isascii())
         self.assertIn(f"--b\r\n{signed}A\r\n--b".encode(), converted)
 
-    def test_conversion_to_7bit_encodes_attached_messages_and_reports_according_to_their_type(self) -> None:
+    def test_conversion_to_7bit_handles_each_subtype_of_attached_message(self) -> None:
         message = self.convert_to_7bit(mixed("Content-Type: message/global\r\n\r\nFrom: jürgen@example.org\r\n\r\nÄ"))
         (part,) = cast(Any, message).iter_parts()
         self.assertEqual(part["content-transfer-encoding"], "quoted-printable")

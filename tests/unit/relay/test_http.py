@@ -90,7 +90,7 @@ class PostingTests(TestCase):
         with self.assertRaises(CarrierUnreachable):
             await carrier.send(OutgoingLetter("", "b@example.net", MAIL))
 
-    async def test_http_relay_refuses_mail_that_must_be_returned_if_it_misses_a_deliverby_deadline(self) -> None:
+    async def test_http_relay_refuses_mail_with_deliverby_in_return_mode(self) -> None:
         carrier = HttpCarrier(self.url, None, reactor)
         with self.assertRaises(CarrierRefused):
             await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DeliveryWishes(by="600;R")))

@@ -150,7 +150,7 @@ class DialogTests(SynchronousTestCase):
             self.assertEqual((type(self.outcome()), self.outcome().status), (_LacksExtension, status))
             self.assertEqual(self.sent_lines(), [])
 
-    def test_outgoing_mail_is_deferred_if_7bit_conversion_is_busy_and_fails_if_it_is_too_costly(self) -> None:
+    def test_errors_in_7bit_conversion_map_to_the_right_delivery_status(self) -> None:
         for error, kind, status in (
             (Busy("wait"), CarrierPostponed, "4.3.2"),
             (TooCostly("no"), _LacksExtension, "5.6.3"),
@@ -180,7 +180,7 @@ class DialogTests(SynchronousTestCase):
                 found = self.outcome()
                 self.assertEqual((type(found), found.status, str(found)), (kind, status, line), accepted)
 
-    def test_smtp_client_defers_a_whole_domain_only_for_4xx_replies_about_the_destination(self) -> None:
+    def test_smtp_client_tells_temporary_domain_failures_from_recipient_failures(self) -> None:
         for accepted, line, wanted in (
             (0, "451 4.4.1 timed out", False),
             (1, "451 4.4.1 timed out", True),
@@ -285,7 +285,7 @@ class SeveralServersTests(SynchronousTestCase):
         self.carrier.send(OutgoingLetter("a@example.org", "b@example.net", b"x")).addBoth(result.append)
         return getattr(result[0], "value", result[0])
 
-    def test_unreachable_relay_is_tried_after_the_others_for_the_next_minute(self) -> None:
+    def test_unreachable_relay_has_the_lowest_priority_for_one_minute(self) -> None:
         away = CarrierUnreachable("away")
         self.assertEqual((self.send(one=away).host, self.asked), ("two", ["one", "two"]))
         self.assertEqual((self.send().host, self.asked), ("two", ["two"]))
@@ -293,7 +293,7 @@ class SeveralServersTests(SynchronousTestCase):
         self.assertEqual((self.send().host, self.asked), ("one", ["one"]))
         self.assertIs(self.send(one=away, two=CarrierUnreachable("too")), away)
 
-    def test_next_relay_is_tried_if_the_first_lacks_an_extension_but_not_if_it_refuses_the_mail(self) -> None:
+    def test_next_relay_is_tried_if_the_first_lacks_a_required_smtp_extension(self) -> None:
         self.assertEqual((type(self.send(one=CarrierRefused("no"))), self.asked), (CarrierRefused, ["one"]))
         lacking = _LacksExtension("no SMTPUTF8", "5.6.7")
         self.assertEqual(self.send(one=lacking).host, "two")

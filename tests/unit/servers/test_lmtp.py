@@ -116,7 +116,7 @@ class AdmissionTests(LmtpCase):
         _, transport = self.connect(UNIXAddress(None))
         self.assertTrue(transport.value().startswith(b"220 "))
 
-    def test_configured_lmtp_networks_replace_the_default_of_allowing_private_networks(self) -> None:
+    def test_lmtp_accepts_only_the_configured_networks_if_any_are_set(self) -> None:
         from ipaddress import ip_network
 
         factory = self.elsewhere(allowed_networks=[ip_network("192.0.2.0/24")])

@@ -173,7 +173,7 @@ class ProxyTests(Pop3Case):
         self.assertEqual(self.talk(b"XSIGNOUT second\r\n"), refusal)
         self.assertIsNotNone(self.protocol.user)
 
-    def test_pop3_session_stays_open_if_its_deletions_fail_when_the_proxy_logs_it_out(self) -> None:
+    def test_pop3_session_stays_open_if_a_logout_by_the_proxy_fails(self) -> None:
         self.protocol, self.transport = self.connect(address="198.51.100.1")
         self.talk(b"XCLIENT ADDR=192.0.2.9 SESSION=first\r\n" + SIGN_IN + b"DELE 1\r\n")
         self.patch(self.factory, "delete_detached", lambda *_: fail(DatabaseUnavailable("the database is away")))
@@ -228,7 +228,7 @@ class SigningInTests(Pop3Case):
         self.assertEqual(self.talk(b"PASS x\r\n"), "-ERR USER comes first\r\n")
         self.assertEqual(self.talk(b"STAT\r\n"), "-ERR sign in first\r\n")
 
-    def test_pop3_refuses_user_pass_and_auth_without_tls(self) -> None:
+    def test_pop3_refuses_every_login_command_without_tls(self) -> None:
         self.protocol, self.transport = self.connect(secure=False)
         self.assertNotRegex(self.talk(b"CAPA\r\n"), "SASL|USER\r\nSASL|STLS")
         for command in (b"USER a", b"PASS a", b"AUTH PLAIN", b"AUTH PLAIN " + PLAIN):

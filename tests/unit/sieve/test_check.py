@@ -43,7 +43,7 @@ class CheckTests(SynchronousTestCase):
         self.assertEqual(self.check(HEAD, WORK, NEWS), [HEAD, WORK, NEWS])
         self.assertEqual(self.check(HEAD, NEWS, "keep;\n", WORK), [HEAD, "keep;\n" + WORK])
 
-    def test_sieve_validation_recompiles_unchanged_rules_if_the_require_command_changes(self) -> None:
+    def test_sieve_validation_rechecks_cached_rules_when_require_is_removed(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(WORK),
@@ -56,14 +56,14 @@ class CheckTests(SynchronousTestCase):
             self.list_mistakes(HEAD, WORK, "if true {\n  fly;\n}\n", NEWS), ["line 6, column 3: fly is not a command"]
         )
 
-    def test_sieve_validation_refuses_a_late_require_even_after_an_already_validated_rule(self) -> None:
+    def test_sieve_validation_refuses_a_require_that_follows_a_cached_rule(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, 'require "copy";\n'),
             ["line 5, column 1: require must come before all other commands"],
         )
 
-    def test_quick_sieve_validation_gives_up_on_a_long_invalid_script_as_too_costly(self) -> None:
+    def test_quick_sieve_validation_gives_up_on_a_long_script(self) -> None:
         with self.assertRaises(TooCostly):
             self.checker.check(("keep;" * 1_000 + "fly;").encode())
 
@@ -71,20 +71,20 @@ class CheckTests(SynchronousTestCase):
         with self.assertRaises(TooCostly):
             self.checker.check((STOP * (SIEVE_NODES_MAX // 2)).encode())
 
-    def test_validating_a_sieve_script_again_reports_the_same_warnings_and_sender_addresses(self) -> None:
+    def test_validating_a_sieve_script_twice_gives_the_same_report(self) -> None:
         odd = 'if exists "a:" {\n}\n'
         for _ in range(2):
             report = self.checker.check((HEAD + AWAY + odd).encode())
             self.assertEqual(report.senders, ((3, "a@example.org"),))
             self.assertEqual(len(report.warnings), 1)
 
-    def test_sieve_validation_does_not_mistake_text_in_a_comment_or_string_for_a_known_rule(self) -> None:
+    def test_sieve_validation_cache_ignores_rules_inside_comments_and_strings(self) -> None:
         self.check(HEAD, STOP)
         for before, after in (("/*\n", "*/\n"), ('if header "a" "\n', '" {\n}\n'), ("vacation text:\n", ".\n;\n")):
             self.check(HEAD, before, STOP, after)
             self.assertTrue(self.list_mistakes(HEAD, before, STOP))
 
-    def test_sieve_validation_always_recompiles_a_rule_that_depends_on_earlier_rules(self) -> None:
+    def test_sieve_validation_rechecks_a_rule_if_an_earlier_rule_affects_it(self) -> None:
         head, share = 'require ["include", "variables"];\n', 'if true {\n    global "a";\n}\n'
         self.check(head, share)
         self.assertEqual(

@@ -81,7 +81,7 @@ class VariablesTests(ScriptTests):
         self.assertEqual(self.value("${1}|${2}|${3}|${4}|${5}|${6}", before), "have|p|r|se|for you|")
         self.assertEqual(self.value("${0}", before), "I have a present for you")
 
-    def test_sieve_match_variables_capture_the_shortest_text_for_each_star(self) -> None:
+    def test_sieve_star_wildcard_captures_the_shortest_possible_text(self) -> None:
         message = b"Subject: a-b-c\r\n\r\n"
         self.assertEqual(self.value("${1}|${2}", 'if header :matches "subject" "*-*" {}', message=message), "a|b-c")
 
@@ -291,7 +291,7 @@ class PartsTests(ScriptTests):
         self.assertEqual((whole["from"], whole["original-from"]), ("b@example.org", "a@example.org"))
         self.assertEqual((whole.get_content_type(), whole.get_content().strip()), ("text/plain", "Nothing left"))
 
-    def test_sieve_enclose_changes_the_kept_message_but_not_the_redirected_one(self) -> None:
+    def test_sieve_enclose_does_not_affect_a_redirected_message(self) -> None:
         script = 'enclose :subject "Warning" :headers "From" "Careful!"; redirect "b@example.org"; keep;'
         sent, kept = self.run_script(script).actions
         assert isinstance(sent, RedirectAction)
@@ -450,7 +450,7 @@ class IncludeTests(ScriptTests):
         }
         return self.mailboxes(script, library=library)
 
-    def test_sieve_stop_ends_all_scripts_while_return_ends_only_the_included_one(self) -> None:
+    def test_sieve_stop_in_an_included_script_also_ends_the_main_script(self) -> None:
         script = 'include "a"; fileinto "main";'
         self.assertEqual(self.including(script, a='fileinto "a"; return; fileinto "b";'), ["a", "main"])
         self.assertEqual(self.including(script, a='fileinto "a"; stop;'), ["a"])
@@ -515,7 +515,7 @@ class ExternalFactTests(ScriptTests):
         self.assertEqual(action.mailbox, FilingPlace("Spam", "\\Junk", None, True))  # type: ignore[attr-defined]
         self.assertIn("cannot be combined with", self.mistake(r'fileinto :mailboxid "F" :specialuse "\\Junk" "S";'))
 
-    def test_sieve_mailboxexists_interrupts_the_script_until_the_mailbox_has_been_looked_up(self) -> None:
+    def test_sieve_mailboxexists_pauses_the_script_for_a_mailbox_lookup(self) -> None:
         with self.assertRaises(FactsUnanswered) as caught:
             self.run_script('if mailboxexists "New" {}')
         self.assertEqual(caught.exception.questions, (actions.MailboxExistsFact("New"),))
@@ -530,11 +530,11 @@ class ExternalFactTests(ScriptTests):
         self.assertEqual(result.ids_to_remember, (RememberedId("h", "other", 60, True),))
         self.assertFalse(self.holds("duplicate :seconds 0"))
 
-    def test_sieve_duplicate_test_does_not_extend_the_expiry_of_a_known_id_by_default(self) -> None:
+    def test_sieve_duplicate_does_not_refresh_the_expiry_by_default(self) -> None:
         result = self.run_script('if duplicate :handle "h" :uniqueid "other" :seconds 60 { discard; }')
         self.assertEqual(result.ids_to_remember, (RememberedId("h", "other", 60, False),))
 
-    def test_failed_sieve_script_records_no_ids_for_the_duplicate_test(self) -> None:
+    def test_failed_sieve_script_does_not_record_the_message_for_duplicate_detection(self) -> None:
         self.requires += " ihave"
         self.assertEqual(self.run_script('if duplicate {} error "x";').ids_to_remember, ())
 

@@ -29,7 +29,7 @@ class UnknownTests(ScriptTests):
             environment=given,
         )
 
-    def test_sieve_notify_method_capability_never_matches_an_unknown_capability(self) -> None:
+    def test_sieve_test_for_an_unknown_notification_capability_is_false(self) -> None:
         self.assert_true(
             'notify_method_capability "mailto:a@example.org" "Online" "maybe"',
             'notify_method_capability "mailto:" "fcc" "yes"',

@@ -189,7 +189,7 @@ class HeaderTests(ScriptTests):
 
     requires = "envelope subaddress comparator-i;ascii-numeric relational"
 
-    def test_header_address_and_exists_tests_of_sieve_behave_as_in_the_rfc_examples(self) -> None:
+    def test_sieve_matches_headers_and_addresses_as_in_the_rfc_examples(self) -> None:
         self.assert_true(
             'header :contains "X-Caffeine" ""',
             'address :is :all "from" "coyote@desert.example.org"',
@@ -267,7 +267,7 @@ class SequenceTests(ScriptTests):
         result = execute_scripts(programs, MESSAGE, make_run_context())
         return [(one.script, one.mailbox.name) for one in result.actions if isinstance(one, FileAction)]
 
-    def test_next_sieve_script_runs_unless_the_implicit_keep_is_cancelled(self) -> None:
+    def test_next_sieve_script_runs_if_the_previous_script_took_no_action(self) -> None:
         self.assertEqual(self.chain("", "stop;", 'fileinto "Junk";'), [("2", "Junk")])
 
     def test_explicit_keep_in_one_sieve_script_skips_the_following_scripts(self) -> None:

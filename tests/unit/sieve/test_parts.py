@@ -61,7 +61,7 @@ class BodyTests(ScriptTests):
             'body :content "multipart/alternative" :contains "Words"',
         )
 
-    def test_sieve_body_test_for_an_empty_string_matches_a_multipart_without_a_preamble(self) -> None:
+    def test_sieve_body_test_finds_the_empty_string_in_a_multipart_without_preamble(self) -> None:
         bare = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\nx\r\n--b--\r\n"
         self.assertTrue(self.holds('body :content "multipart" :contains ""', bare))
         self.assertFalse(self.holds('body :content "multipart" :contains "b"', bare))

@@ -13,7 +13,7 @@ class MailtoTests(unittest.TestCase):
         found = parse_mailto(uri)
         return None if found is None else found.recipients
 
-    def test_mailto_parser_collects_recipients_from_path_to_and_cc_without_duplicates(self) -> None:
+    def test_mailto_parser_returns_each_recipient_of_the_uri_once(self) -> None:
         for uri, found in {
             "mailto:a@x.org%2Cb@x.org": ("a@x.org", "b@x.org"),
             "mailto:a@x.org,%20b@x.org": ("a@x.org", "b@x.org"),
@@ -48,7 +48,7 @@ class SenderTests(ScriptTests):
         )
         self.assertEqual(program.senders, ((2, "a@example.org"),))
 
-    def test_sieve_vacation_from_option_accepts_several_addresses_and_refuses_other_text(self) -> None:
+    def test_sieve_vacation_accepts_only_a_list_of_valid_addresses_as_sender(self) -> None:
         self.assertEqual(len(self.compile('vacation :from "a@example.org, b@example.org" "x";').senders), 2)
         for text in ("", "Ann", "a@example.org, Bob"):
             self.assertIn("is not a valid address", self.mistake(f'vacation :from "{text}" "x";'))

@@ -27,7 +27,7 @@ class WorkTests(ScriptTests):
             self.assertIsInstance(error, BudgetExceeded, test)
             self.assertIn("compared more than 150,000 characters", str(error))
 
-    def test_sieve_test_with_many_keys_on_a_large_header_hits_the_comparison_limit(self) -> None:
+    def test_sieve_script_fails_if_it_compares_too_many_characters(self) -> None:
         keys = ", ".join(f'"key{number}"' for number in range(5_000))
         message = b"Subject: " + b"x" * 20_000 + b"\r\n\r\n"
         script = f'if header :contains "subject" [{keys}] {{ discard; }}'
@@ -51,7 +51,7 @@ class WorkTests(ScriptTests):
         result = execute_scripts(programs, LARGE, make_run_context(max_compared_characters=500_000))
         self.assertEqual((len(result.failures), result.actions[0].mailbox.name), (1, "Next"))
 
-    def test_sieve_script_run_in_the_event_loop_is_aborted_if_it_compares_too_much_text(self) -> None:
+    def test_sieve_script_is_aborted_if_it_compares_too_much_text_in_the_event_loop(self) -> None:
         program = compile_script(b'require "body"; if body :contains "x" { discard; }')
         with self.assertRaises(BudgetExceeded):
             execute_scripts([program], LARGE, make_run_context(max_compared_characters=500_000, at_once=True))

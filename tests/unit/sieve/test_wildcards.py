@@ -51,7 +51,7 @@ class WildcardTests(unittest.TestCase):
             small, large = (self.work(pattern.format(*["a" * n] * 2), "a" * 60 * n + "b") for n in (500, 2_000))
             self.assertLessEqual(large, 5 * small + 5 * 60 * 2_000, pattern)
 
-    def test_sieve_wildcard_match_aborts_if_its_cpu_limit_callback_raises(self) -> None:
+    def test_sieve_wildcard_match_stops_at_the_cpu_limit(self) -> None:
         def spend(work: int) -> None:
             raise TimeoutError
 

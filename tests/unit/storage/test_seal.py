@@ -57,7 +57,7 @@ class SealTests(unittest.SynchronousTestCase):
             self.assertIsNone(opened, "a changed object was opened")
             self.assertLess(position, 8, "only a changed magic makes it look unsealed")
 
-    def test_truncated_or_extended_encrypted_object_is_reported_as_corrupt(self) -> None:
+    def test_encrypted_object_of_the_wrong_length_is_reported_as_corrupt(self) -> None:
         sealed = seal_object(self.ring, "key", pattern(2 * CHUNK + 5))
         for other in (sealed[:-1], sealed + b"x", sealed[: -5 - 16], sealed[:20], sealed[: -5 - 16 - CHUNK - 16]):
             self.assertRaises(Corrupt, open_sealed_object, self.ring, "key", other)

@@ -48,7 +48,7 @@ class WebmailTextTests(unittest.SynchronousTestCase):
             self.assertEqual(set(keys) ^ english, set(), language)
             self.assertEqual([key for key, count in keys.items() if count > 1], [], language)
 
-    def test_every_webmail_translation_has_the_english_placeholders_and_its_plural_forms(self) -> None:
+    def test_every_webmail_translation_has_the_right_placeholders_and_plural_forms(self) -> None:
         english = read_language("en")
         faults = [
             f"{language}: {key} {fault}"

@@ -76,7 +76,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
     def restore(self, address: str = ANN, into: str | None = None) -> AccountRestoreResult:
         return self.wait(self.start_restore(address, into))
 
-    def test_account_restore_adds_missing_contacts_and_does_not_overwrite_edited_ones(self) -> None:
+    def test_restoring_an_account_adds_only_the_contacts_that_are_missing(self) -> None:
         former, account = [self.wait(store.accounts.read_account(ANN)).id for store in (self.backup, self.live)]
         club = self.wait(self.backup.contacts.add_book(former, AddressBookSettings("Club"), count_max=9))
         lost = [CardContent(FIRST_BOOK, "lost", "{}", '{"p":1}'), CardContent(club, "member", "{}")]
@@ -156,7 +156,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         result = self.restore()
         self.assertEqual((result.messages, result.problems, self.has_former_uid_validity("Work")), (1, [], False))
 
-    def test_resumed_restore_gives_a_mailbox_a_new_uidvalidity_if_mail_arrived_meanwhile(self) -> None:
+    def test_resumed_restore_changes_uidvalidity_if_new_mail_has_arrived(self) -> None:
         self.lose_everything()
         self.interrupt_restore(self.live.mailboxes, "replace_uid_validity")
         self.wait(self.live.messages.insert([new_message(self.wait(self.find("INBOX"))[1].id, message("new"))]))
@@ -179,12 +179,12 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             passwords = len(self.wait(self.live.credentials.list_credentials(account.id)))
             self.assertEqual((account.status, script.active, passwords), (AccountStatus.SUSPENDED, True, 2), step)
 
-    def test_repeated_account_restore_does_not_activate_a_deleted_sieve_script(self) -> None:
+    def test_second_restore_of_an_account_leaves_a_deleted_sieve_script_inactive(self) -> None:
         self.lose_everything()
         self.restore()
         self.test_deleted_sieve_script_is_restored_as_inactive()
 
-    def test_restore_puts_no_mail_into_a_mailbox_that_was_shared_after_the_backup(self) -> None:
+    def test_restore_skips_a_mailbox_that_has_been_shared_since_the_backup(self) -> None:
         self.wait(self.live.messages.remove(self.wait(self.find("Work"))[1].id, [1], ACTOR))
         self.share(self.live, "Work")
         result = self.restore()
@@ -217,7 +217,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             entries = self.wait(self.live.grants.read_acl_entries(self.wait(self.find(f"Work/{name}"))[1].id))
             self.assertEqual([entry.identifier for entry in entries], expected, name)
 
-    def test_restored_mailbox_is_private_if_its_parent_is_shared_with_a_deleted_user(self) -> None:
+    def test_restored_mailbox_inherits_no_acl_entry_for_a_deleted_user(self) -> None:
         self.share(self.backup, "Work/Plans")
         self.share(self.live, "Work")
         bob = self.wait(self.live.accounts.read_account(BOB)).id
@@ -258,7 +258,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.assertTrue(self.restore().suspended)
             self.assertIs(self.wait(self.live.accounts.read_account(ANN)).status, AccountStatus.SUSPENDED)
 
-    def test_account_restore_brings_back_second_factors_and_the_rule_that_requires_them(self) -> None:
+    def test_restoring_an_account_brings_back_its_two_factor_settings(self) -> None:
         former, factors = self.wait(self.backup.accounts.read_account(ANN)).id, self.backup.second_factors
         self.wait(factors.read_key(former, b"her key"))
         self.wait(factors.add_factors(former, [NewFactor(id="t", kind=FactorKind.TOTP, data="sealed")], are_first=True))
@@ -346,7 +346,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertEqual(validities[0], work.uid_validity)
         self.assertGreater(validities[1], validities[0])
 
-    def test_later_restore_of_the_same_backup_sets_a_higher_uidnext(self) -> None:
+    def test_restore_raises_uidnext_by_the_age_of_the_backup(self) -> None:
         uids = []
         for self.age in (60, 3_600):
             self.live, _, self.live_bodies = make_memory_storage(self.reactor)
@@ -382,7 +382,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.accounts.create("eve@example.org", HASH, [NewMailbox("INBOX")], created_at=DATE))
         self.assertEqual([self.restore("eve@example.org").created for _ in range(2)], [True, False])
 
-    def test_restore_needs_an_explicit_target_if_the_account_no_longer_has_its_old_address(self) -> None:
+    def test_restore_needs_an_explicit_target_for_a_renamed_account(self) -> None:
         account, work = self.wait(self.find("Work"))
         self.wait(self.live.accounts.make_primary(account, "a@example.org"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
@@ -407,14 +407,14 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         bob = self.wait(self.live.accounts.read_account(BOB)).id
         return [one.row.name for one in self.wait(self.live.grants.list_shared_mailboxes(bob)) if "r" in one.rights]
 
-    def test_restored_account_cannot_read_a_mailbox_that_was_denied_to_it(self) -> None:
+    def test_restoring_an_account_keeps_the_negative_acl_rights_against_it(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
             self.share(store, "INBOX", "anyone")
             self.share(store, "Work", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["INBOX"])
 
-    def test_restored_account_cannot_read_a_mailbox_that_was_denied_to_its_group(self) -> None:
+    def test_restoring_an_account_keeps_the_negative_acl_rights_of_its_group(self) -> None:
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group("$guests@example.org"))
             self.wait(store.grants.set_group_membership("$guests@example.org", BOB, member=True))
@@ -431,7 +431,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Done/New", "anyone")
         self.assertEqual(self.restore_bob_and_list_readable(), ["Done/Open"])
 
-    def test_restore_renames_a_sieve_script_so_that_the_active_script_does_not_include_it(self) -> None:
+    def test_restored_sieve_script_is_renamed_if_the_active_script_would_include_it(self) -> None:
         for address in (ANN, BOB):
             account = self.wait(self.live.accounts.read_account(address)).id
             text = b'require "include"; include :optional "main";'
@@ -444,7 +444,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
                 scripts = [(row.name, row.active) for row in self.wait(self.live.scripts.list_script_rows(account))]
                 self.assertEqual(scripts, [("all", True), ("main (restored)", False)])
 
-    def test_restore_can_rename_a_sieve_script_whose_name_has_the_maximum_length(self) -> None:
+    def test_restore_keeps_sieve_script_names_within_the_length_limit_when_renaming(self) -> None:
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for end in "ab":
             name = "\u00e4" * (NAME_MAX // 2 - 1) + end
@@ -454,7 +454,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             names = [row.name for row in self.wait(self.live.scripts.list_script_rows(self.wait(self.find("Work"))[0]))]
             self.assertEqual(len({validate_script_name(name) for name in names}), 3)
 
-    def test_second_restore_keeps_the_new_name_of_a_renamed_mailbox(self) -> None:
+    def test_repeating_a_restore_does_not_undo_a_mailbox_rename(self) -> None:
         self.lose_everything()
         self.restore()
         account, work = self.wait(self.find("Work"))
@@ -471,7 +471,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertTrue(self.wait(store.mailboxes.adopt_uid_numbering(row.id, 14, 1)))
         return row
 
-    def test_restore_puts_negative_acl_rights_on_the_right_mailbox_despite_equal_uidvalidity(self) -> None:
+    def test_restoring_acls_does_not_confuse_mailboxes_with_the_same_uidvalidity(self) -> None:
         for store in (self.backup, self.live):
             for name in ("A", "B", "C"):
                 self.import_mailbox(store, name)
@@ -479,7 +479,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "B", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["A", "C"])
 
-    def test_restore_into_another_account_puts_no_mail_into_a_public_mailbox_of_the_same_name(self) -> None:
+    def test_restore_into_another_account_does_not_leak_mail_to_a_public_mailbox(self) -> None:
         former = self.import_mailbox(self.backup, "Team")
         self.wait(self.backup.messages.insert([new_message(former.id, message("secret"))]))
         self.share(self.backup, "Team")
@@ -514,7 +514,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(public, "anyone", "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_does_not_match_a_public_mailbox_by_uidvalidity_alone(self) -> None:
+    def test_restore_skips_an_unrelated_public_mailbox_with_the_same_uidvalidity(self) -> None:
         public = self.lose_imported_mailbox("News")
         self.assert_refused(self.restore(), public, "anyone")
 
@@ -530,7 +530,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         public = self.create_public_mailbox_in_other_domain("Work")
         self.assert_refused(self.restore(into="x@example.net"), public, "anyone")
 
-    def test_mailbox_restored_into_another_domain_does_not_inherit_public_rights(self) -> None:
+    def test_restoring_into_another_domain_does_not_make_a_mailbox_public(self) -> None:
         self.share(self.backup, "Team/Plans", "anyone")
         self.create_public_mailbox_in_other_domain("Team")
         self.assertEqual(self.restore(into="x@example.net").problems, [])
@@ -550,7 +550,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Work", "anyone")
         self.assert_refused(self.restore(), work, "anyone")
 
-    def test_restore_skips_a_mailbox_shared_with_a_group_that_has_gained_members(self) -> None:
+    def test_restore_skips_a_shared_mailbox_if_its_group_has_new_members(self) -> None:
         team = "$team@example.org"
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group(team))
@@ -561,21 +561,21 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.grants.set_group_membership(team, BOB, member=True))
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_shared_with_an_address_that_now_has_another_owner(self) -> None:
+    def test_restore_skips_a_mailbox_that_is_shared_with_a_reassigned_address(self) -> None:
         for store, year in ((self.backup, 2021), (self.live, 2022)):
             self.wait(store.accounts.create("cy@example.org", HASH, [], created_at=DATE.replace(year=year)))
             self.share(store, "Work", "cy@example.org")
         work = self.empty_work()
         self.assert_refused(self.restore(), work, "cy@example.org")
 
-    def test_restore_puts_mail_into_a_mailbox_shared_with_a_user_deleted_after_the_backup(self) -> None:
+    def test_restore_refills_a_mailbox_that_is_shared_only_with_a_deleted_user(self) -> None:
         for store, address in ((self.backup, "cy@example.org"), (self.live, "(deleted-3)cy@example.org")):
             self.wait(store.accounts.create(address, HASH, [], created_at=DATE))
             self.share(store, "Work", address)
         self.empty_work()
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_shared_after_the_backup_with_a_user_who_is_now_deleted(self) -> None:
+    def test_restore_skips_a_newly_shared_mailbox_even_if_its_reader_is_deleted(self) -> None:
         address = "(deleted-3)cy@example.org"
         reader = self.wait(self.live.accounts.create(address, HASH, [], created_at=DATE))
         self.share(self.live, "Work", address)
@@ -585,7 +585,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(work, parse_identifier(address), "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_shared_mailbox_whose_negative_acl_entry_was_removed(self) -> None:
+    def test_restore_refuses_a_mailbox_whose_negative_acl_entry_has_been_removed(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
         self.share(self.backup, "Work", negative=True)
@@ -594,7 +594,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Work", negative=True)
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_on_which_another_user_has_gained_the_acl_admin_right(self) -> None:
+    def test_restore_refuses_a_mailbox_that_another_user_now_administers(self) -> None:
         _, work = self.wait(self.find("Work"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         self.grant(work, BOB, "la")

@@ -45,7 +45,7 @@ class CreateTests(MemoryBackupCase):
             self.assertEqual(self.read_copy(key), b"mail")
         self.assertEqual(self.list_days(), [0, 1, 2, 3])
 
-    def test_backup_that_finds_damaged_bodies_reports_them_and_deletes_no_old_backups(self) -> None:
+    def test_old_backups_are_kept_if_a_new_backup_finds_damaged_bodies(self) -> None:
         self.back_up(0)
         missing, altered = self.add_body(b"one"), self.add_body(b"two")
         self.wait(self.objects.delete([missing]))
@@ -108,7 +108,7 @@ class CreateTests(MemoryBackupCase):
         listed = self.wait(self.repository.list_backups()).backups
         self.assertEqual([backup.missing_files for backup in listed], [(), self.missing_files])
 
-    def test_cleanup_on_a_full_disk_keeps_the_last_backup_that_has_all_key_files(self) -> None:
+    def test_cleanup_on_a_full_disk_keeps_the_last_backup_with_all_keys(self) -> None:
         self.back_up(0)
         self.missing_files = ("a key cannot be saved",)
         self.back_up(1)
@@ -124,7 +124,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(count_problems(self.back_up(1)), (0, 0))
         self.assertEqual(self.read_copy(key), b"mail")
 
-    def test_backup_verifies_each_copied_body_once_per_configured_period_and_repairs_it(self) -> None:
+    def test_backup_periodically_repairs_its_damaged_copies_of_messages(self) -> None:
         key = self.add_body(b"mail")
         self.back_up(0)
         repairs = 0
@@ -135,14 +135,14 @@ class CreateTests(MemoryBackupCase):
             repairs += self.place.objects[f"objects/{key}"] != damaged
         self.assertEqual(repairs, 1)
 
-    def test_next_backup_repairs_damaged_metadata_of_an_earlier_backup(self) -> None:
+    def test_backup_run_repairs_the_damaged_metadata_of_an_earlier_backup(self) -> None:
         name = self.back_up(0).backup.name
         flip_octet(self.place, f"backups/{name}", -5)
         self.back_up(1)
         del self.place.objects[f"spare-backups/{name}"]
         self.assertEqual(self.list_days(), [0, 1])
 
-    def test_corrupt_octet_in_a_backup_bundle_loses_only_one_body(self) -> None:
+    def test_one_corrupt_octet_in_a_backup_loses_only_one_message_body(self) -> None:
         pack = self.add_pack(b"a" * 500, b"b" * 500, b"c" * 500)
         self.back_up(0)
         flip_octet(self.place, f"objects/{pack}", 750)
@@ -150,7 +150,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(len(self.back_up(1).lost), 1)
         self.assertEqual(self.wait(self.repository.objects.get_range(pack, 1000, 500)), b"c" * 500)
 
-    def test_backup_merges_intact_bodies_from_two_damaged_copies(self) -> None:
+    def test_backup_rebuilds_an_object_from_two_partly_damaged_copies(self) -> None:
         pack = self.add_pack(b"a" * 70_000, b"b" * 70_000, b"c" * 70_000)
         whole = self.objects.objects[pack][0]
         self.back_up(0)
@@ -183,7 +183,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(self.back_up(2, keep=DAY).deleted, 1)
         self.assertEqual((self.list_days(), self.read_copy(first), self.read_copy(second)), ([1, 2], None, b"two"))
 
-    def test_bodies_of_a_backup_with_unreadable_metadata_are_kept_until_that_backup_expires(self) -> None:
+    def test_bodies_of_a_damaged_backup_are_kept_until_the_backup_expires(self) -> None:
         key = self.add_body(b"mail")
         name = self.back_up(0).backup.name
         for prefix in ("backups/", "spare-backups/"):
@@ -206,7 +206,7 @@ class CreateTests(MemoryBackupCase):
             self.back_up(day, keep=DAY * 14)
         self.assertEqual(self.list_days(), [60, 90])
 
-    def test_cleanup_on_a_full_disk_keeps_the_latest_backup_even_if_another_has_a_future_date(self) -> None:
+    def test_backup_with_a_future_date_does_not_displace_the_latest_backup(self) -> None:
         for day in (0, 4000, 1):
             self.back_up(day)
         self.patch(self.place, "put", lambda *_: fail(StorageFull("full")))
@@ -299,7 +299,7 @@ class BackupLeaseTests(MemoryBackupCase):
 class ExistingLocationTests(MemoryBackupCase):
     """Locations with backups in an older format or with another key."""
 
-    def test_backup_finds_the_database_id_in_an_old_format_backup(self) -> None:
+    def test_old_format_backup_is_matched_to_its_database_by_id(self) -> None:
         backup = self.back_up(0).backup
         values = attrs.asdict(backup, filter=lambda field, _: field.name not in ("database", "files", "lost"))
         self.wait(self.place.delete([key for key in self.place.objects if key.startswith("spare-")]))
@@ -310,7 +310,7 @@ class ExistingLocationTests(MemoryBackupCase):
         self.back_up(1, keep=DAY * 9)
         self.assertEqual(self.list_days(), [0, 1])
 
-    def test_expiry_never_deletes_backups_encrypted_with_another_key(self) -> None:
+    def test_pruning_keeps_backups_that_are_encrypted_with_another_key(self) -> None:
         self.repository = BackupRepository(self.place, self.reactor, key=KEY)
         key = self.add_body(b"mail")
         self.back_up(0)

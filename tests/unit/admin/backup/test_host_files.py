@@ -47,7 +47,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         config = self.folder / "sora.toml"
         return collect_host_files(load_configuration(config), config)
 
-    def test_restore_puts_config_files_and_variables_below_etc_sora(self) -> None:
+    def test_restore_relocates_the_config_files_to_etc_sora(self) -> None:
         self.patch(os, "environ", {"SECOND": "08" * 32})
         text = '[storage.sealing]\nkeys = { a = "file:key", b = "env:SECOND" }\n[sieve]\nglobal_path = "scripts"\n'
         saved = HostFiles.decode(self.collect(text, key="07" * 32, **{"scripts/a.sieve": "keep;"}).encode())
@@ -76,7 +76,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             planned = plan_new_host(self.collect(STATE + POSTFIX, **{"main.cf": text}))
             self.assertEqual((planned.domains, list(planned.list_warnings())), (["a.example", "b.example"], []))
 
-    def test_restore_on_a_new_host_keeps_the_way_that_postfix_looks_up_its_domains(self) -> None:
+    def test_restore_on_a_new_host_keeps_the_virtual_mailbox_domains_of_postfix(self) -> None:
         calls: list[Any] = []
         told = SimpleNamespace(apply_changes=lambda main, _: calls.extend(change.new for change in main))
         self.patch(postfix, "Postfix", lambda: told)
@@ -91,14 +91,14 @@ class HostFileTests(unittest.SynchronousTestCase):
             planned.start_services()
             self.assertEqual((calls, list(planned.list_warnings())), (expected, []))
 
-    def test_restore_warns_about_postfix_domain_tables_and_a_replaced_dkim_key(self) -> None:
+    def test_restore_warns_about_postfix_and_dkim_settings_that_it_cannot_carry_over(self) -> None:
         files = {"main.cf": "virtual_mailbox_domains = a.example hash:/etc/x $more", "dkim/a.example.2026.key": "k"}
         table, variable, key = plan_new_host(self.collect(STATE + POSTFIX, **files)).list_warnings()
         self.assertIn("'hash:/etc/x'", table)
         self.assertIn("'$more'", variable)
         self.assertIn("a.example gets a new DKIM key", key)
 
-    def test_restore_lets_the_systemd_unit_write_to_a_custom_mail_storage_folder(self) -> None:
+    def test_restore_grants_the_systemd_service_write_access_to_a_custom_storage_path(self) -> None:
         self.patch(new_host, "UNIT_FOLDER", self.folder)
         self.patch(new_host, "_install_file", lambda *_: None)
         self.patch(host, "has_systemd", lambda: False)
@@ -128,13 +128,13 @@ class HostFileTests(unittest.SynchronousTestCase):
         writable = re.findall('ReadWritePaths="(.*)"', (self.folder / "sora.service.d/restored.conf").read_text())
         self.assertEqual(writable, ["-/run/sora-b", "/srv/sora-c", "/var/log/sora-d"])
 
-    def test_restore_does_not_bring_back_a_removed_domain_because_of_its_leftover_dkim_key(self) -> None:
+    def test_restore_ignores_the_leftover_dkim_key_of_a_removed_domain(self) -> None:
         alias = "alias_maps = inline:{root=ann@a.example,postmaster=ann@a.example}"
         for domains in ("a.example", f"a.example {postfix.DOMAINS_MAP}", postfix.DOMAINS_MAP):
             files = {"main.cf": f"virtual_mailbox_domains = {domains}\n{alias}", "dkim/b.example.sora.key": "k"}
             self.assertEqual(plan_new_host(self.collect(STATE + POSTFIX, **files)).domains, ["a.example"])
 
-    def test_restore_derives_the_mail_domain_from_the_root_alias_or_the_dkim_key(self) -> None:
+    def test_restore_infers_the_mail_domain_from_the_backed_up_postfix_files(self) -> None:
         main = f"virtual_mailbox_domains = {postfix.DOMAINS_MAP}\nalias_maps = "
         planned = plan_new_host(self.collect(STATE + POSTFIX, **{"main.cf": main + "hash:/etc/aliases"}))
         [warning] = planned.list_warnings()
@@ -262,7 +262,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             [obstacle] = self.list_obstacles(STATE + text)
             self.assertIn("is not in the backup", obstacle)
 
-    def test_backup_does_not_copy_a_file_that_only_an_ineffective_setting_names(self) -> None:
+    def test_backup_does_not_copy_a_file_named_in_an_ignored_setting(self) -> None:
         for text in (
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = { global_path = "secret" }',
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = [{ global_path = "." }]',
@@ -322,7 +322,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         saved = collect_host_files(parse_configuration(""), self.folder / "sora.toml")
         self.assertEqual(saved.warnings, ["the variable TOKEN is not set, so the backup lacks it"])
 
-    def test_restore_refuses_a_text_setting_that_is_not_known_to_be_harmless(self) -> None:
+    def test_restore_refuses_string_settings_that_are_not_on_the_allowlist(self) -> None:
         names, sections = set(), [Configuration, ServerSection]
         for section in sections:
             for name, (description, _) in list_settings(section).items():

@@ -25,7 +25,7 @@ def split(text: bytes) -> list[bytes]:
 
 
 class ChunkTests(unittest.SynchronousTestCase):
-    def test_one_new_line_in_the_database_dump_changes_only_one_backup_chunk(self) -> None:
+    def test_adding_a_line_to_the_database_dump_changes_only_one_backup_chunk(self) -> None:
         numbers = random.Random(1)  # noqa: S311
         lines = [b"%d\t%s\n" % (number, numbers.randbytes(60).hex().encode()) for number in range(60_000)]
         before = split(b"".join(lines))
@@ -35,7 +35,7 @@ class ChunkTests(unittest.SynchronousTestCase):
         self.assertGreater(len(before), 4)
         self.assertEqual(len(set(after) - set(before)), 1)
 
-    def test_long_dump_line_is_not_split_across_backup_chunks(self) -> None:
+    def test_backup_does_not_split_a_long_line_of_the_sql_dump(self) -> None:
         long = b"x" * (CHUNK_MAX + 5) + b"\n"
         self.assertEqual(split(b"a\n" + long + b"b\n"), [b"a\n" + long, b"b\n"])
 
@@ -92,7 +92,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
                 middle = len(data) // 2
                 self.objects.objects[key] = (data[:middle] + bytes([data[middle] ^ 1]) + data[middle + 1 :], time)
 
-    def test_damaged_backup_chunk_is_read_from_its_spare_copy_and_can_be_rewritten(self) -> None:
+    def test_damaged_backup_chunk_is_read_from_its_spare_copy(self) -> None:
         for key in (None, KEY):
             self.objects.objects.clear()
             repository = self.open(key)

@@ -70,7 +70,7 @@ class ChooseBackupTests(MemoryBackupCase):
         with self.assertRaisesRegex(BackupFailed, "newer version of sora"):
             self.choose()
 
-    def test_restore_waits_until_the_connections_of_a_stopped_server_are_gone(self) -> None:
+    def test_restore_waits_until_the_database_has_no_other_connections(self) -> None:
         self.back_up(0)
         counts = iter((2, 1, 0, 7))
         self.patch(restore, "read_facts", lambda _: attrs.evolve(self.facts, connections=next(counts)))
@@ -126,11 +126,11 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.assertTrue(os.path.isdir(self.state))
         return self.owners[self.state]
 
-    def test_restore_gives_a_new_state_directory_the_owner_of_its_parent(self) -> None:
+    def test_restore_gives_a_new_state_directory_the_same_owner_as_its_parent(self) -> None:
         self.owners[self.state.parent] = 1000
         self.assertEqual(self.find_owner(), 1000)
 
-    def test_restore_makes_the_server_user_own_the_state_directory_instead_of_root(self) -> None:
+    def test_restore_gives_the_state_directory_to_the_server_user(self) -> None:
         self.assertEqual(self.find_owner(), 990)
         self.owners[self.state] = 0
         self.assertEqual(self.find_owner("postgres"), 105)

@@ -104,7 +104,7 @@ class RefusalTests(RemoteCliTestCase):
         self.assertEqual(result.exit_code, 75)
         self.assertEqual(result.stderr, "sora-admin: http://127.0.0.1:1: Connection refused\n")
 
-    def test_remote_admin_command_reports_a_missing_ca_file_or_disabled_tls_verification(self) -> None:
+    def test_remote_admin_command_reports_problems_in_its_tls_settings(self) -> None:
         text = self.config.read_text().replace("http://127.0.0.1:1", "https://127.0.0.1:1")
         self.config.write_text(f'{text}ca_file = "none.pem"\n')
         result = self.admin("accounts", "list")

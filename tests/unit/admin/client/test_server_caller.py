@@ -91,13 +91,13 @@ class ServerChoiceTests(RunningServerTestCase):
         self.assertEqual(self.requests, ["begin command", "list_accounts", "create_account"])
         self.assertEqual(self.opened, [])
 
-    def test_storage_check_opens_the_database_itself_even_if_the_server_is_running(self) -> None:
+    def test_check_command_opens_the_database_directly_instead_of_asking_the_server(self) -> None:
         self.create()
         self.requests.clear()
         self.run_ok("check", "--config", str(self.config))
         self.assertEqual((self.requests, len(self.opened)), ([], 1))
 
-    def test_admin_command_opens_the_database_if_the_server_is_down_or_refuses(self) -> None:
+    def test_admin_command_uses_the_database_directly_if_the_server_is_unavailable(self) -> None:
         for error in (ServerNotRunning("no server"), ControlRequestRefused("it has another version")):
 
             def refuse(*_: Any, error: Exception = error, **__: Any) -> Any:

@@ -57,7 +57,7 @@ class AddressTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--backend", "")
         self.assertEqual(json.loads(self.run_ok("accounts", "list", "--json"))["backend"], "")
 
-    def test_reusing_the_address_of_a_deleted_account_keeps_that_account_under_another_name(self) -> None:
+    def test_deleted_account_is_renamed_when_its_address_is_reused(self) -> None:
         self.create()
         self.run_ok("accounts", "delete", "--email", USER, "--yes")
         self.create()
@@ -80,7 +80,7 @@ class AddressTests(CliTestCase):
         )
         self.assertIn("info@example.com", self.run_ok("accounts", "show", "--email", USER))
 
-    def test_purge_domain_removes_only_addresses_of_that_domain(self) -> None:
+    def test_purging_a_domain_removes_only_the_addresses_in_that_domain(self) -> None:
         for address in (USER, OTHER, "carl@example.net"):
             self.create(address)
         self.run_ok("accounts", "update", "--email", "carl@example.net", "--add-alias", "carl@example.com")
@@ -93,7 +93,7 @@ class AddressTests(CliTestCase):
         [left] = [json.loads(line) for line in self.run_ok("accounts", "list", "--json").splitlines()]
         self.assertEqual((left["address"], left["aliases"]), ("carl@example.net", []))
 
-    def test_accounts_create_with_a_credentials_list_gives_each_address_its_own_password(self) -> None:
+    def test_account_can_be_created_with_a_separate_password_for_each_address(self) -> None:
         credentials = [
             {"email": OTHER, "password": "one"},
             {"email": USER, "password": "two", "is_primary": True, "hash_type": "bcrypt"},
@@ -146,7 +146,7 @@ class AddressTests(CliTestCase):
         self.assertEqual((result.exit_code, result.stdout), (0, f"unchanged {USER}\n"))
         self.assertIn(f"inof@example.com is no alias of {USER}", result.stderr)
 
-    def test_accounts_update_can_remove_the_alias_that_was_given_to_select_the_account(self) -> None:
+    def test_account_can_be_selected_by_the_alias_that_is_being_removed(self) -> None:
         self.create()
         alias = "info@example.com"
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", alias)
@@ -181,7 +181,7 @@ class DomainResourceTests(CliTestCase):
             self.assertEqual(result.exit_code, 0, result.output)
             self.assertIn("no account is of exampel.com", result.stderr)
 
-    def test_owner_account_of_shared_mailboxes_can_be_shown_but_not_deleted_or_suspended(self) -> None:
+    def test_account_that_holds_a_domains_shared_mailboxes_cannot_be_deleted(self) -> None:
         self.create()
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Sales")
         for line in self.run_ok("accounts", "list", "--json").splitlines():
@@ -340,7 +340,7 @@ class RightsTests(CliTestCase):
             self.run_ok("shared", "delete", *place, "Shared/Sales", "--yes"), "deleted Sales of example.com\n"
         )
 
-    def test_deleting_a_shared_mailbox_works_if_its_name_starts_like_the_namespace_prefix(self) -> None:
+    def test_shared_mailbox_with_the_namespace_prefix_in_its_name_can_be_deleted(self) -> None:
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Shared/Shared/Old")
         place = ("--domain", "example.com", "--mailbox", "Shared/Old")
         self.assertEqual(self.run_ok("shared", "delete", *place, "--yes"), "deleted Shared/Old of example.com\n")

@@ -24,7 +24,7 @@ class ApiKeysTests(CliTestCase):
         self.assertEqual(self.run_ok("api-keys", "revoke", "panel"), "revoked panel\n")
         self.assertIsNone(self.successResultOf(self.storage.store.api_keys.find(hash_key(key))))
 
-    def test_api_key_commands_refuse_a_duplicate_unknown_or_invalid_name(self) -> None:
+    def test_cli_refuses_bad_names_for_api_keys(self) -> None:
         self.assertIn("key", json.loads(self.run_ok("api-keys", "create", "panel", "--json")))
         for code, words in (
             (1, ("create", "panel")),

@@ -75,7 +75,7 @@ class AuditTests(CliTestCase):
             line, f"1970-01-11 12:00:00 bob [imap 192.0.2.7 s1] expunge: {USER}; In [2Jbox; 3 messages, UID 1:3"
         )
 
-    def test_messages_trace_command_finds_a_delivery_by_queue_id_message_id_or_recipient(self) -> None:
+    def test_cli_traces_a_delivery_by_queue_id_message_id_or_recipient(self) -> None:
         account = self.successResultOf(self.storage.store.accounts.read_account(USER)).id
         delivery = Delivery(
             at=AT,

@@ -20,7 +20,7 @@ class DescribeTests(CliTestCase):
             bodies = [new_body(b"\r\n%d of %d\r\n" % (one, number), version=VERSION - 1) for one in range(2)]
             self.successResultOf(store.messages.insert([new_message(inbox, body=body) for body in bodies]))
 
-    def test_describe_command_reparses_the_messages_of_one_account_or_of_all(self) -> None:
+    def test_admin_can_reparse_the_messages_of_one_account_or_all_accounts(self) -> None:
         self.assertEqual(
             self.run_ok("describe", "--account", "ben@example.org", "-c", str(self.config)), "2 descriptions renewed\n"
         )

@@ -28,7 +28,7 @@ class DnsTests(CliTestCase):
         )
         self.assertEqual(self.opened, [])
 
-    def test_dns_command_fails_for_an_invalid_domain_or_no_records(self) -> None:
+    def test_dns_command_fails_if_there_are_no_records_to_show(self) -> None:
         result = self.admin("dns", "-c", str(self.config), "example.org")
         self.assertEqual(result.exit_code, 1)
         self.assertIn("there are no records", result.stderr)

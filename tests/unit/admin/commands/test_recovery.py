@@ -83,7 +83,7 @@ class RecoveryTests(CliTestCase):
         self.assertIn("1 message of Work into INBOX, because it cannot be made again (the quota of mailboxes", out)
         self.assertEqual(self.held("INBOX"), 1)
 
-    def test_messages_restore_puts_deleted_mail_into_the_mailbox_given_with_into(self) -> None:
+    def test_restore_command_puts_deleted_mail_into_the_requested_mailbox(self) -> None:
         self.deliver_and_expunge(self.inbox, "Lunch")
         self.deliver_and_expunge(self.work, "Plan")
         out, _ = self.command("messages", "restore", USER, "--since", "1970-01-01", "--into", "Back", "--json")
@@ -91,7 +91,7 @@ class RecoveryTests(CliTestCase):
         self.assertEqual([(part["mailbox"], part["made"]) for part in parts], [("INBOX", True), ("Work", False)])
         self.assertEqual(self.held("Back"), 2)
 
-    def test_no_deleted_message_is_restored_if_the_quota_lacks_room_for_all_of_them(self) -> None:
+    def test_restoring_deleted_messages_restores_none_if_they_would_exceed_the_quota(self) -> None:
         self.deliver_and_expunge(self.inbox, "Lunch", "Dinner")
         self.successResultOf(self.storage.store.quotas.update_limits(self.account, {"messages": 1}))
         _, err = self.command("messages", "restore", USER, "--mailbox", "INBOX", code=1)
@@ -103,7 +103,7 @@ class RecoveryTests(CliTestCase):
             self.command("messages", "restore", USER, *arguments, code=2)
         self.assertIn("no account", self.command("messages", "restore", "b@example.com", "1.1", code=1)[1].lower())
 
-    def test_deleted_mailboxes_are_listed_and_restored_with_messages(self) -> None:
+    def test_cli_restores_a_deleted_mailbox_together_with_its_messages(self) -> None:
         self.deliver_and_expunge(self.work, "Earlier")
         new = [new_message(self.work, message("Plan"))]
         self.successResultOf(self.storage.store.messages.insert(new))

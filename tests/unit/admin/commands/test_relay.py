@@ -23,7 +23,7 @@ class RelayTests(CliTestCase):
     def relay(self, *arguments: str) -> str:
         return self.run_ok("relay", *arguments, "-c", str(self.config))
 
-    def test_relay_commands_list_and_count_queued_messages(self) -> None:
+    def test_cli_lists_and_counts_the_messages_in_the_relay_queue(self) -> None:
         lines = [line.split() for line in self.relay("list").splitlines()]
         self.assertEqual([line[:3] for line in lines], [["1", "pending", "redirect"], ["2", "failed", "redirect"]])
         self.assertEqual(lines[1][-2:], ["550", "no"])
@@ -59,7 +59,7 @@ class RelayTests(CliTestCase):
         self.assertEqual(self.relay("list"), "")
         self.assertEqual(self.admin("relay", "retry", "-c", str(self.config)).exit_code, 2)
 
-    def test_relay_command_fails_if_all_given_ids_are_unknown(self) -> None:
+    def test_retrying_or_deleting_unknown_ids_in_the_relay_queue_fails(self) -> None:
         for command in ("retry", "delete"):
             result = self.admin("relay", command, "8", "9", "-c", str(self.config))
             self.assertEqual(result.exit_code, 1, command)

@@ -267,7 +267,7 @@ class DnsTests(DoctorTestCase):
             self.records["_dmarc.example.org", "TXT"] = texts
             self.assert_next_step(step, about=about)
 
-    def test_doctor_gives_only_a_warning_for_a_wrong_mta_sts_policy_in_testing_mode(self) -> None:
+    def test_doctor_warns_if_an_mta_sts_policy_in_testing_mode_has_the_wrong_mx(self) -> None:
         self.host.policy = "version: STSv1\nmode: testing\nmx: old.example.org\n"
         self.assert_next_step(f"mx: {HOST}", about="still arrives", severity=WARNING)
         self.host.policy = "version: STSv1\nmode: none\nmax_age: 1\n"

@@ -62,7 +62,7 @@ class ReplicationFindingTests(DoctorTestCase):
         ):
             self.assert_finding(state, WARNING, text)
 
-    def test_doctor_warns_of_standbys_unfit_for_failover(self) -> None:
+    def test_doctor_warns_if_a_standby_is_not_ready_for_failover(self) -> None:
         for state, text in (
             (make_state(DatabaseHostState("c", "Connection refused")), "c does not answer: Connection refused"),
             (make_state(attrs.evolve(STANDBY, is_receiving=False)), "c does not receive"),

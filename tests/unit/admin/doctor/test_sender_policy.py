@@ -45,7 +45,7 @@ class SenderPolicyTests(unittest.SynchronousTestCase):
         self.assertEqual(self.evaluate("v=spf1 mx -all", "2001:db8::1"), "pass")
         self.assertEqual(self.evaluate("v=spf1 include:_spf.example -all", "198.51.100.7"), "pass")
 
-    def test_spf_check_gives_permerror_for_an_invalid_record_and_unknown_for_a_macro(self) -> None:
+    def test_spf_check_gives_permerror_for_an_invalid_record(self) -> None:
         for record, result in (
             ("v=spf1 ip4:mail.example -all", "permerror"),
             ("v=spf1 mailserver -all", "permerror"),

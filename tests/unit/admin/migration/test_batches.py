@@ -20,6 +20,6 @@ class BatchTests(unittest.SynchronousTestCase):
         errors = (OverQuota("full"), ObjectStoreUnavailable("down"), MailboxNameInvalid("empty"))
         self.assertEqual([is_fatal(error) for error in errors], [True, True, False])
 
-    def test_failure_to_store_one_message_aborts_an_import_only_if_the_quota_is_exceeded(self) -> None:
+    def test_import_aborts_on_a_quota_error_but_not_on_an_invalid_mailbox_name(self) -> None:
         raise_over_quota([MailboxNameInvalid("empty")])
         self.assertRaises(OverQuota, raise_over_quota, [MailboxNameInvalid("empty"), OverQuota("full")])

@@ -128,7 +128,7 @@ class ImportTests(CliTestCase):
         self.assertEqual(out, "1 accounts could be created, 0 passwords could be replaced, 1 lines skipped\n")
         self.assertIn("only the file was checked, and not which accounts exist", err)
 
-    def test_passwd_import_creates_accounts_from_stdin_but_none_in_a_dry_run(self) -> None:
+    def test_passwd_import_creates_accounts_except_in_a_dry_run(self) -> None:
         text = f"{ANN}:{{PLAIN}}x\nbad:{{PLAIN}}x\n"
         self.run_import(text, "--dry-run", code=1)
         self.assertEqual(self.successResultOf(self.storage.store.accounts.list_accounts()), [])

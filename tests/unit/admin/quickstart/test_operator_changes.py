@@ -39,7 +39,7 @@ class ChangedConfigurationTests(PackageHostCase):
         other.unlink()
         self.assertIn(self.config, [file.path for file in self.make_plan().files])
 
-    def test_quickstart_warns_that_a_given_certificate_is_unused_if_letsencrypt_is_configured(self) -> None:
+    def test_quickstart_warns_that_letsencrypt_overrides_the_given_certificate(self) -> None:
         text = configuration.make_text(self.site, SOCKETS, ServiceParts(has_letsencrypt=True))
         self.config.write_text(f"{text}# mine\n")
         given = OperatorCertificate(self.folder / "own.pem", self.folder / "own.key")
@@ -83,12 +83,12 @@ class ChangedPostfixServiceTests(PackageHostCase):
             self.assertRegex(change.new or "", f" 20 smtpd .*11332.*{own}")
             self.assertEqual((change.new or "").count("smtpd_milters="), 1)
 
-    def test_quickstart_drops_postfix_submission_options_that_another_mail_server_left(self) -> None:
+    def test_quickstart_removes_leftover_options_from_the_postfix_submission_service(self) -> None:
         services = {"submission/inet": "submission inet n - y - - smtpd -o receive_override_options=no_milters"}
         changes = postfix.plan_services(make_postfix_settings(STOCK, SMTP | services))
         self.assertNotIn("no_milters", changes[-1].new or "no_milters")
 
-    def test_quickstart_keeps_custom_options_of_the_postfix_relay_port_when_it_updates_it(self) -> None:
+    def test_quickstart_keeps_custom_options_when_updating_the_postfix_relay_service(self) -> None:
         port, _ = postfix.plan_relay_services(make_postfix_settings(STOCK), rewrites_senders=True)
         present = make_postfix_settings(STOCK, SMTP | {port.name: f"{port.new} -o message_size_limit=9"})
         [change] = postfix.plan_relay_services(present, rewrites_senders=False)

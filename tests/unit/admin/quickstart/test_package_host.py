@@ -91,7 +91,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.assertFalse(self.make_plan().configuration.embedded.prefer_system)
         self.assertIn("apt-get update", str(self.assertRaises(ConfigurationInvalid, self.make_plan, leaves_wheel=True)))
 
-    def test_quickstart_moves_an_existing_database_to_the_system_postgresql_only_on_request(self) -> None:
+    def test_quickstart_switches_to_the_system_postgresql_only_on_request(self) -> None:
         self.store_data(18)
         self.config.write_text(configuration.make_text(self.site, SOCKETS))
         self.assertFalse(self.make_plan().configuration.embedded.prefer_system)
@@ -99,7 +99,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.assertTrue(planned.configuration.embedded.prefer_system)
         self.assertIn("mail and clients wait", planned.remarks[-1])
 
-    def test_quickstart_assumes_that_an_unreadable_state_directory_contains_a_database(self) -> None:
+    def test_quickstart_keeps_the_bundled_postgresql_if_the_state_directory_is_unreadable(self) -> None:
         self.patch(postgresql, "find_data_directory", mock.Mock(side_effect=PermissionError))
         self.assertFalse(self.make_plan().configuration.embedded.prefer_system)
 
@@ -115,7 +115,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.assertIn("[embedded]\nprefer_system = true\n", text)
         self.assertIn("90d", text)
 
-    def test_external_database_cannot_be_switched_to_the_system_postgresql(self) -> None:
+    def test_quickstart_refuses_the_system_postgresql_option_with_an_external_database(self) -> None:
         self.config.write_text(configuration.make_text(self.site, SOCKETS) + '[database]\nhosts = ["db"]\n')
         error = self.assertRaises(ConfigurationInvalid, self.make_plan, leaves_wheel=True)
         self.assertIn("leave out --system-postgresql", str(error))
@@ -126,7 +126,7 @@ class SystemPostgresqlTests(PackageHostCase):
             self.config.write_text(text)
             self.assertIn(reason, str(self.assertRaises(ConfigurationInvalid, self.make_plan)))
 
-    def test_quickstart_never_replaces_a_configuration_with_a_user_directory_or_encryption_keys(self) -> None:
+    def test_quickstart_never_overwrites_user_directory_or_encryption_settings(self) -> None:
         own = configuration.make_text(attrs.evolve(self.site, hostname="former.example.org"), SOCKETS)
         for text in (
             f'{own}    [directory]\n    domain = "a mistake"\n',
@@ -136,7 +136,7 @@ class SystemPostgresqlTests(PackageHostCase):
             self.config.write_text(text)
             self.assertRaises(ConfigurationInvalid, self.make_plan)
 
-    def test_quickstart_tells_the_operator_to_add_a_new_host_name_to_the_letsencrypt_domains(self) -> None:
+    def test_quickstart_fails_if_the_host_name_is_missing_from_the_letsencrypt_domains(self) -> None:
         former = attrs.evolve(self.site, hostname="former.example.org")
         text = configuration.make_text(former, SOCKETS, configuration.ServiceParts(has_letsencrypt=True))
         self.config.write_text(f"{text}[storage]\n")
@@ -177,7 +177,7 @@ class RestartTests(PackageHostCase):
         run._set_up(planned, unit.PACKAGE_PROGRAMS, converts_database=converts_database)
         return [call.split()[-1] for call in self.calls if " restart " in call]
 
-    def test_quickstart_restarts_all_services_once_after_an_interrupted_run(self) -> None:
+    def test_rerunning_an_interrupted_quickstart_restarts_all_services(self) -> None:
         def interrupt() -> list[str]:
             raise InterruptedError
 
@@ -192,7 +192,7 @@ class RestartTests(PackageHostCase):
             self.list_restarts(is_complete=True, converts_database=True)
             self.assertEqual("systemctl stop sora" in self.calls, stops)
 
-    def test_quickstart_fails_if_the_server_starts_without_converting_its_database(self) -> None:
+    def test_quickstart_fails_if_the_database_was_not_upgraded_to_the_new_postgresql(self) -> None:
         self.patch(postgresql, "is_converted", lambda _: False)
         self.patch(run, "exit_refused", sys.exit)
         error = self.assertRaises(SystemExit, self.list_restarts, is_complete=True, converts_database=True)
@@ -203,7 +203,7 @@ class RestartTests(PackageHostCase):
             self.list_restarts(is_complete=True, backups=backups)
             self.assertEqual(f"systemctl start --no-block {unit.BACKUP_SERVICE}" in self.calls, starts)
 
-    def test_quickstart_makes_folders_that_services_can_enter_despite_a_strict_umask(self) -> None:
+    def test_quickstart_creates_world_readable_folders_despite_a_strict_umask(self) -> None:
         self.addCleanup(os.umask, os.umask(0o077))
         self.patch(host, "is_root", lambda: True)
         self.patch(plan.QuickstartPlan, "find_obstacles", lambda _: [])
@@ -256,6 +256,6 @@ class PackagedUnitTests(PackageHostCase):
         self.assertEqual(planned.superseded, [])
         self.assertIn(f"{changed} stays as it is", planned.remarks[-1])
 
-    def test_quickstart_stops_if_an_edited_systemd_unit_starts_a_copy_installed_by_pip(self) -> None:
+    def test_quickstart_refuses_an_edited_systemd_unit_of_another_installation(self) -> None:
         Path(self.folder, unit.SERVICE).write_text(unit.make_unit(config=self.config) + "Nice=5\n")
         self.assertIn("another installation", str(self.assertRaises(ConfigurationInvalid, self.make_plan)))

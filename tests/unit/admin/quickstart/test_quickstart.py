@@ -99,7 +99,7 @@ class AnswerTests(CliTestCase):
         ):
             self.assertIn(reason, self.read_error(site.parse_domain, text), text)
 
-    def test_quickstart_refuses_an_account_address_that_is_a_catch_all_or_in_another_domain(self) -> None:
+    def test_quickstart_refuses_an_unsuitable_account_address(self) -> None:
         self.assertEqual(site.parse_email("Ann", "example.org"), "ann@example.org")
         self.assertEqual(site.parse_email("ann@EXAMPLE.org", "example.org"), "ann@example.org")
         self.assertIn("not of example.org", self.read_error(site.parse_email, "ann@example.net", "example.org"))
@@ -142,7 +142,7 @@ class PostfixTests(CliTestCase):
         }
         self.assertEqual(postfix.plan_services(make_postfix_settings(done, SMTP | services)), [])
 
-    def test_quickstart_on_an_upgraded_host_puts_its_own_milter_before_rspamd(self) -> None:
+    def test_quickstart_inserts_its_milter_before_an_existing_rspamd_milter(self) -> None:
         released = STOCK | dict.fromkeys(("smtpd_milters", "non_smtpd_milters"), spam_filter.MILTER)
         done = merge_changes(
             postfix.plan_settings(SITE, make_postfix_settings(released), has_spam_filter=True), released
@@ -408,7 +408,7 @@ class CommandTests(QuickstartHostCase):
         self.assertEqual(sorted(self.folder.rglob("*")), before)
         self.assertEqual(self.opened, [])
 
-    def test_quickstart_reports_busy_ports_and_missing_packages_with_advice(self) -> None:
+    def test_quickstart_gives_advice_about_busy_ports_and_missing_packages(self) -> None:
         self.used_ports = {80}
         self.patch(host, "can_install", lambda _: False)
         self.patch(host, "has_program", lambda name: name == "postconf")

@@ -37,7 +37,7 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         spam_filter.make_key("example.org")
         self.assertEqual(list(spam_filter.make_key_record("example.org")), [line], "a key was replaced")
 
-    def test_server_reads_the_current_dkim_dns_record_after_a_key_is_created_or_replaced(self) -> None:
+    def test_server_returns_the_new_dkim_record_after_a_key_change(self) -> None:
         self.assertEqual(read_dkim_records("example.org"), [])
         for lost in (None, location.find_dkim_record_file("example.org"), spam_filter.find_key_file("example.org")):
             if lost is not None:

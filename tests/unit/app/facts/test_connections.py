@@ -104,7 +104,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
         clock.advance(1.0)
         self.assertEqual(reports, [{TEXT: 2}, {TEXT: 0}])
 
-    def test_worker_delays_reporting_its_connection_count_unless_it_is_near_the_limit(self) -> None:
+    def test_worker_reports_low_connection_counts_with_a_delay(self) -> None:
         clock, reports = Clock(), list[ConnectionCounts]()
         news = ConnectionCountReporter(clock, reports.append)
         news.record_count(PLACE, 1, True)

@@ -70,7 +70,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         two.sync_from(one)
         self.assertEqual(two.homes, {})
 
-    def test_restarted_proxy_learns_that_a_backend_was_undrained_while_it_was_down(self) -> None:
+    def test_restarted_proxy_learns_that_a_drained_backend_is_back_in_service(self) -> None:
         one, two = self.node("one"), self.node("two")
         one.run_request("backends drain", backend="b1:143")
         two.sync_from(one)
@@ -81,7 +81,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.assertEqual(one.done, ["backends drain", "backends undrain"])
         self.assertEqual(two.done, ["backends undrain", "backends undrain"])
 
-    def test_proxy_that_learns_late_of_backend_maintenance_drains_it_without_kicking_users(self) -> None:
+    def test_proxy_kicks_no_users_if_it_learns_late_of_backend_maintenance(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("backends maintenance", backend="b1")
         two.sync_from(one)
@@ -89,14 +89,14 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         three.sync_from(one)
         self.assertEqual((two.done, three.done), (["backends maintenance"], ["backends drain"]))
 
-    def test_proxy_that_joins_a_cluster_shares_its_saved_routing_state_with_the_others(self) -> None:
+    def test_proxy_shares_its_saved_routing_state_when_it_joins_a_cluster(self) -> None:
         OperatorDecisions(self.state / "one" / "affinity.json").write({"ann": "b1"})
         OperatorDecisions(self.state / "one" / "drained.json").write(["b2"])
         one, two = self.node("one"), self.node("two")
         two.sync_from(one)
         self.assertEqual((two.homes, two.done), ({"ann": "b1"}, ["affinity set", "backends drain"]))
 
-    def test_user_stays_pinned_to_a_backend_after_the_proxy_that_pinned_it_leaves(self) -> None:
+    def test_user_stays_pinned_to_a_backend_after_the_originating_proxy_leaves(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)

@@ -75,7 +75,7 @@ class SignInFactTests(unittest.SynchronousTestCase):
         self.clock.advance(1.0)
         self.assertEqual(self.delays(), [0.0, 0.0])
 
-    def test_unblocked_user_is_not_blocked_again_by_late_reports_of_earlier_failed_logins(self) -> None:
+    def test_late_reports_of_failed_logins_do_not_undo_an_unblock(self) -> None:
         self.one.guess("a", "b", "c")
         late = list(self.one.ledger.find_missing_facts({}))
         self.clock.advance(1.0)
@@ -89,7 +89,7 @@ class SignInFactTests(unittest.SynchronousTestCase):
         self.one.sync_from(self.two)
         self.assertEqual(self.delays(), [math.inf, math.inf])
 
-    def test_user_stays_blocked_from_login_if_another_user_or_network_is_unblocked(self) -> None:
+    def test_unblocking_one_user_or_network_does_not_unblock_other_users(self) -> None:
         self.one.guess("a", "b", "c")
         late = list(self.one.ledger.find_missing_facts({}))
         self.two.throttle.clear_entries("", "198.51.100.0/24")

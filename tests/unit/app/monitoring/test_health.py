@@ -27,7 +27,7 @@ class DatabaseHealthTests(unittest.SynchronousTestCase):
         reason = self.probe_database(fail(StorageFull("the database takes no changes now")))
         self.assertEqual(self.successResultOf(reason), "the database takes no changes")
 
-    def test_commit_that_waits_for_the_standby_fails_the_readiness_check(self) -> None:
+    def test_readiness_check_fails_if_the_synchronous_standby_does_not_answer(self) -> None:
         reason = self.probe_database(Deferred(), needs_standby=True)
         self.clock.advance(health.DATABASE_TIMEOUT)
         self.assertEqual(self.successResultOf(reason), "the database or its synchronous standby does not answer")

@@ -21,7 +21,7 @@ class ChangesTests(unittest.SynchronousTestCase):
         self.transport.clear()
         return sent
 
-    def test_blocked_child_process_gets_one_notification_for_all_missed_changes(self) -> None:
+    def test_child_process_that_falls_behind_gets_one_combined_change_notification(self) -> None:
         self.line.send_changes(b"7:2")
         self.assertEqual(self.take_sent_bytes(), b"\0\0\0\x0bCHANGED 7:2")
         self.assertIs(self.transport.producer, self.line)
@@ -98,7 +98,7 @@ class ChildMessageTests(unittest.SynchronousTestCase):
         self.child.handle_message(process_channel.FAILED, b'["servers.imap: wrong"]')
         self.assertEqual(self.failureResultOf(ready, ConfigurationInvalid).value.complaints, ["servers.imap: wrong"])
 
-    def test_parent_stops_waiting_for_the_metrics_of_a_child_that_answers_or_exits(self) -> None:
+    def test_request_for_metrics_completes_when_the_child_process_answers_or_exits(self) -> None:
         asked = self.child.request_metrics()
         self.assertNoResult(asked)
         self.child.handle_message(process_channel.METRICS, b"{}")

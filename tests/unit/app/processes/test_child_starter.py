@@ -52,7 +52,7 @@ class RenewTests(unittest.SynchronousTestCase):
         self.new.ready.fail(Failure(ChildFailed("it ended with status 1")))
         self.check_old_stays()
 
-    def test_restart_keeps_the_old_fork_server_if_the_new_one_starts_too_slowly(self) -> None:
+    def test_old_fork_server_is_kept_if_its_replacement_starts_too_slowly(self) -> None:
         self.clock.advance(START_TIMEOUT)
         self.check_old_stays()
 

@@ -18,12 +18,12 @@ class ConnectionBudgetTests(unittest.SynchronousTestCase):
         self.assertIn("29 of 64 workers", str(fitted.remark))
         self.assertIn("97 more connections", str(fitted.remark))
 
-    def test_worker_pools_shrink_before_workers_are_dropped_if_database_connections_are_scarce(self) -> None:
+    def test_low_database_connection_limit_shrinks_the_pools_and_keeps_all_workers(self) -> None:
         fitted = fit_into_database(2, 200, 97)
         self.assertEqual((fitted.workers, fitted.connections), (2, 58))
         self.assertIn("58 of 200 database connections", str(fitted.remark))
 
-    def test_worker_pools_never_exceed_the_free_database_connections(self) -> None:
+    def test_workers_together_use_no_more_database_connections_than_are_free(self) -> None:
         for workers in (1, 3, 8, 40):
             for connections in (2, 8, 50, 300):
                 for room in range(JOBS_CONNECTIONS + SPARE_CONNECTIONS + 2 * (POOL_MIN + 1), 120):

@@ -90,7 +90,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.announce_change(INBOX, 2)
         self.assertEqual((self.one.received, self.other.received), ([], ["7:2"]))
 
-    def test_concurrent_mailbox_changes_by_two_workers_notify_both_workers(self) -> None:
+    def test_two_workers_that_change_one_mailbox_both_learn_its_latest_modseq(self) -> None:
         for process in (self.one, self.other):
             process.feed.subscribe(INBOX, process.events.append)
         self.one.change(INBOX, 2)
@@ -100,7 +100,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual({event.modseq for event in self.one.events}, {2, 3})
         self.assertEqual({event.modseq for event in self.other.events}, {3})
 
-    def test_account_and_mailbox_list_changes_are_forwarded_to_all_processes(self) -> None:
+    def test_all_processes_are_notified_when_an_account_or_its_mailbox_list_changes(self) -> None:
         self.announce_change(INBOX, 0)
         self.announce_change(get_account_feed_id(AccountId(3)), 0)
         self.announce_change(0, 0)
@@ -109,7 +109,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(self.one.received, ["7:0", "-3:0", "0:0", "7:5:-1", ""])
         self.assertEqual(self.one.received, self.other.received)
 
-    def test_account_data_change_is_forwarded_only_to_processes_that_subscribed_to_it(self) -> None:
+    def test_only_subscribed_processes_are_notified_of_changes_to_account_data(self) -> None:
         objects = get_objects_feed_id(AccountId(3))
         self.one.feed.subscribe(objects, self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
@@ -133,7 +133,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(described[1], before[1])
         self.assertFalse({*lost} & {*before, *described})
 
-    def test_process_can_subscribe_to_mailbox_changes_with_immediate_delayed_or_no_notification(self) -> None:
+    def test_subscriber_chooses_how_soon_it_is_notified_of_mailbox_changes(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
         third = self.process()
@@ -148,7 +148,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
             self.announce_change(INBOX, modseq)
         self.assertEqual(len(self.one.received), 3)
 
-    def test_worker_misses_no_change_when_it_switches_from_watching_all_mailboxes_to_one(self) -> None:
+    def test_worker_misses_no_change_when_narrowing_its_subscription_to_one_mailbox(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         cancel()
         # No change is forwarded within one reactor turn, but another process may read the page.

@@ -67,7 +67,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
         line.sendall(b"0")
         self.assertEqual(self.answers.readline(), b"7 0\n")
 
-    def test_fork_server_reports_each_child_exit_and_ends_after_its_last_child(self) -> None:
+    def test_fork_server_reports_the_exit_status_of_each_child(self) -> None:
         lines = {number: self.child(b"%d jobs" % number) for number in (1, 2)}
         for line in lines.values():
             self.assertEqual(json.loads(line.recv(4_096))["title"], "sora jobs")
@@ -79,7 +79,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.answers.readline(), b"1 0\n")
         self.assertEqual((self.answers.read(), self.template.wait()), (b"", 0))
 
-    def test_fork_server_starts_a_mime_parser_process_without_notifying_the_parent(self) -> None:
+    def test_fork_server_starts_a_mime_parser_without_reporting_it_to_the_supervisor(self) -> None:
         line = self.child(b"1 0")
         line.recv(4_096)
         line.sendall(b"parser")
@@ -91,7 +91,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
         line.close()
         self.assertEqual((self.answers.read(), self.template.wait()), (b"", 0))
 
-    def test_fork_server_exits_cleanly_if_the_parent_closes_its_socket_without_reading_it(self) -> None:
+    def test_fork_server_exits_cleanly_if_the_parent_closes_the_socket_with_unread_data(self) -> None:
         line = self.child(b"1 0")
         line.sendall(b"%d" % signal.SIGKILL)
         while line.recv(4_096):
@@ -120,7 +120,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
 
 
 class TriedModulesTests(unittest.SynchronousTestCase):
-    def test_fork_server_checks_that_modules_can_be_imported_without_keeping_them_loaded(self) -> None:
+    def test_trial_import_by_the_fork_server_leaves_no_module_loaded(self) -> None:
         before = set(sys.modules)
         template._try_modules(["tests.unit.app.monitoring.test_metrics_servers"])
         self.assertEqual(set(sys.modules), before)

@@ -67,7 +67,7 @@ class HandoverTests(unittest.TestCase):
         await starter.close()
         self.assertIn("restart the whole server", "".join(map(formatEvent, events)))
 
-    def test_helper_started_by_a_parent_of_an_older_release_exits_and_asks_for_a_full_restart(self) -> None:
+    def test_helper_process_asks_for_a_full_restart_if_its_parent_is_an_older_release(self) -> None:
         for module in ("sora.service.template", "sora.service.parsing_process"):
             done = subprocess.run(
                 [sys.executable, "-P", "-m", module, "3"], capture_output=True, text=True, check=False

@@ -31,14 +31,14 @@ class MonotonicClockTests(unittest.SynchronousTestCase):
         self.since_start += seconds
         self.reactor.runUntilCurrent()
 
-    def test_wall_clock_set_back_does_not_delay_timers(self) -> None:
+    def test_setting_the_system_clock_back_does_not_delay_timers(self) -> None:
         self.assertTrue(use_monotonic_clock(self.reactor))
         self.reactor.callLater(10, self.made.append, 1)
         self.wall -= 3600
         self.advance_time(11)
         self.assertEqual(self.made, [1])
 
-    def test_wall_clock_set_ahead_does_not_fire_timers_early(self) -> None:
+    def test_setting_the_clock_forward_does_not_fire_timers_early(self) -> None:
         self.assertTrue(use_monotonic_clock(self.reactor))
         self.reactor.callLater(10, self.made.append, 1)
         self.wall += 3600
@@ -53,7 +53,7 @@ class MonotonicClockTests(unittest.SynchronousTestCase):
         self.advance_time(11)
         self.assertEqual(self.made, [])
 
-    def test_reactor_with_pending_timers_is_not_switched_to_the_monotonic_clock(self) -> None:
+    def test_reactor_keeps_the_wall_clock_if_timers_are_already_pending(self) -> None:
         self.reactor.callLater(10, self.made.append, 1)
         self.assertFalse(use_monotonic_clock(self.reactor))
         self.advance_time(11)

@@ -62,7 +62,7 @@ class ChannelTests(unittest.SynchronousTestCase):
         speaker.send_message(process_channel.DRAIN)
         self.assertEqual((transport.value(), speaker.ends), (b"", 1))
 
-    def test_startup_parameters_of_a_child_keep_their_secrets_when_pickled(self) -> None:
+    def test_secrets_survive_pickling_for_a_child_process(self) -> None:
         orders = process_channel.ChildOrders(
             slot="0",
             configuration=parse_configuration(TEXT),

@@ -151,7 +151,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.assertEqual(pauses[:4], [0.0, RESTART_DELAY_FIRST, 2 * RESTART_DELAY_FIRST, 4 * RESTART_DELAY_FIRST])
         self.assertEqual(pauses[-1], RESTART_DELAY_MAX)
 
-    def test_time_that_a_child_process_spends_starting_does_not_reset_its_restart_delay(self) -> None:
+    def test_slow_startup_of_a_crashing_child_does_not_reset_its_restart_delay(self) -> None:
         self.start_and_serve(0)
         self.children[0].end()
         self.clock.advance(0)
@@ -220,7 +220,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.assertIs(self.current("0"), self.children[2])
         self.assertEqual(first.commands, [])
 
-    def test_supervisor_starts_a_worker_if_both_the_old_and_new_one_die_in_a_rolling_restart(self) -> None:
+    def test_supervisor_restarts_a_worker_that_dies_in_a_failed_rolling_restart(self) -> None:
         first, _ = self.start_and_serve()
         rolled = self.supervisor.restart_children()
         first.end()

@@ -20,12 +20,12 @@ class SieveServerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.find_url('addr = ":4190"'), b"sieve://mail.example.org")
         self.assertEqual(self.find_url('addr = ":2000"'), b"sieve://mail.example.org:2000")
 
-    def test_announced_managesieve_url_uses_the_hostname_of_the_managesieve_server(self) -> None:
+    def test_advertised_sieve_url_uses_the_configured_managesieve_hostname(self) -> None:
         self.assertEqual(self.find_url('addr = ":4190"\nhostname = "sieve.example.org"'), b"sieve://sieve.example.org")
 
     def test_announced_managesieve_url_ignores_unix_socket_listeners(self) -> None:
         self.assertEqual(self.find_url('addr = "unix:/run/sieve"'), b"")
         self.assertEqual(self.find_url('addr = "unix:/run/sieve"', 'addr = ":4190"'), b"sieve://mail.example.org")
 
-    def test_sieve_url_is_empty_without_a_managesieve_server(self) -> None:
+    def test_no_sieve_url_is_announced_without_a_managesieve_server(self) -> None:
         self.assertEqual(self.find_url(), b"")

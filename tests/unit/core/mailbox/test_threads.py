@@ -114,7 +114,7 @@ class HostileTests(unittest.SynchronousTestCase):
         self.assertEqual(text.count("("), text.count(")"))
         self.assertGreater(text.count("("), count // 2)
 
-    def test_threading_limits_how_many_messages_change_their_parent(self) -> None:
+    def test_threading_limits_how_often_it_reparents_messages(self) -> None:
         """Each relinking takes linear time. Beyond the limit the first link stays."""
         count = BREAKS_MAX + 1
         mails: list[Mail] = [(f"top{n}", [], 0, f"{n}") for n in range(count)]

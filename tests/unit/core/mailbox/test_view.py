@@ -35,7 +35,7 @@ def apply_changes(before: MailboxVersion, flags=None, *, vanished=(), modseq=Non
 
 
 class AdjacentUidTests(unittest.SynchronousTestCase):
-    def test_lookup_of_uids_returns_a_range_of_positions_only_if_the_messages_are_adjacent(self):
+    def test_uids_of_adjacent_messages_are_resolved_to_one_range_of_positions(self):
         uids = array("I", range(10, 400, 3))
         for wanted in (uids[5:60], list(uids[5:60])):
             self.assertEqual(find_adjacent(uids, wanted), range(5, 60))
@@ -101,7 +101,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
 
 class ViewUpdateTests(unittest.SynchronousTestCase):
     # Covers V2 of docs/develop/promises.md.
-    def test_expunge_response_is_deferred_while_sequence_numbers_must_stay_stable(self):
+    def test_expunge_response_is_deferred_until_a_command_allows_it(self):
         first = version(1, 2, 3)
         view = SessionView(first, recent_from=9)
         second = apply_changes(apply_changes(first, {2: FLAGGED}, keywords={2: ("work",)}), vanished=[2])
@@ -113,7 +113,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertRaises(KeyError, view.flags, 2)
 
     # Covers V2 of docs/develop/promises.md.
-    def test_sequence_numbers_of_new_messages_still_count_unreported_expunges(self):
+    def test_unreported_expunges_do_not_lower_the_sequence_number_of_a_new_message(self):
         first = version(1, 2, 3)
         view = SessionView(first, recent_from=4)
         gone = apply_changes(first, vanished=[1, 2])
@@ -160,7 +160,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
             view.update(second, ExpungePolicy.ALLOWED)
             self.assertIs(view.uids, second.uids)
 
-    def test_imap_session_that_is_many_mailbox_changes_behind_still_gets_all_updates(self):
+    def test_imap_session_that_lags_far_behind_still_gets_all_updates(self):
         first = version(*range(1, 11))
         view, close = SessionView(first, recent_from=99), SessionView(first, recent_from=99)
         last = apply_changes(first, {3: FLAGGED}, vanished=[5])
@@ -176,11 +176,11 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         second = apply_changes(first, dict.fromkeys(range(1, HISTORY_UIDS_MAX + 2), SEEN))
         self.assertEqual(len(view.update(second, ExpungePolicy.ALLOWED).changed), HISTORY_UIDS_MAX + 1)
 
-    def test_cached_mailbox_ignores_changes_with_a_modseq_that_it_has_already_reached(self):
+    def test_cached_mailbox_ignores_a_change_with_an_old_modseq(self):
         first = version(1, 2)
         self.assertIs(first.apply(10, uids=[1], flags=[0], modseqs=[1], keywords={}), first)
 
-    def test_mailbox_snapshot_refuses_a_new_uid_below_a_known_one(self):
+    def test_cached_mailbox_refuses_a_new_message_with_an_out_of_order_uid(self):
         self.assertRaises(ValueError, apply_changes, version(1, 5), {3: 0})
 
 
@@ -227,7 +227,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN | FLAGGED}, modseq=12)
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
 
-    def test_after_imap_store_only_changes_by_other_sessions_remain_to_be_reported(self):
+    def test_session_is_not_told_twice_about_its_own_imap_store(self):
         for steps, told in (
             ([{1: SEEN}], []),
             ([{2: FLAGGED}, {1: SEEN}], [(2, 2)]),
@@ -244,7 +244,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
                 self.assertEqual(view.is_up_to_date(after), not told)
                 self.assertEqual(list(view.update(after, ExpungePolicy.FORBIDDEN).changed), told)
 
-    def test_silent_store_on_a_uid_range_still_reports_a_change_by_another_session(self):
+    def test_silent_store_on_a_uid_range_does_not_hide_another_sessions_change(self):
         first = version(*range(1, 41))
         for others, told in (({}, []), ({7: SEEN | FLAGGED}, [(7, 7)])):
             view = SessionView(first, recent_from=99)
@@ -260,7 +260,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         removed = OwnStoreChange([1], [9], FlagChangeMode.REMOVE, SEEN, ("WORK",))
         self.assertEqual(removed.apply_to_flags(SEEN | FLAGGED, 8, ("Work", "b")), (FLAGGED, frozenset({"b"})))
 
-    def test_imap_store_reports_the_same_for_consecutive_and_for_scattered_uids(self):
+    def test_imap_store_reports_every_message_of_a_consecutive_or_scattered_uid_set(self):
         before = version(*range(1, 61))
         for uids in (range(11, 41), range(11, 41, 2)):
             view = SessionView(before, recent_from=1)
@@ -273,7 +273,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
             later = apply_changes(after, dict.fromkeys(range(20, 40), SEEN))
             self.assertEqual([uid for _, uid in view.update(later, ExpungePolicy.ALLOWED).changed], list(range(20, 40)))
 
-    def test_after_imap_store_on_a_range_only_changes_by_other_sessions_remain_to_be_reported(self):
+    def test_session_is_not_told_twice_about_its_own_imap_store_on_a_uid_range(self):
         first, uids = version(*range(1, 41)), range(1, 31)
         for others, told in (({}, []), ({35: FLAGGED}, [(35, 35)])):
             for silent in (False, True):
@@ -284,7 +284,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
                 self.assertEqual(view.is_up_to_date(after), not told)
                 self.assertEqual(list(view.update(after, ExpungePolicy.FORBIDDEN).changed), told)
 
-    def test_imap_session_sees_flag_changes_by_other_sessions_after_its_own_store(self):
+    def test_imap_store_does_not_hide_later_flag_changes_by_other_sessions(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN})
         self.stored(after, silent=True)
         later = apply_changes(after, {2: 0, 3: FLAGGED})

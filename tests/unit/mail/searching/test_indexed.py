@@ -98,7 +98,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.find(body("word")), [*range(1, SEGMENT + 1), SEGMENT + 2])
         self.assertEqual(self.messages.asked, [])
 
-    def test_search_cache_drops_results_when_full_or_after_messages_are_reparsed(self) -> None:
+    def test_full_search_cache_evicts_the_least_recently_used_result(self) -> None:
         def asked(text: str) -> bool:
             self.find(body(text))
             return bool(self.messages.asked)
@@ -132,7 +132,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.find(body("nowhere"), keys.FlagCriterion(SEEN), keys.AndOperator(2)), [])
         self.assertEqual((len(self.indexes.asked), self.messages.asked), (1, []))
 
-    def test_text_search_skips_the_index_if_flags_leave_few_candidate_messages(self) -> None:
+    def test_text_search_skips_the_index_if_few_messages_match_the_flag_criteria(self) -> None:
         self.assertEqual(self.find(body("other"), keys.FlagCriterion(SEEN, False), keys.AndOperator(2)), [9])
         self.assertEqual((self.indexes.asked, self.messages.asked), ([], [[9]]))
         self.assertEqual(
@@ -147,7 +147,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.find(body("other"), keys.AllMessages(), keys.NotOperator(), keys.AndOperator(2)), [])
         self.assertEqual((self.indexes.asked, self.messages.asked), ([], []))
 
-    def test_search_of_a_small_mailbox_or_for_short_text_skips_the_index(self) -> None:
+    def test_search_skips_the_index_for_small_mailboxes_and_short_strings(self) -> None:
         self.find(body("wo"))
         self.find(keys.TextCriterion(keys.SearchField.SUBJECT, "lunch"))
         self.searcher = self.make(SEGMENT + 2)

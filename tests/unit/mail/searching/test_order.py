@@ -103,7 +103,7 @@ class OrdersTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(start(text)), b"2 1 3 4")
         self.assertEqual(set(elsewhere), {order.sort_pages, order.select_messages, order.write_order})
 
-    def test_sort_by_two_keys_combines_values_that_were_read_in_several_pages(self) -> None:
+    def test_sort_by_two_keys_works_across_several_pages_of_values(self) -> None:
         uids = array("I", [1, 2]), array("I", [3])
         texts = [FieldColumn(uids[0], b"yy", ["b", "a"]), FieldColumn(uids[1], b"y", ["a"])]
         numbers = [NumberValues(uids[0], [1, 2]), NumberValues(uids[1], [3])]
@@ -114,7 +114,7 @@ class OrdersTests(unittest.SynchronousTestCase):
         columns = [([1, 2, 3, 5], [b"b", b"a", b"a", b"b"]), ([1, 3, 4, 5], [7, 7, 7, 8])]
         self.assertEqual(list(order.sort_messages([1, 2, 3, 4, 5], columns, (False, True))), [3, 5, 1])
 
-    def test_reparsing_messages_invalidates_sort_orders_that_are_cached_or_still_being_loaded(self) -> None:
+    def test_reparsing_messages_invalidates_cached_sort_orders(self) -> None:
         self.order()
         self.orders.forget(self.fixture.id("Sent"))
         self.order()
@@ -134,7 +134,7 @@ class OrdersTests(unittest.SynchronousTestCase):
             self.fixture.messages.calls, ["read_search_column", "read_search_column", "sort_uids", "read_search_column"]
         )
 
-    def test_sort_of_a_few_messages_is_left_to_the_database_and_of_one_message_needs_no_query(self) -> None:
+    def test_sorting_a_few_messages_is_left_to_the_database(self) -> None:
         self.session_uids += range(6, 40)
         self.assertEqual(self.order(1, 2), [2, 1])
         self.assertEqual(self.order(1, 2), [2, 1])

@@ -190,7 +190,7 @@ class SearchTests(unittest.SynchronousTestCase):
         self.view.update(self.mailbox.version, ExpungePolicy.FORBIDDEN)
         self.assertEqual(self.run_search(keys.TextCriterion(keys.SearchField.SUBJECT, "two")), [2, 4])
 
-    def test_flag_search_finds_an_expunged_message_until_the_expunge_is_reported(self):
+    def test_search_by_flag_finds_an_expunged_message_until_the_client_is_told(self):
         self.open_inbox()
         state = self.fixture.store.state.mailboxes[self.mailbox.row.id]
         self.fixture.store.state.make_tombstones(
@@ -258,7 +258,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
         known = {"uid": 5, "flags": SEEN, "keywords": frozenset({"work"}), "recent": False, "modseq": 7}
         return evaluate_criteria(SearchCriteria(steps), MessageFacts(**(known | facts)))
 
-    def test_search_operators_and_or_not_use_three_valued_logic(self):
+    def test_boolean_search_operators_use_three_valued_logic(self):
         self.assertIsNone(self.result(UNKNOWN))
         self.assertIsNone(self.result(UNKNOWN, keys.NotOperator()))
         self.assertIs(self.result(UNKNOWN, keys.FlagCriterion(FLAGGED), keys.AndOperator(2)), False)
@@ -283,7 +283,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
             [True, True, False],
         )
 
-    def test_search_by_emailid_or_threadid_is_undecided_until_the_id_is_loaded(self):
+    def test_search_by_emailid_or_threadid_gives_no_verdict_before_the_id_is_loaded(self):
         self.assertEqual(
             [self.result(keys.ObjectIdCriterion(keys.ObjectIdKind.EMAIL, 7), email_id=n) for n in (7, 8, None)],
             [True, False, None],

@@ -116,7 +116,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(self.other.search(TWO, keys.NotOperator())), [1, 3])
         self.assertEqual(self.fixture.messages.calls, [])
 
-    def test_search_result_computed_in_memory_is_also_shared_with_other_processes(self) -> None:
+    def test_in_memory_search_shares_its_result_with_other_processes(self) -> None:
         another = keys.TextCriterion(keys.SearchField.SUBJECT, "e")
         self.asked(self.one)
         self.assertEqual(self.successResultOf(self.one.search(another)), [1, 3])
@@ -124,21 +124,21 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(self.other.search(another)), [1, 3])
         self.assertEqual(self.fixture.messages.calls, [])
 
-    def test_processes_without_shared_memory_do_not_share_search_results(self) -> None:
+    def test_search_cache_is_per_process_if_there_is_no_shared_memory(self) -> None:
         alone, another = (SearchProcess(self.fixture, None) for _ in range(2))
         found = self.asked(alone)
         asked = len(self.fixture.messages.calls)
         self.assertEqual(self.asked(another), found)
         self.assertEqual(len(self.fixture.messages.calls), 2 * asked)
 
-    def test_search_extends_a_result_cached_by_another_process(self) -> None:
+    def test_search_adds_new_mail_to_a_result_that_another_process_cached(self) -> None:
         self.asked(self.one)
         self.fixture.deliver(message("two again"))
         self.other.open_inbox()
         self.assertEqual(self.asked(self.other), ([2, 4], b"3 1 2 4", b"3 1 2 4", b"(1)(2)(3)(4)"))
         self.assertEqual(self.asked(self.one), ([2], b"3 1 2", b"3 1 2", b"(1)(2)(3)"))
 
-    def test_cached_sort_result_omits_an_expunged_message_once_the_session_knows_of_the_expunge(self) -> None:
+    def test_cached_sort_result_omits_a_message_once_its_expunge_is_reported(self) -> None:
         self.asked(self.one)
         state = self.fixture.store.state.mailboxes[self.inbox]
         self.fixture.store.state.make_tombstones(
@@ -174,7 +174,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.describe("another")
         self.assertEqual(self.asked(self.process(database="there"))[:2], ([], b"2 3 1"))
 
-    def test_reparsing_a_mailbox_invalidates_its_search_results_in_shared_memory(self) -> None:
+    def test_reparsing_a_mailbox_invalidates_the_shared_search_cache(self) -> None:
         before = self.asked(self.one)
         self.describe("another")
         SharedSearchCache(self.memory).renew_edition(self.inbox)
@@ -185,7 +185,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.asked(self.other), ([], b"2 3 1", b"2 3 1", b"(1)(2)(3)"))
         self.assertEqual(self.fixture.messages.calls, [])
 
-    def test_search_result_is_not_shared_with_other_processes_if_mail_was_reparsed_meanwhile(self) -> None:
+    def test_reparsing_mail_during_a_search_keeps_the_result_out_of_the_shared_cache(self) -> None:
         for what in ("search", "read_search_column", "read_thread_rows"):
             self.fixture.messages.holding = {what}
             ask = {"search": self.one.search, "read_search_column": self.one.sort, "read_thread_rows": self.one.thread}[

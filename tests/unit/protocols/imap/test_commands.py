@@ -38,7 +38,7 @@ class SessionCommandTests(ParseCase):
 class CachedParseTests(ParseCase):
     """FETCH and STORE arguments are parsed once and reused for other sequence sets."""
 
-    def test_imap_parser_reads_the_new_sequence_set_when_it_reuses_a_cached_fetch_or_store(self) -> None:
+    def test_imap_parser_cache_does_not_reuse_an_old_sequence_set(self) -> None:
         for name, rest in ((b"FETCH", b"(FLAGS)"), (b"STORE", b"+FLAGS.SILENT (\\Seen)"), (b"UID STORE", b"FLAGS (a)")):
             first = read(name, b"1 " + rest)
             for named, pairs in ((b"7", ((7, 7),)), (b"8:9", ((8, 9),)), (b"4294967295", ((4294967295, 4294967295),))):

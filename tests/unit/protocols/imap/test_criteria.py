@@ -120,7 +120,7 @@ class OperatorTests(unittest.SynchronousTestCase):
     def test_adjacent_search_keys_are_combined_with_logical_and(self) -> None:
         self.assertEqual(program(b"SUBJECT a SUBJECT b"), (text("a"), text("b"), AndOperator(2)))
 
-    def test_search_operators_not_and_or_apply_to_the_keys_that_follow_them(self) -> None:
+    def test_negation_and_disjunction_in_imap_search_are_parsed_as_prefix_operators(self) -> None:
         self.assertEqual(
             program(b"NOT SUBJECT a OR SUBJECT b SUBJECT c"),
             (text("a"), NotOperator(), text("b"), text("c"), OrOperator(2), AndOperator(2)),

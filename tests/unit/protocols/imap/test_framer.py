@@ -37,7 +37,7 @@ class LineTests(unittest.SynchronousTestCase):
             events, [ImapCommandLine(b"a", b"UID FETCH", (b"1:* FLAGS",)), ImapCommandLine(b"a", b"UID", (b"",))]
         )
 
-    def test_imap_fast_path_for_single_lines_applies_only_between_commands(self) -> None:
+    def test_imap_parser_uses_its_fast_path_only_between_commands(self) -> None:
         line = b"z noop\r\n"
         self.assertEqual(parse_whole_line(line), NEXT)
         for other in (b"z NOOP", b"z NOOP\n", b"z NOOP\r\ny NOOP\r\n", b"z X {4}\r\n", b"z X {4+}\r\n", b"NOOP\r\n"):
@@ -279,7 +279,7 @@ class PausedFramerTests(unittest.SynchronousTestCase):
             ImapFramer().feed(b"a ID (%b)\r\n" % fields), [ImapCommandLine(b"a", b"ID", (b"(%b)" % fields,))]
         )
 
-    def test_large_literal_pipelined_after_login_is_accepted_only_if_the_login_succeeds(self) -> None:
+    def test_large_literal_that_follows_a_pipelined_login_needs_the_login_to_succeed(self) -> None:
         for accepted, expected in ((True, ImapCommandLine), (False, ImapCommandRefused)):
             framer = ImapFramer()
             framer.feed(b"a LOGIN x y\r\nb SEARCH SUBJECT {10000+}\r\n" + b"x" * 10_000 + b"\r\n")

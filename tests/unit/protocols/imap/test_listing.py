@@ -71,7 +71,7 @@ class PatternTests(unittest.SynchronousTestCase):
 
 
 class ListingTests(unittest.SynchronousTestCase):
-    def test_imap_list_shows_child_and_special_use_attributes_and_missing_parents(self) -> None:
+    def test_imap_list_returns_the_right_attributes_for_each_mailbox(self) -> None:
         found = list_names("%")
         self.assertEqual(list(found), ["INBOX", "Sent", "a", "lost"])
         self.assertEqual(found["INBOX"].attributes, ("\\HasNoChildren",))

@@ -50,7 +50,7 @@ class NotifyParseTests(unittest.SynchronousTestCase):
             ),
         )
 
-    def test_imap_parser_accepts_notify_none_and_detects_unknown_events_in_notify_set(self) -> None:
+    def test_imap_parser_detects_unknown_events_in_a_notify_command(self) -> None:
         self.assertEqual(read("NOTIFY", "none"), NotifyCommand(()))
         command = read("NOTIFY", "SET (personal (MailboxName Moonrise))")
         assert isinstance(command, NotifyCommand)

@@ -40,7 +40,7 @@ class ResultOptionTests(unittest.SynchronousTestCase):
             with self.assertRaises((ImapSyntaxError, LimitReached)):
                 read(b"SEARCH", b"RETURN (" + wrong + b") ALL")
 
-    def test_imap_parser_defers_the_badcharset_error_of_a_search_with_return_save(self) -> None:
+    def test_search_return_save_with_a_bad_charset_is_refused_only_after_parsing(self) -> None:
         for name, rest in ((b"SEARCH", b"CHARSET X "), (b"SORT", b"(DATE) X "), (b"ESEARCH", b"CHARSET X ")):
             command = read(name, b"RETURN (SAVE) " + rest + b"SUBJECT ", b"\xff", b" ALL")
             assert isinstance(command, sc.SearchCommand | sc.SortCommand | sc.MultiSearchCommand)
@@ -82,7 +82,7 @@ class SortAndThreadTests(unittest.SynchronousTestCase):
 class MultiSearchTests(unittest.SynchronousTestCase):
     """ESEARCH and CANCELUPDATE."""
 
-    def test_mailboxes_to_search_in_imap_esearch_are_parsed_and_default_to_the_selected_one(self) -> None:
+    def test_source_mailboxes_of_imap_esearch_are_parsed(self) -> None:
         command = read(b"ESEARCH", b'IN (inboxes subtree ("a" b/c) mailboxes d) ALL')
         assert isinstance(command, sc.MultiSearchCommand)
         self.assertEqual(
@@ -99,7 +99,7 @@ class MultiSearchTests(unittest.SynchronousTestCase):
         with self.assertRaises(LimitReached):
             read(b"ESEARCH", b"IN (mailboxes (" + b" ".join([b"a"] * 1_001) + b")) ALL")
 
-    def test_cancelupdate_takes_a_bounded_list_of_quoted_tags(self) -> None:
+    def test_imap_cancelupdate_accepts_a_limited_number_of_quoted_tags(self) -> None:
         self.assertEqual(read(b"CANCELUPDATE", b'"a" "b"'), sc.CancelUpdateCommand((b"a", b"b")))
         for wrong in (b"", b"a", b'"a"b'):
             with self.assertRaises(ImapSyntaxError):

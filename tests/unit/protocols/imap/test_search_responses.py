@@ -23,7 +23,7 @@ class SearchResponseTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(r.esearch(b"a", r.SearchResults(everything=()), by_uid=False), b'* ESEARCH (TAG "a")\r\n')
 
-    def test_esearch_response_keeps_the_sort_order_and_writes_only_ascending_uids_as_ranges(self) -> None:
+    def test_esearch_response_uses_ranges_without_changing_the_sort_order(self) -> None:
         line = r.esearch(b"a", r.SearchResults(everything=(5, 4, 1, 2, 3)), by_uid=True)
         self.assertEqual(line, b'* ESEARCH (TAG "a") UID ALL 5,4,1:3\r\n')
 
@@ -35,7 +35,7 @@ class SearchResponseTests(unittest.SynchronousTestCase):
             line = r.esearch(b"a", r.SearchResults(partial=(asked, found)), by_uid=False)
             self.assertEqual(line, b'* ESEARCH (TAG "a") %b\r\n' % expected)
 
-    def test_esearch_for_another_mailbox_names_mailbox_and_uidvalidity(self) -> None:
+    def test_esearch_response_for_an_unselected_mailbox_has_its_name_and_uidvalidity(self) -> None:
         line = r.esearch(b"a", r.SearchResults(count=1), by_uid=True, other_mailbox=r.OtherMailboxResult("Entwürfe", 7))
         self.assertEqual(line, b'* ESEARCH (TAG "a" MAILBOX "Entw&APw-rfe" UIDVALIDITY 7) UID COUNT 1\r\n')
         line = r.esearch(
@@ -43,7 +43,7 @@ class SearchResponseTests(unittest.SynchronousTestCase):
         )
         self.assertIn('MAILBOX "Entwürfe"'.encode(), line)
 
-    def test_esearch_addto_update_and_noupdate_response_code_are_formatted(self) -> None:
+    def test_esearch_update_responses_have_the_correct_syntax(self) -> None:
         self.assertEqual(
             r.format_context_update(b'B"1', b"ADDTO", [(0, (4, 5)), (3, (9,))], by_uid=True),
             b'* ESEARCH (TAG "B\\"1") UID ADDTO (0 4:5 3 9)\r\n',

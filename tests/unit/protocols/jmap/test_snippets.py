@@ -23,7 +23,7 @@ def find(filter: Any) -> SearchTerms:
 class SoughtTextTests(unittest.SynchronousTestCase):
     """Which texts of a filter can be marked."""
 
-    def test_search_snippet_takes_its_subject_and_body_terms_from_the_jmap_filter(self) -> None:
+    def test_terms_to_highlight_in_a_snippet_come_from_the_jmap_filter(self) -> None:
         found = find({"text": 'one "Two  Three"', "subject": "s", "body": "b", "from": "f", "header": ["Subject", "h"]})
         self.assertEqual(found.subject, {"one", "two three", "s", "h"})
         self.assertEqual(found.body, {"one", "two three", "b"})

@@ -242,7 +242,7 @@ class ChunkTests(SynchronousTestCase):
         """RFC 2033 4.3."""
         self.assertEqual(Peer().begin("nobody@b.c").send(b"BDAT 1 LAST\r\nxNOOP\r\n"), ["250 2.0.0 OK"])
 
-    def test_data_rcpt_or_mail_after_a_bdat_chunk_gets_503(self) -> None:
+    def test_lmtp_answers_503_to_out_of_order_commands_between_bdat_chunks(self) -> None:
         peer = Peer().begin()
         peer.send(b"BDAT 1\r\nx")
         self.assertEqual(codes(peer.send_lines("DATA", "RCPT TO:<a@b.c>", "MAIL FROM:<>")), ["503 5.5.1"] * 3)

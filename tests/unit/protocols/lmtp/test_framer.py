@@ -90,7 +90,7 @@ class EndOfDataTests(SynchronousTestCase):
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=9), [LmtpContent(b".\r\n" * 3)])
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=8), [LmtpContent(b"", ContentFault.TOO_LARGE)])
 
-    def test_lmtp_parser_reports_a_message_dropped_for_lack_of_memory_only_at_the_final_dot(self) -> None:
+    def test_lmtp_parser_waits_for_the_final_dot_before_it_reports_lack_of_memory(self) -> None:
         one = framer()
         one.feed(b"DATA\r\n")
         one.expect_content()

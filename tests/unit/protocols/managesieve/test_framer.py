@@ -30,7 +30,7 @@ class FramerTests(SynchronousTestCase):
         self.assertEqual(feed(b'PUTSCRIPT "a\\"\\\\" {7+}\r\nkeep;\r\n\r\n'), [wanted])
         self.assertEqual(feed(b'PUTSCRIPT {3+}\r\na"\\ {7+}\r\nkeep;\r\n\r\n'), [wanted])
 
-    def test_many_empty_managesieve_literals_count_towards_the_line_limit(self) -> None:
+    def test_endless_series_of_empty_managesieve_literals_hits_the_line_limit(self) -> None:
         self.assertEqual([type(event) for event in feed(b"NOOP " + b"{0+}\r\n" * 50)], [ManageSieveStreamLost])
         text = HostileText("NOOP ", ("{0+}\r\n",), "")
         self.assertIsNone(measure_growth(lambda text: ManageSieveFramer().feed(text.encode()), text))

@@ -42,7 +42,7 @@ class PlainTests(unittest.SynchronousTestCase):
             PasswordEvidence(authorization="Ursel", authentication="Kurt", password=b"xipj3plmq"),
         )
 
-    def test_sasl_plain_acts_for_another_user_only_if_authzid_differs_from_the_name(self) -> None:
+    def test_sasl_plain_treats_a_different_authzid_as_impersonation(self) -> None:
         self.assertFalse(plain(b"\0me\0x").acts_for_another)
         self.assertFalse(plain(b"me\0me\0x").acts_for_another)
         self.assertTrue(plain(b"you\0me\0x").acts_for_another)
@@ -135,7 +135,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
             error = self.assertRaises(SaslError, plain, message)
             self.assertNotIn("hunter2", str(error))
 
-    def test_truncated_sasl_plain_message_is_refused_or_gives_a_truncated_password(self) -> None:
+    def test_truncating_a_sasl_plain_message_never_yields_an_unrelated_password(self) -> None:
         message = "you\0jörg\0pässwörd".encode()
         for first, second in pairwise(range(len(message))):
             try:

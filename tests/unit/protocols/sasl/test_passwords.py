@@ -115,7 +115,7 @@ class VerifyTests(unittest.SynchronousTestCase):
             self.assertNotIn(passwords.find_problem(hash), (None, "its scheme is not known", "it is malformed"), hash)
             self.assertFalse(passwords.verify_password(DOVECOT_PASSWORD, hash), hash)
 
-    def test_password_hash_with_b64_or_hex_suffix_on_its_scheme_is_verified(self) -> None:
+    def test_base64_and_hex_encoded_password_hashes_can_be_verified(self) -> None:
         texts = [hash for hash in DOVECOT.split() if "$" in hash or "SCRAM" in hash]
         self.assertGreater(len(texts), 8)
         for hash in texts:

@@ -47,7 +47,7 @@ class XclientTests(SynchronousTestCase):
         self.assertEqual(parse_id_fields(fields, ForwardedOrigin()), wanted)
         self.assertRaises(XclientMalformed, parse_id_fields, (("x-session-id", "a\r\nb"),), ForwardedOrigin())
 
-    def test_details_of_a_proxied_client_round_trip_through_xclient_and_imap_id(self) -> None:
+    def test_xclient_and_imap_id_carry_the_original_client_details_unchanged(self) -> None:
         for address in ("192.0.2.7", "2001:db8::7"):
             client = ForwardedOrigin(address=address, port=4143, session="a+b=c", tls=True, hops=3)
             self.assertEqual(parse_attributes(format_attributes(client).decode(), ForwardedOrigin()), client)

@@ -89,7 +89,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("PATCH", ANN, {"backend": "mail1"})["backend"], "mail1")
         self.assertEqual(self.call_ok("PATCH", ANN, {"backend": ""})["backend"], "")
 
-    def test_admin_api_restores_a_deleted_account_under_its_alias_if_its_address_is_taken(self) -> None:
+    def test_admin_api_restores_an_account_under_its_alias_if_the_address_is_taken(self) -> None:
         self.create(aliases=["a@example.org"])
         self.refused(409, "DELETE", "/accounts/a@example.org")
         self.assertEqual(self.call_ok("DELETE", ANN)["status"], "deleted")

@@ -56,7 +56,7 @@ class AdministratorTests(PeopleTestCase):
         self.call_ok("PUT", f"/administrators/{BOSS}", {"everything": True})
         self.call_ok("PUT", f"/administrators/{BOB}", {"domains": ["two.example", "three.example"]})
 
-    def test_administrator_can_select_only_a_domain_that_they_administer(self) -> None:
+    def test_administrator_cannot_switch_to_a_domain_outside_their_rights(self) -> None:
         for chosen, count in (("*", 1), ("three.example", 1), ("two.example", 2)):
             self.assertEqual(len(self.call_ok("GET", "/accounts", **self.sign_as(BOB, chosen))["accounts"]), count)
         for chosen in ("one.example", "", "two.example,three.example"):
@@ -89,7 +89,7 @@ class AdministratorTests(PeopleTestCase):
                     path, body = test_tenants.make_call(operation, {**named, **dict.fromkeys(fields, email)})
                     self.assertEqual(self.call(operation.method, path, body, key="tenant").status, 403)
 
-    def test_domain_administrator_cannot_change_the_password_of_one_with_wider_rights(self) -> None:
+    def test_domain_admin_cannot_change_the_password_of_a_more_powerful_admin(self) -> None:
         change, bob = {"password": "a new password"}, self.sign_as(BOB, "three.example")
         for domains, status in ((["two.example", "three.example"], 200), (["three.example", "one.example"], 403)):
             self.call_ok("PUT", "/administrators/ann@three.example", {"domains": domains})

@@ -62,7 +62,7 @@ class CallsTests(ApiTestCase):
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [200, 401, 200, 401, 401])
 
     # Covers Z4 of docs/develop/promises.md.
-    def test_admin_api_disconnects_a_disallowed_ip_address_despite_x_forwarded_for(self) -> None:
+    def test_x_forwarded_for_cannot_bypass_the_ip_allowlist_of_the_admin_api(self) -> None:
         protocol, transport = self.connect(IPv4Address("TCP", "192.0.2.1", 1))
         self.assertTrue(transport.disconnected)
         protocol.dataReceived(self.request("GET", "/api/v1/accounts", headers={"X-Forwarded-For": "127.0.0.1"}))
@@ -138,7 +138,7 @@ class CallsTests(ApiTestCase):
         self.clock.advance(86_400)
         self.refused(409, "POST", "/accounts", ANN, headers=named)
 
-    def test_admin_api_does_not_store_a_new_password_for_idempotent_replay(self) -> None:
+    def test_idempotency_cache_of_the_admin_api_stores_no_generated_password(self) -> None:
         self.call_ok("POST", "/accounts", ANN)
         named = {"Idempotency-Key": "one"}
         path = "/accounts/ann@example.org/credentials"
@@ -200,7 +200,7 @@ class FailingOperationTests(ApiTestCase):
         ]
         self.factory.request_handler = self.make_calls(operations)
 
-    def test_admin_api_answers_503_when_busy_and_hides_details_of_internal_errors(self) -> None:
+    def test_admin_api_hides_the_details_of_internal_errors(self) -> None:
         for method in ("GET", "POST"):
             answer = self.call(method, "/odd?n=1", headers={"Idempotency-Key": "one"})
             self.assertEqual((answer.status, answer.headers["retry-after"]), (503, "5"))
@@ -214,7 +214,7 @@ class FailingOperationTests(ApiTestCase):
         self.clock.advance(OPERATION_TIMEOUT)
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [503])
 
-    def test_admin_api_call_completes_and_frees_its_memory_if_the_client_disconnects(self) -> None:
+    def test_admin_api_finishes_a_call_after_the_client_disconnects(self) -> None:
         protocol, _ = self.connect()
         protocol.dataReceived(self.request("POST", "/api/v1/odd", b"{}"))
         protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]

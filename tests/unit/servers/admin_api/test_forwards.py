@@ -33,7 +33,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.call_ok("GET", f"/accounts/{email}")["status"], status)
         self.assertEqual(self.call_ok("GET", "/forwards")["forwards"], [])
 
-    def test_forwarding_for_a_directory_user_without_an_account_does_not_create_a_mailing_list(self) -> None:
+    def test_forwarding_the_address_of_a_new_ldap_user_creates_no_mailing_list(self) -> None:
         accounts, find_stored = self.store.accounts, self.store.accounts.find_recipients
 
         def provide_account(addresses: list[str]) -> Any:
@@ -73,7 +73,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.put(email, target).status, 200)
         self.assert_refused(b"max_forward_depth", TEAM, names[-1])
 
-    def test_admin_api_shows_an_empty_or_deleted_group_of_a_mailing_list_as_missing(self) -> None:
+    def test_admin_api_reports_an_empty_group_on_a_mailing_list_as_missing(self) -> None:
         group = "$staff@example.org"
         self.call_ok("PUT", f"/groups/{group}")
         self.assertEqual(self.put(INFO, group).json["missing"], [group])
@@ -87,7 +87,7 @@ class ForwardOperationTests(ApiTestCase):
         self.call_ok("DELETE", f"/accounts/{ANN}")
         self.assertEqual(self.put(INFO, ANN, "eve@example.net").json["missing"], [ANN])
 
-    def test_new_account_does_not_inherit_the_list_memberships_of_its_address_from_a_deleted_one(self) -> None:
+    def test_recreated_account_does_not_inherit_mailing_list_memberships(self) -> None:
         self.put(INFO, ANN)
         self.call_ok("DELETE", f"/accounts/{ANN}")
         self.call_ok("POST", "/accounts", {"email": ANN})
@@ -113,7 +113,7 @@ class ForwardOperationTests(ApiTestCase):
         self.put(INFO, TEAM, ANN)
         self.assertEqual(self.list_members(), [member, holder])
 
-    def test_mailing_list_keeps_a_member_who_takes_over_the_address_of_a_deleted_member(self) -> None:
+    def test_list_member_stays_on_the_list_after_taking_a_deleted_members_address(self) -> None:
         self.call_ok("POST", "/accounts", {"email": TEAM})
         self.put(INFO, ANN, TEAM)
         member, _ = self.list_members()

@@ -126,7 +126,7 @@ class UploadsApiTests(MailApiTestCase):
 
 
 class RelayApiTests(MailApiTestCase):
-    def test_admin_api_lists_retries_and_deletes_messages_in_the_relay_queue(self) -> None:
+    def test_admin_api_can_list_retry_and_delete_messages_in_the_relay_queue(self) -> None:
         head = b"Subject: x\r\n\r\nhello\r\n"
         mails = [
             NewOutgoing(
@@ -167,7 +167,7 @@ class DeliveryApiTests(MailApiTestCase):
         self.assertEqual([one["duplicate"] for one in again.json["recipients"]], [True, True])
         self.assertEqual(len(self.stored(BOB)), 1)
 
-    def test_http_delivery_accepts_the_envelope_in_json_in_the_url_in_headers_or_in_a_form(self) -> None:
+    def test_http_delivery_accepts_the_envelope_in_each_supported_format(self) -> None:
         text = "Subject: {}\n\nhello\n"
         form = (
             b'--b\r\nContent-Disposition: form-data; name="recipients"\r\n\r\nbob@example.org\r\n'
@@ -189,7 +189,7 @@ class DeliveryApiTests(MailApiTestCase):
             self.assertTrue(mail.startswith(b"Return-Path: <eve@example.net>\r\n"), mail)
             self.assertTrue(mail.endswith(text.format(number).replace("\n", "\r\n").encode()), mail)
 
-    def test_http_delivery_status_code_tells_temporary_from_permanent_failures(self) -> None:
+    def test_http_delivery_answers_503_for_temporary_and_400_for_permanent_failures(self) -> None:
         outcomes: dict[str, Exception] = {}
 
         async def decide(arrival: ArrivalInfo, examined: DescribedBody) -> FilingDecision:

@@ -126,7 +126,7 @@ class OperatorsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", path)["bodies"][0]["whereabouts"], "damaged")
         self.refused(404, "GET", f"/accounts/{ANN}/bodies/{'0' * 64}")
 
-    def test_admin_api_marks_an_upload_done_if_s3_has_the_object(self) -> None:
+    def test_admin_api_resolves_a_failed_upload_if_the_object_is_already_in_s3(self) -> None:
         self.deliver()
         [ref] = self.successResultOf(self.store.checks.list_bodies(after=BodyId(0), limit=9))
         self.successResultOf(self.store.bodies.record_upload_failure([ref.id], "no answer", 60.0))

@@ -83,7 +83,7 @@ class RunningApiTests(ApiTestCase):
         whom = {"name": "ann@example.org", "network": "192.0.2.0/24"}
         self.assertEqual(self.commands[2:], [("throttle clear", whom)])
 
-    def test_admin_api_sums_the_cache_statistics_of_all_processes_and_purges_caches(self) -> None:
+    def test_admin_api_sums_the_cache_statistics_of_all_processes(self) -> None:
         self.worker_replies["cache stats"] = [CACHE, None, {**CACHE, "process": 8, "hits": 0, "misses": 0}]
         together = {"total_size_bytes": 600, "object_count": 6, "capacity_bytes": 2_000, "hits": 30, "misses": 10}
         self.assertEqual(self.call_ok("GET", "/cache/stats"), together)

@@ -93,7 +93,7 @@ class AutoconfigTests(unittest.SynchronousTestCase):
             b"<LoginName>ann@example.org<", self.outlook("ann@example.org", uri="/Autodiscover/Autodiscover.xml").body
         )
 
-    def test_autoconfig_on_a_shared_port_passes_other_requests_to_the_webmail(self) -> None:
+    def test_autoconfig_and_webmail_can_share_one_port(self) -> None:
         class Webmail:
             body_max = 100_000
 

@@ -13,6 +13,6 @@ class AclIdentifierTests(unittest.SynchronousTestCase):
     def test_acl_commands_refuse_a_deleted_account_of_another_domain(self) -> None:
         self.assertIsNone(normalize_identifier("(deleted-2)ed@example.net", "example.org"))
 
-    def test_acl_identifier_may_have_parentheses_only_for_a_deleted_account(self) -> None:
+    def test_acl_identifier_with_misplaced_parentheses_is_refused(self) -> None:
         for written in ("(shared)@example.org", "(deleted-", "(deleted-2)ed@", "$(deleted-2)ed@example.org"):
             self.assertIsNone(normalize_identifier(written, "example.org"), written)

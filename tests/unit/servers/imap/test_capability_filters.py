@@ -20,7 +20,7 @@ class FilterTests(unittest.SynchronousTestCase):
         self.assertFalse(self.fits(client_name="Outlook", client_version="^15"))
         self.assertFalse(self.fits(client_name="Outlook", ja4_fingerprint="^t12"))
 
-    def test_imap_capability_filter_without_patterns_matches_no_client(self) -> None:
+    def test_empty_imap_capability_filter_applies_to_no_client(self) -> None:
         self.assertFalse(self.fits())
 
     def test_configured_imap_capability_names_are_converted_to_upper_case(self) -> None:

@@ -23,17 +23,17 @@ class RouteTests(SynchronousTestCase):
     def test_fetch_of_the_full_body_reads_the_whole_message(self) -> None:
         self.assert_route(FetchRoute.WHOLE_MESSAGES, "BODY[]", "RFC822", "UID BODY.PEEK[] RFC822.SIZE INTERNALDATE")
 
-    def test_imap_fetch_of_a_part_or_byte_range_uses_the_code_path_for_mime_sections(self) -> None:
+    def test_imap_fetch_of_a_part_or_byte_range_is_handled_as_a_section_fetch(self) -> None:
         self.assert_route(
             FetchRoute.SECTIONS, "BODY[1]", "BODY[1.HEADER]", "BINARY.SIZE[1]", "BODY[]<0.9>", "BODY.PEEK[HEADER]<0.9>"
         )
 
-    def test_imap_fetch_of_the_body_with_envelope_or_header_uses_the_code_path_for_mime_sections(self) -> None:
+    def test_imap_fetch_of_body_plus_envelope_is_handled_as_a_fetch_of_sections(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, "BODY[] ENVELOPE", "BODY[] RFC822", "BODY.PEEK[] BODY.PEEK[HEADER]")
 
-    def test_imap_fetch_of_three_header_items_uses_the_code_path_for_mime_sections(self) -> None:
+    def test_imap_fetch_of_three_header_items_is_handled_as_a_section_fetch(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, f"{TWO_HEADERS} BODY.PEEK[HEADER.FIELDS (Cc)]")
 
-    def test_imap_fetch_of_a_header_reads_only_metadata_unless_it_sets_the_seen_flag(self) -> None:
+    def test_peeking_at_a_header_with_imap_fetch_reads_only_metadata(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, "BODY[HEADER]")
         self.assert_route(FetchRoute.COLUMNS, "BODY[HEADER]", peek=True)

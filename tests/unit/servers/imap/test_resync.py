@@ -37,7 +37,7 @@ class VanishedTests(unittest.SynchronousTestCase):
         self.assertEqual(expanded(told), {uid for uid in asked - set(there) if uid < uid_next})
         self.assertEqual(told, sorted(told))
 
-    def test_qresync_does_not_list_a_new_message_as_vanished_before_it_is_announced(self):
+    def test_qresync_does_not_report_a_newly_arrived_message_as_vanished(self):
         for departed in (None, [2]):
             told = find_vanished(
                 [(1, 9)], uids=array("I", [1, 3]), fresh=array("I", [1, 4]), uid_next=5, departed=departed
@@ -57,7 +57,7 @@ class VanishedTests(unittest.SynchronousTestCase):
 class MatchTests(unittest.SynchronousTestCase):
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, st.lists(st.tuples(st.integers(1, 30), st.integers(1, 40), st.integers(1, 6)), max_size=4))
-    def test_qresync_finds_the_last_uid_whose_sequence_number_the_client_still_has_right(self, uids, pieces):
+    def test_qresync_finds_the_last_matching_pair_of_sequence_number_and_uid(self, uids, pieces):
         uids = array("I", sorted(uids))
         made, number, uid = [], 0, 0
         for number_gap, uid_gap, count in pieces:

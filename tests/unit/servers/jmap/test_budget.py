@@ -62,7 +62,7 @@ class AnswerTests(BudgetTestCase):
         for name, arguments in calls:
             self.assertEqual(self.repeat(4, name, **arguments), ["ok"] * 2 + ["requestTooLarge"] * 2, name)
 
-    def test_jmap_skips_set_calls_once_the_response_is_too_large(self) -> None:
+    def test_jmap_refuses_further_writes_once_the_response_is_too_large(self) -> None:
         self.set_limits(max_size_response=50)
         calls = [["Mailbox/set", {"accountId": self.account_id, "create": {"k": {"name": name}}}, "c"] for name in "AB"]
         first, second = self.post(*calls)["methodResponses"]
@@ -75,7 +75,7 @@ class AnswerTests(BudgetTestCase):
         self.assertTrue(self.post(*calls)["methodResponses"] == calls)
         self.assertEqual(self.services.sending_memory.memory.octets, 0)
 
-    def test_large_jmap_response_is_refused_while_unread_websocket_output_fills_the_memory(self) -> None:
+    def test_large_jmap_response_is_refused_while_the_output_buffers_are_full(self) -> None:
         self.services.sending_memory.octets_max = 3_000_000
         blob = self.upload_blob(b"x" * 60_000)
         client = WebSocketClient(self)
@@ -104,7 +104,7 @@ class SpendingTests(BudgetTestCase):
             self.repeat(3, "Email/get", ids=[id], properties=["textBody"]), ["ok", "ok", "requestTooLarge"]
         )
 
-    def test_jmap_requests_for_large_blobs_stop_counting_as_concurrent_once_they_finish(self) -> None:
+    def test_finished_jmap_request_for_a_large_blob_frees_its_concurrency_slot(self) -> None:
         blob = self.upload_blob(LARGE)
         self.patch(budget, "SMALL_READING_MAX", 1)
         self.addCleanup(WebSocketClient(self).leave)
@@ -186,7 +186,7 @@ class SpendingTests(BudgetTestCase):
 class RetainedSizeTests(BudgetTestCase):
     """Memory and storage that outlive a request."""
 
-    def test_empty_results_and_large_filters_count_towards_the_size_of_the_jmap_query_cache(self) -> None:
+    def test_jmap_query_cache_counts_empty_results_towards_its_size_limit(self) -> None:
         view = self.successResultOf(aio.start(self.jmap.views.read_view(self.ids[ANN])))
         for searches in (range(100), ["x" * 5_000, "y" * 5_000]):
             queries = KeptQueries(100_000)
@@ -234,7 +234,7 @@ class RetainedSizeTests(BudgetTestCase):
 class BatchTests(BudgetTestCase):
     """Queries that work on all messages in batches."""
 
-    def test_email_query_filters_and_collapses_threads_correctly_when_run_in_batches(self) -> None:
+    def test_jmap_query_by_thread_gives_correct_results_when_run_in_batches(self) -> None:
         self.patch(sliced_work, "SLICE_SIZE", 1)
         for header in (b"Message-ID: <a@x>", b"Message-ID: <b@x>", b"Message-ID: <c@x>\r\nReferences: <a@x>"):
             self.upload(header + b"\r\n\r\ntext\r\n")
@@ -249,7 +249,7 @@ class BatchTests(BudgetTestCase):
 class PauseTests(unittest.SynchronousTestCase):
     """Requests that work for long."""
 
-    def test_long_running_jmap_requests_of_one_account_yield_to_the_event_loop_together(self) -> None:
+    def test_jmap_requests_of_one_account_share_one_time_slice(self) -> None:
         clock, turns = Clock(), AccountTurns()
         first, second = (RequestBudget(JmapLimits(), clock, turns, lambda *_: None) for _ in range(2))
         self.successResultOf(aio.start(first.pause()))

@@ -75,7 +75,7 @@ class ChangesTests(JmapTestCase):
         self.assertEqual(self.error("Email/queryChanges", sinceQueryState="")["type"], "cannotCalculateChanges")
         self.assertEqual(self.error("Email/changes", sinceState=self.state(), maxChanges=0)["type"], "invalidArguments")
 
-    def test_jmap_email_set_returns_null_as_oldstate_if_another_client_made_a_change_meanwhile(self) -> None:
+    def test_jmap_email_set_returns_a_null_oldstate_after_a_concurrent_change(self) -> None:
         self.upload(RAW)
         [id] = self.emails()
         appender = self.services.appender

@@ -193,7 +193,7 @@ class FieldFormTests(ChangingTestCase):
         made = self.draft(bodyStructure={"partId": "t", **properties}, bodyValues={"t": {"value": "x"}})
         return self.email(made["id"], "bodyStructure")["bodyStructure"]
 
-    def test_jmap_header_read_as_urls_omits_white_space_and_comments(self) -> None:
+    def test_jmap_strips_white_space_and_comments_from_url_headers(self) -> None:
         for value, urls in (
             (
                 "<https://example.org/a\r\n b>, < mailto:a@example.org >",
@@ -250,7 +250,7 @@ class MailboxSetTests(ChangingTestCase):
         created = self.set("Mailbox", create={"k": {"name": "a", "role": None}})["created"]["k"]
         self.assertEqual((created["parentId"], created.keys() & {"name", "role"}), (None, set()))
 
-    def test_jmap_set_response_names_objects_by_real_id_not_by_creation_id(self) -> None:
+    def test_jmap_set_response_replaces_creation_ids_with_real_ids(self) -> None:
         draft = {"mailboxIds": {self.mailbox("drafts"): True}}
         for type, first, second in (("Mailbox", {"name": "a"}, {"name": "b"}), ("Email", draft, draft)):
             answer = self.set(type, create={"k": first, "l": second}, update={"#k": {}}, destroy=["#l"])

@@ -54,11 +54,11 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.assertEqual(answer["notUpdated"][self.email_id]["type"], "invalidProperties")
         self.assertEqual(self.show(self.email_id)["mailboxIds"], {self.inbox: True})
 
-    def test_jmap_puts_an_email_into_the_requested_mailbox_despite_a_concurrent_removal_from_it(self) -> None:
+    def test_jmap_move_succeeds_despite_a_concurrent_expunge_from_the_target_mailbox(self) -> None:
         self.remove_from_work_during({"mailboxIds": {self.work: True}})
         self.assertEqual(self.show(self.email_id)["mailboxIds"], {self.work: True})
 
-    def test_email_added_to_one_mailbox_by_two_clients_at_once_is_stored_there_once(self) -> None:
+    def test_adding_an_email_to_a_mailbox_concurrently_creates_no_duplicate(self) -> None:
         inbox, work = self.find("INBOX"), self.find("Work")
         self.interfere(self.store, "transact", lambda: self.store.messages.copy(inbox, [1], work))
         answer = self.set(update={self.email_id: {f"mailboxIds/{self.work}": True}})
@@ -80,7 +80,7 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.assertEqual(answer["notDestroyed"][self.work]["type"], "mailboxHasEmail")
         self.assertEqual(self.emails(), [self.email_id])
 
-    def test_jmap_mailbox_destroy_is_not_misled_by_a_concurrent_rename(self) -> None:
+    def test_jmap_destroys_the_right_mailbox_despite_a_concurrent_rename(self) -> None:
         def pass_name_on() -> "Deferred[Any]":
             self.successResultOf(self.rename_work())
             return self.store.mailboxes.rename(self.ids[ANN], "Home", "Work")
@@ -89,17 +89,17 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.set("Mailbox", destroy=[self.work], onDestroyRemoveEmails=True)
         self.assertEqual((self.boxes()["Work"]["id"], "Office" in self.boxes()), (self.home, False))
 
-    def test_jmap_moves_a_mailbox_despite_a_concurrent_parent_rename(self) -> None:
+    def test_jmap_can_move_a_mailbox_while_its_new_parent_is_being_renamed(self) -> None:
         self.interfere(self.store, "transact", self.rename_work)
         self.set("Mailbox", update={self.home: {"parentId": self.work}})
         self.assertEqual((self.boxes()["Home"]["parentId"], "Work" in self.boxes()), (self.work, False))
 
-    def test_destroying_a_jmap_email_also_removes_a_copy_that_another_client_makes_meanwhile(self) -> None:
+    def test_destroying_a_jmap_email_also_removes_a_concurrently_made_copy(self) -> None:
         inbox, work = self.find("INBOX"), self.find("Work")
         self.interfere(self.store.messages, "remove", lambda: self.store.messages.copy(inbox, [1], work))
         self.assertEqual((self.set(destroy=[self.email_id])["destroyed"], self.emails()), ([self.email_id], []))
 
-    def test_jmap_reports_a_new_email_as_created_even_if_another_client_moves_it_at_once(self) -> None:
+    def test_jmap_email_creation_succeeds_if_another_client_moves_the_email_at_once(self) -> None:
         def move_new() -> "Deferred[Any]":
             return self.store.messages.move(self.find("Home"), [1], self.find("Work"), OTHER_CLIENT)
 
@@ -107,7 +107,7 @@ class ConcurrentChangeTests(InterferenceTestCase):
         created = self.set(create={"k": {"mailboxIds": {self.home: True}, "subject": "Hi"}})["created"]["k"]
         self.assertEqual((self.show(created["id"])["mailboxIds"], created["size"] > 0), ({self.work: True}, True))
 
-    def test_jmap_ifinstate_detects_a_change_made_while_the_call_waits_for_its_lock(self) -> None:
+    def test_jmap_ifinstate_detects_a_concurrent_change(self) -> None:
         state = self.method("Email/get", ids=[])["state"]
         self.interfere(self.store.leases, "acquire", self.move_to_work)
         call = {"accountId": self.account_id, "ifInState": state, "destroy": [self.email_id]}
@@ -132,21 +132,21 @@ class ConcurrentSendingTests(InterferenceTestCase, SendingTestCase):
             self.interfere(self.store.submissions, "submit", lambda: succeed(self.send()))
             self.assertEqual((self.send()["notCreated"]["k"]["type"], len(self.queue())), ("alreadyExists", before + 1))
 
-    def test_draft_just_sent_by_another_client_is_not_sent_again(self) -> None:
+    def test_draft_is_sent_only_once_if_two_clients_submit_it_concurrently(self) -> None:
         def send() -> Any:
             return self.submit(self.draft_id, onSuccessDestroyEmail=["#k"])[0]
 
         self.interfere(self.store.submissions, "submit", lambda: succeed(send()))
         self.assertEqual((send()["notCreated"]["k"]["properties"], len(self.queue())), (["emailId"], 1))
 
-    def test_submitted_draft_ends_up_in_the_sent_mailbox_even_if_removed_from_it_meanwhile(self) -> None:
+    def test_submitted_draft_ends_up_in_sent_despite_a_concurrent_removal(self) -> None:
         self.set(update={self.draft_id: {f"mailboxIds/{self.sent}": True}})
         sent = self.find("Sent")
         self.interfere(self.store.submissions, "submit", lambda: self.store.messages.remove(sent, [1], OTHER_CLIENT))
         self.send()
         self.assertEqual((self.show(self.draft_id)["mailboxIds"], len(self.queue())), ({self.sent: True}, 1))
 
-    def test_submitted_email_can_be_sent_again_after_cancelling_or_to_other_recipients(self) -> None:
+    def test_jmap_email_can_be_resubmitted_after_its_submission_is_cancelled(self) -> None:
         self.set("EmailSubmission", update={self.send()["created"]["k"]["id"]: {"undoStatus": "canceled"}})
         self.send()
         self.send(x_envelope={"mailFrom": {"email": ANN}, "rcptTo": [{"email": "other@example.net"}]})

@@ -53,7 +53,7 @@ class JmapContactTests(JmapTestCase):
         answer = self.method("AddressBook/set", destroy=["B0"], onDestroyRemoveContents=True)
         self.assertEqual((answer["notDestroyed"]["B0"]["type"], self.read(id)["id"]), ("forbidden", id))
 
-    def test_address_book_with_cards_is_destroyed_only_on_request(self) -> None:
+    def test_jmap_destroys_a_non_empty_address_book_only_with_ondestroyremovecontents(self) -> None:
         account = {"accountId": self.account_id}
         [[_, books, _], [_, cards, _]] = self.post(
             ["AddressBook/set", {**account, "create": {"b": {"name": "Club"}}, "onSuccessSetIsDefault": "#b"}, "1"],
@@ -69,7 +69,7 @@ class JmapContactTests(JmapTestCase):
         self.method("AddressBook/set", destroy=[book], onDestroyRemoveContents=True)
         self.assertEqual(self.method("ContactCard/changes", sinceState=cards["newState"])["destroyed"], [card])
 
-    def test_changing_the_default_address_book_reports_only_the_old_and_new_default_as_updated(self) -> None:
+    def test_changing_the_default_address_book_updates_isdefault_on_both_books(self) -> None:
         created = self.method("AddressBook/set", create={"a": {"name": "A"}, "b": {"name": "B"}})["created"]
         id = created["a"]["id"]
         updated = self.method("AddressBook/set", onSuccessSetIsDefault=id)["updated"]

@@ -11,7 +11,7 @@ from sora.servers.jmap.email_retries import retry_with_newer_views
 
 
 class EmailRetryTests(SynchronousTestCase):
-    def test_jmap_email_update_fails_with_notfound_if_every_retry_meets_a_concurrent_change(self) -> None:
+    def test_jmap_email_update_gives_up_with_notfound_after_repeated_conflicts(self) -> None:
         attempts = []
 
         async def attempt(ids: Sequence[str]) -> dict[str, RetryReason]:
@@ -22,7 +22,7 @@ class EmailRetryTests(SynchronousTestCase):
         self.assertEqual({id: error.to_json()["type"] for id, error in given_up.items()}, {"busy": "notFound"})
         self.assertEqual(attempts, [["calm", "busy"]] + [["busy"]] * (PLANS_MAX - 1))
 
-    def test_jmap_retries_an_email_update_that_was_rolled_back_because_of_another_email(self) -> None:
+    def test_conflict_on_one_email_does_not_fail_the_jmap_update_of_another(self) -> None:
         attempts = []
 
         async def attempt(ids: Sequence[str]) -> dict[str, RetryReason]:

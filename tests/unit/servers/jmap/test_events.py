@@ -157,7 +157,7 @@ class SharedEventTests(SharedAccountTestCase):
         self.call_ok("POST", "/mailboxes/Plans/messages", raw(10), token=self.bobs_token)
         self.assertEqual(self.read_pushed_types(listener), {})
 
-    def test_jmap_pushes_a_change_of_the_principal_state_when_an_account_is_created(self) -> None:
+    def test_creating_an_account_pushes_a_new_jmap_principal_state(self) -> None:
         self.method("Principal/get", ids=[])
         listener = self.listen()
         self.successResultOf(self.store.accounts.create("carol@example.org", None, []))

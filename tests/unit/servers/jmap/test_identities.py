@@ -87,7 +87,7 @@ class IdentityTests(JmapTestCase):
         for made_up in ("99", "x", "", "9" * 30):
             self.assertEqual(self.error("Identity/changes", sinceState=made_up)["type"], "cannotCalculateChanges")
 
-    def test_adding_an_alias_triggers_a_jmap_push_for_identities_only(self) -> None:
+    def test_adding_an_alias_pushes_a_new_jmap_identity_state(self) -> None:
         listener = Listener(self)
         self.addCleanup(listener.leave)
         self.add_alias()

@@ -22,7 +22,7 @@ class PartialFailureTests(JmapTestCase):
 
         return self.patch(owner, name, call)
 
-    def test_jmap_mailbox_set_reports_a_partial_failure_only_if_it_already_changed_something(self) -> None:
+    def test_jmap_mailbox_set_that_fails_halfway_gets_serverpartialfail(self) -> None:
         self.mailbox("inbox")
         self.fail_after(1, self.store.mailboxes, "create")
         call = ["Mailbox/set", {"accountId": self.account_id, "create": {"a": {"name": "A"}, "b": {"name": "B"}}}, "c"]
@@ -30,13 +30,13 @@ class PartialFailureTests(JmapTestCase):
         types = [found["type"] for _, found, _ in self.post(call, again)["methodResponses"]]
         self.assertEqual(types, ["serverPartialFail", "serverUnavailable"])
 
-    def test_email_set_that_fails_after_one_create_gets_server_partial_fail(self) -> None:
+    def test_jmap_email_set_that_fails_halfway_gets_serverpartialfail(self) -> None:
         draft = {"mailboxIds": {self.mailbox("drafts"): True}, "subject": "one"}
         self.fail_after(1, type(self.services.appender), "append_all")
         self.assertEqual(self.error("Email/set", create={"a": draft, "b": draft})["type"], "serverPartialFail")
         self.assertEqual(self.error("Email/set", create={"b": draft})["type"], "serverUnavailable")
 
-    def test_email_set_that_fails_after_one_update_gets_server_partial_fail(self) -> None:
+    def test_half_completed_jmap_email_set_returns_serverpartialfail(self) -> None:
         for number in range(2):
             self.upload(RAW.replace(b"<1@", b"<%d@" % number))
         first, second = self.emails()

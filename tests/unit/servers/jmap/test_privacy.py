@@ -199,7 +199,7 @@ class EarlierMailTests(SharedAccountTestCase):
     def remove(self, uid: int) -> None:
         self.successResultOf(self.store.messages.remove(self.plans, [uid], Actor(self.ids[BOB], BOB, "imap", "")))
 
-    def test_sharing_a_mailbox_does_not_expose_blobs_of_earlier_deleted_mail(self) -> None:
+    def test_sharing_a_mailbox_does_not_expose_mail_that_was_deleted_before(self) -> None:
         for blob in (self.blob, f"{self.blob}-1"):
             self.assertEqual(self.http("GET", f"/jmap/download/{self.bob}/{blob}/x").status, 404)
             self.assertEqual(self.call_as_sharee("Email/parse", blobIds=[blob])["notFound"], [blob])
@@ -209,7 +209,7 @@ class EarlierMailTests(SharedAccountTestCase):
             self.call("GET", f"/jmap/download/{self.bob}/{self.blob}/x", base="", token=self.bobs_token).status, 200
         )
 
-    def test_forged_jmap_state_does_not_reveal_mail_deleted_before_the_mailbox_was_shared(self) -> None:
+    def test_forged_jmap_state_does_not_reveal_the_history_of_a_shared_mailbox(self) -> None:
         real = self.call_as_sharee("Email/get", ids=[])["state"]
         early = write_email_state([KnownRange(ID_MAX, {self.plans: MailboxPosition(0, 2)})])
         for state in (early, early + real[-24:], "ü" * 30):

@@ -41,7 +41,7 @@ class QuotaTests(JmapTestCase):
         answer = self.post(["Quota/get", {"accountId": self.account_id}, "c"], using=(CORE, QUOTA))
         self.assertEqual(answer["methodResponses"][0][1]["list"], [])
 
-    def test_jmap_quota_changes_reports_new_usage_after_a_delivery(self) -> None:
+    def test_jmap_reports_the_quota_as_changed_after_an_upload(self) -> None:
         state = self.method("Quota/get")["state"]
         self.upload(RAW)
         first = self.method("Quota/changes", sinceState=state, maxChanges=1)
@@ -67,7 +67,7 @@ class QuotaTests(JmapTestCase):
         *_, (_, data) = listener.read()
         self.assertEqual(data["changed"][self.account_id], {"Quota": self.method("Quota/get")["state"]})
 
-    def test_jmap_quota_changes_needs_a_resync_after_a_limit_change(self) -> None:
+    def test_changing_a_quota_limit_forces_jmap_clients_to_resync(self) -> None:
         state = self.method("Quota/get")["state"]
         self.limit(storage=2_000, messages=10)
         for since in (state, "q", "s", ""):

@@ -89,19 +89,19 @@ class SavedDraftTests(RefusalTestCase):
             answer = self.set(create={"k": {"mailboxIds": drafts, **wrong}}, destroy=[old])
             self.assertEqual((answer["notDestroyed"][old]["type"], self.emails()), ("forbidden", [old]))
 
-    def test_jmap_email_set_skips_destroying_only_drafts_if_it_fails_to_create_an_email(self) -> None:
+    def test_jmap_email_set_does_not_destroy_a_draft_if_a_create_fails(self) -> None:
         received, old = self.store_email(), self.draft(subject="old")["id"]
         self.set(update={old: {f"mailboxIds/{self.mailbox('archive')}": True}})
         new = {"mailboxIds": {self.mailbox("drafts"): True}}
         answer = self.set(create={"a": new, "b": new | MISSING_BLOB}, destroy=[old, received])
         self.assertEqual((list(answer["notDestroyed"]), answer["destroyed"]), ([old], [received]))
 
-    def test_email_set_keeps_an_email_in_the_inbox_if_its_replacement_is_refused(self) -> None:
+    def test_jmap_keeps_an_email_in_the_inbox_if_its_replacement_is_refused(self) -> None:
         old = self.store_email()
         self.set(create={"k": {"mailboxIds": {self.mailbox("inbox"): True}, **MISSING_BLOB}}, destroy=[old])
         self.assertEqual(self.emails(), [old])
 
-    def test_jmap_draft_for_two_mailboxes_is_not_created_if_the_quota_allows_only_one_copy(self) -> None:
+    def test_jmap_refuses_a_draft_in_two_mailboxes_if_only_one_copy_fits_the_quota(self) -> None:
         old = self.draft(subject="old")["id"]
         self.limit_messages(2)
         both = {self.mailbox("drafts"): True, self.mailbox("archive"): True}
@@ -118,7 +118,7 @@ class EmailUpdateTests(RefusalTestCase):
         change = FlagChange((row.uid_next - 1,), FlagChangeMode.ADD, flags, keywords)
         self.successResultOf(self.store.messages.store_flags(row.id, [change]))
 
-    def test_email_update_is_rolled_back_if_one_of_its_copies_exceeds_the_quota(self) -> None:
+    def test_jmap_email_update_is_rolled_back_if_it_exceeds_the_quota(self) -> None:
         id = self.store_email(query="?flags=%5CFlagged,work")
         before = self.show(id)
         self.limit_messages(2)
@@ -126,7 +126,7 @@ class EmailUpdateTests(RefusalTestCase):
         answer = self.set(update={id: {"keywords": {"$seen": True, "home": True}, **added}})
         self.assertEqual((answer["notUpdated"][id]["type"], self.show(id)), ("overQuota", before))
 
-    def test_email_update_is_rolled_back_if_its_second_move_fails(self) -> None:
+    def test_jmap_email_update_is_rolled_back_if_one_of_two_moves_fails(self) -> None:
         id, junk = self.store_email(), self.mailbox("junk")
         self.set(update={id: {f"mailboxIds/{self.mailbox('archive')}": True}})
         before, move, calls = self.show(id), self.store.messages.move, list[None]()
@@ -235,7 +235,7 @@ class SharedRefusalTests(SharedAccountTestCase):
         names = [row.name for row in self.successResultOf(self.store.mailboxes.read_listing(self.ids[BOB])).mailboxes]
         self.assertNotIn("Plans/Old", names)
 
-    def test_jmap_email_copy_to_two_mailboxes_copies_nothing_if_the_quota_allows_only_one(self) -> None:
+    def test_jmap_email_copy_creates_nothing_if_only_some_copies_fit_the_quota(self) -> None:
         self.successResultOf(self.store.quotas.set_limits(self.ids[ANN], QuotaLimits(messages=1)))
         both = {self.mailbox("inbox"): True, self.mailbox("archive"): True}
         create = {"k": {"id": self.call_as_sharee("Email/query")["ids"][0], "mailboxIds": both}}
@@ -286,7 +286,7 @@ class WholeCallTests(RefusalTestCase):
         failed = self.error("Mailbox/set", update={archive: {"name": "Attic", "role": None}})
         self.assertEqual((failed["type"], (self.boxes(), self.subscriptions())), ("serverUnavailable", before))
 
-    def test_jmap_mailbox_sort_order_is_stored_reported_as_a_change_and_used_by_queries(self) -> None:
+    def test_jmap_can_set_and_query_the_sort_order_of_mailboxes(self) -> None:
         first, last = self.create_box("Zoo", sortOrder=21), self.create_box("Allotment")
         state = self.method("Mailbox/get")["state"]
         self.assertEqual(self.set("Mailbox", update={last: {"sortOrder": 34}})["updated"], {last: None})

@@ -48,7 +48,7 @@ class DownloadTests(JmapTestCase):
         blob = self.http("POST", f"/jmap/upload/{self.account_id}", b"0123456789").json["blobId"]
         return self.http("GET", f"/jmap/download/{self.account_id}/{blob}/a{query}", headers=headers)
 
-    def test_jmap_download_answers_206_for_one_byte_range_and_200_for_several(self) -> None:
+    def test_jmap_download_honours_only_a_single_byte_range(self) -> None:
         for asked, status, body, shown in (
             ("2-4", 206, b"234", "bytes 2-4/10"),
             ("8-", 206, b"89", "bytes 8-9/10"),
@@ -97,7 +97,7 @@ class CollationTests(JmapTestCase):
             found = [subjects[id] for id in self.emails(sort=[{"property": property}])]
             self.assertEqual([name for name in found if name in names], names, property)
 
-    def test_repeated_jmap_sort_by_subject_does_not_reread_all_envelopes_after_new_mail(self) -> None:
+    def test_jmap_sort_by_subject_reuses_its_sort_keys_after_new_mail_arrives(self) -> None:
         self.patch(email_query, "_BLOCK", 4)
         read: list[Any] = []
         make_keys = email_query._make_sort_keys
@@ -189,7 +189,7 @@ class EmailArgumentTests(JmapTestCase):
         ):
             self.assertEqual(self.emails(filter=filter), expected, filter)
 
-    def test_jmap_email_get_applies_its_size_limit_only_if_several_emails_are_requested(self) -> None:
+    def test_jmap_email_get_exempts_a_single_email_from_its_size_limit(self) -> None:
         arguments = {"properties": ["textBody"], "ids": self.ids_by_age}
         self.assertEqual(len(self.method("Email/get", **arguments)["list"]), 3)
         self.patch(emails, "BODIES_SIZE_MAX", 10)

@@ -294,7 +294,7 @@ class DelayedSendTests(SendingTestCase):
         envelope = {"mailFrom": {"email": ANN, "parameters": {"HOLDFOR": "99999999"}}, "rcptTo": [{"email": TO}]}
         self.assertEqual(self.refused(x_envelope=envelope)["properties"], ["envelope"])
 
-    def test_jmap_submissions_can_be_queried_tracked_for_changes_and_destroyed(self) -> None:
+    def test_jmap_submissions_can_be_queried_and_destroyed(self) -> None:
         first, second = self.hold(HOLDFOR="60"), self.hold(HOLDFOR="30")
         query = {"filter": {"undoStatus": "pending"}, "sort": [{"property": "sentAt"}]}
         found = self.method("EmailSubmission/query", **query)

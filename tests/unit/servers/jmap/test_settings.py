@@ -62,7 +62,7 @@ class VacationResponseTests(JmapTestCase):
         self.assertEqual(told["notDestroyed"]["singleton"]["type"], "singleton")
         self.assertIsNone(self.successResultOf(self.store.vacations.find(self.ids[ANN])))
 
-    def test_html_vacation_text_set_over_jmap_is_loaded_at_delivery(self) -> None:
+    def test_recipient_lookup_returns_the_html_vacation_text_that_was_set_over_jmap(self) -> None:
         self.update(isEnabled=True, htmlBody="<p>x")
         found = self.successResultOf(self.store.accounts.find_recipients([ANN]))[ANN].vacation
         self.assertEqual(found, VacationRow(html="<p>x"))

@@ -71,7 +71,7 @@ class SharedReadingTests(SharedAccountTestCase):
         self.assertNotEqual(after["state"], before)
         self.assertEqual(self.post()["sessionState"], after["state"])
 
-    def test_jmap_shows_only_the_shared_mailboxes_and_emails_of_another_account(self) -> None:
+    def test_jmap_shows_another_user_only_the_mail_in_shared_mailboxes(self) -> None:
         [mailbox] = self.call_as_sharee("Mailbox/get")["list"]
         self.assertEqual((mailbox["name"], mailbox["totalEmails"], mailbox["parentId"]), ("Plans", 2, None))
         self.assertEqual(
@@ -88,7 +88,7 @@ class SharedReadingTests(SharedAccountTestCase):
         self.assertEqual(self.http("GET", f"/jmap/download/{self.bob}/{email['blobId']}/x").status, 200)
         self.assertEqual(self.http("GET", f"/jmap/download/{self.account_id}/{email['blobId']}/x").status, 404)
 
-    def test_acl_lookup_right_alone_reveals_no_messages_or_counts_over_jmap(self) -> None:
+    def test_jmap_reveals_no_messages_to_a_user_with_only_the_lookup_right(self) -> None:
         self.share("l")
         before = self.call_as_sharee("Mailbox/get")
         self.assertEqual((before["list"][0]["totalEmails"], before["list"][0]["unreadThreads"]), (0, 0))
@@ -96,7 +96,7 @@ class SharedReadingTests(SharedAccountTestCase):
         self.call_ok("POST", "/mailboxes/Plans/messages", raw(4), token=self.bobs_token)
         self.assertEqual(self.call_as_sharee("Mailbox/get"), before)
 
-    def test_email_changes_in_a_shared_account_covers_only_readable_mailboxes(self) -> None:
+    def test_jmap_lists_changed_emails_of_a_shared_account_only_for_readable_mailboxes(self) -> None:
         state = self.call_as_sharee("Email/get", ids=[])["state"]
         self.call_ok("POST", "/mailboxes/INBOX/messages", raw(4), token=self.bobs_token)
         self.assertEqual(self.call_as_sharee("Email/changes", sinceState=state)["newState"], state)
@@ -205,7 +205,7 @@ class SharedChangingTests(SharedAccountTestCase):
         self.assertEqual(self.refusal("Mailbox/set", update={made: {"role": "archive"}}), "forbidden")
         self.assertEqual(self.call_as_sharee("Mailbox/set", destroy=[made])["destroyed"], [made])
 
-    def test_jmap_can_delete_the_last_shared_mailbox_of_another_account(self) -> None:
+    def test_jmap_user_can_delete_the_only_mailbox_that_another_account_shares(self) -> None:
         self.share("lrx")
         answer = self.call_as_sharee("Mailbox/set", destroy=[self.plans], onDestroyRemoveEmails=True)
         self.assertEqual(answer["destroyed"], [self.plans])
@@ -310,7 +310,7 @@ class DomainAccountTests(JmapTestCase):
 class HiddenMailboxTests(JmapTestCase):
     """A mailbox whose name collides with a shared namespace does not break the account."""
 
-    def test_jmap_hides_a_personal_mailbox_whose_name_starts_with_the_shared_namespace_prefix(self) -> None:
+    def test_jmap_hides_a_personal_mailbox_whose_name_collides_with_the_shared_namespace(self) -> None:
         self.successResultOf(self.store.mailboxes.create(self.ids[ANN], NewMailbox("Shared/old")))
         names = [one["name"] for one in self.method("Mailbox/get")["list"]]
         self.assertNotIn("old", names)
@@ -388,7 +388,7 @@ class ShareWithTests(SharedAccountTestCase):
         [bob] = self.method("Principal/get", ids=[self.him])["list"]
         self.assertEqual(list(bob["accounts"]), [self.bob])
 
-    def test_jmap_principal_changes_reports_new_and_deleted_accounts(self) -> None:
+    def test_jmap_reports_new_and_deleted_accounts_as_changed_principals(self) -> None:
         state = self.method("Principal/get", ids=[])["state"]
         carol = self.successResultOf(self.store.accounts.create("carol@example.org", None, []))
         changes = self.method("Principal/changes", sinceState=state)
@@ -412,7 +412,7 @@ class ShareWithTests(SharedAccountTestCase):
         self.share_archive({"shareWith": None})
         self.assertEqual((self.entries(), self.shared_with()), ([], None))
 
-    def test_jmap_sharewith_shows_and_preserves_acl_rights_that_were_set_over_imap(self) -> None:
+    def test_jmap_sharewith_preserves_acl_rights_that_were_set_over_imap(self) -> None:
         row = self.successResultOf(self.store.mailboxes.find(self.ids[ANN], "Archive"))
         grants = self.store.grants
         for rights, negative in (("lrswt", False), ("w", True)):
@@ -440,7 +440,7 @@ class ShareWithTests(SharedAccountTestCase):
         refused = self.method("Mailbox/set", accountId=self.bob, update=patch)["notUpdated"]
         self.assertEqual(refused[plans["id"]]["type"], "forbidden")
 
-    def test_jmap_mailbox_get_omits_sharewith_unless_the_request_uses_the_sharing_capability(self) -> None:
+    def test_jmap_omits_sharewith_from_mailboxes_without_the_sharing_capability(self) -> None:
         call = ["Mailbox/get", {"accountId": self.account_id, "ids": [self.archive]}, "c"]
         [[_, answer, _]] = self.post(call, using=(CORE, MAIL))["methodResponses"]
         [found] = answer["list"]

@@ -44,7 +44,7 @@ class EndedSignInTests(JmapTestCase):
         self.clock.advance(3_595)
         return WebSocketClient(self, authorization=f"Bearer {token}")
 
-    def test_websocket_runs_no_request_after_a_password_change_even_if_its_output_is_paused(self) -> None:
+    def test_paused_websocket_runs_no_request_after_a_password_change(self) -> None:
         client = WebSocketClient(self)
         client.transport.producer.pauseProducing()
         client.send_json("Request", using=[CORE], methodCalls=[["Core/echo", {}, "c"]])
@@ -68,14 +68,14 @@ class EndedSignInTests(JmapTestCase):
         self.method("Mailbox/set", create={"k": {"name": "New"}})
         self.assertEqual([type(event) for event in client.events()], [CloseConnection])
 
-    def test_websocket_closes_on_token_expiry_even_if_the_client_sends_only_garbage(self) -> None:
+    def test_sending_garbage_does_not_keep_a_websocket_open_after_its_token_expires(self) -> None:
         client = self.open_with_expiring_token()
         for _ in range(2):
             self.clock.advance(SIGN_IN_CHECK_INTERVAL - 1)
             client.send(TextMessage("x"))
         self.assertIsInstance(client.events()[-1], CloseConnection)
 
-    def test_password_change_ends_a_jmap_event_source_that_is_still_being_set_up(self) -> None:
+    def test_changing_the_password_aborts_a_jmap_event_source_during_its_setup(self) -> None:
         waiting: Deferred[dict[str, int]] = Deferred()
         self.patch(self.store.object_changes, "read_states", lambda _: waiting)
         listener = Listener(self, last="old")
@@ -84,7 +84,7 @@ class EndedSignInTests(JmapTestCase):
         waiting.callback({})
         self.assertEqual((listener.read(), self.services.event_listeners), ([], set()))
 
-    def test_password_change_ends_a_user_api_event_stream_that_is_still_being_set_up(self) -> None:
+    def test_password_change_ends_an_event_stream_that_is_still_opening(self) -> None:
         self.upload(RAW)
         mailboxes: Any = self.services.mailboxes
         list_mailboxes = mailboxes.list_mailboxes
@@ -96,7 +96,7 @@ class EndedSignInTests(JmapTestCase):
         self.patch(mailboxes, "list_mailboxes", list_after_change)
         self.assertEqual([event[0] for event in EventStreamClient(self).read_events()], ["end"])
 
-    def test_jmap_refuses_the_rest_of_a_request_after_a_password_change(self) -> None:
+    def test_changing_the_password_fails_the_later_calls_of_the_same_jmap_request(self) -> None:
         change = {"accountId": self.account_id, "currentPassword": PASSWORD, "newPassword": "a new secret"}
         first, second = self.post(["Password/change", change, "a"], self.make_call())["methodResponses"]
         self.assertEqual((first[0], second[1]["type"]), ("Password/change", "forbidden"))

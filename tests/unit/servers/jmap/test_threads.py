@@ -37,14 +37,14 @@ class ThreadTests(JmapTestCase):
         self.assertEqual(followed, self.method("Email/query", collapseThreads=True)["ids"])
         self.assertEqual(len(followed), 1)
 
-    def test_restored_email_joins_the_thread_that_its_old_thread_was_merged_into(self) -> None:
+    def test_restored_email_rejoins_its_thread_after_a_thread_merge(self) -> None:
         first, third = self.receive(1), self.receive(3, 2)
         self.method("Email/set", destroy=[third])
         self.receive(2, 1)
         self.method("DeletedEmail/restore", ids=self.method("DeletedEmail/query")["ids"])
         self.assertEqual(self.find_thread(third), self.find_thread(first))
 
-    def test_emails_of_a_restored_mailbox_join_threads_that_were_merged_while_it_was_deleted(self) -> None:
+    def test_restoring_a_mailbox_puts_its_emails_into_their_merged_threads(self) -> None:
         box = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
         first, third = self.receive(1), self.receive(3, 2, "Work")
         self.method("Mailbox/set", destroy=[box], onDestroyRemoveEmails=True)

@@ -152,7 +152,7 @@ class WebSocketTests(JmapTestCase):
         [missed] = back.read()
         self.assertEqual(list(missed["changed"][self.account_id]), ["Mailbox"])
 
-    def test_websocket_server_answers_pings_and_closes_if_its_own_ping_gets_no_pong(self) -> None:
+    def test_websocket_server_disconnects_a_client_that_does_not_answer_pings(self) -> None:
         client = WebSocketClient(self)
         client.send(Ping(b"are you there"))
         self.assertEqual(client.events(), [Pong(b"are you there")])

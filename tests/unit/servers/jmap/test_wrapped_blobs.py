@@ -20,20 +20,20 @@ class WrappedBlobTests(JmapTestCase):
         contents = [self.http("GET", f"/jmap/download/{self.account_id}/{file['blobId']}/x").body for file in files]
         self.assertEqual(contents, [b"%PDF-1", b"900"])
 
-    def test_jmap_email_parse_extracts_the_text_of_smime_signed_data_unless_it_is_damaged(self) -> None:
+    def test_jmap_email_parse_extracts_the_text_of_an_intact_smime_signed_message(self) -> None:
         signed, *damaged = map(self.upload_blob, (write_signed(ENTITY), WINMAIL[:-18], write_signed(b"\0\1")))
         answer = self.method("Email/parse", blobIds=[signed, *damaged])
         self.assertEqual((answer["parsed"][signed]["preview"], answer["notParsable"]), ("The signed words.", damaged))
         self.assertEqual(self.http("GET", f"/jmap/download/{self.account_id}/{damaged[0]}-2/x").status, 404)
 
-    def test_jmap_email_parse_refuses_smime_data_in_more_chunks_than_the_upload_limit_allows(self) -> None:
+    def test_jmap_email_parse_refuses_smime_data_with_too_many_chunks(self) -> None:
         id = self.upload_blob(write_signed(ENTITY, is_streamed=True).replace(b"\x24\x80", b"\x24\x80" + b"\4\0" * 30))
         self.assertIn(id, self.method("Email/parse", blobIds=[id])["parsed"])
         self.jmap = attrs.evolve(self.jmap, limits=JmapLimits(max_size_upload=5_000))
         self.make_responder()
         self.assertEqual(self.method("Email/parse", blobIds=[id])["notParsable"], [id])
 
-    def test_attached_message_counts_towards_the_jmap_read_limit_in_addition_to_its_blob(self) -> None:
+    def test_jmap_counts_both_an_attached_message_and_its_parent_towards_the_read_limit(self) -> None:
         message = b"Subject: a\r\n\r\n" + b"x" * 1_000
         id = self.upload_blob(b"Content-Type: message/rfc822\r\n\r\n" + message)
         self.jmap = attrs.evolve(self.jmap, limits=JmapLimits(max_size_read=1_500))
@@ -43,7 +43,7 @@ class WrappedBlobTests(JmapTestCase):
             "max_size_read", self.error("Email/parse", blobIds=[parsed["textBody"][0]["blobId"]])["description"]
         )
 
-    def test_jmap_download_is_served_inline_only_for_a_pdf_and_only_on_request(self) -> None:
+    def test_jmap_serves_only_pdf_downloads_inline(self) -> None:
         path = f"/jmap/download/{self.account_id}/{self.upload_blob(b'%PDF-1')}/x"
         for query, is_inline in (
             ("type=application/pdf&inline=true", True),

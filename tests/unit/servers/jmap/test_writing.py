@@ -34,7 +34,7 @@ class WritingTestCase(ChangingTestCase):
 class HeaderWritingTests(WritingTestCase):
     """Header fields."""
 
-    def test_malformed_recipient_in_a_jmap_draft_does_not_corrupt_the_next_recipient(self) -> None:
+    def test_jmap_draft_keeps_a_valid_recipient_that_follows_a_malformed_one(self) -> None:
         for text in (
             "Bob Smith",
             'bob"@example.net',
@@ -146,7 +146,7 @@ class PartWritingTests(WritingTestCase):
             [file] = self.parsed(attachments=[{"blobId": self.blob(data), "type": "message/rfc822"}]).iter_attachments()
             self.assertEqual((file.get_content_type(), file.get_content()), ("application/octet-stream", data))
 
-    def test_repeated_parts_of_a_jmap_draft_each_count_towards_the_size_limit(self) -> None:
+    def test_size_limit_of_a_jmap_draft_counts_every_repetition_of_a_part(self) -> None:
         self.assertEqual(self.refusal(attachments=[{"blobId": self.blob(bytes(10_000))}] * 101), "tooLarge")
         values = {"t": {"value": "x" * 10_000}}
         self.assertEqual(self.refusal(attachments=[{"partId": "t"}] * 101, bodyValues=values), "tooLarge")

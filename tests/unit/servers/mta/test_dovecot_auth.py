@@ -191,7 +191,7 @@ class DovecotAuthTests(MtaServerCase):
         self.assertEqual((transport.value(), transport.disconnecting), (b"", True))
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_dovecot_auth_limits_open_exchanges_and_drops_cancelled_ones(self) -> None:
+    def test_dovecot_auth_drops_the_oldest_exchange_when_too_many_are_open(self) -> None:
         protocol, transport = self.connect()
         most = limits.MTA_QUESTIONS_AT_ONCE
         for id in range(most + 1):

@@ -92,7 +92,7 @@ class MilterTests(MtaServerCase):
         ):
             self.assertEqual(self.answers(make_packets(f"From: {author}", sender=sender)), signed_for(domain))
 
-    def test_milter_normalizes_from_and_resent_from_before_dkim_signing(self) -> None:
+    def test_milter_normalizes_sender_headers_before_dkim_signing(self) -> None:
         fields = (f"From: {ANN} (Cron Daemon)", f"Resent-From: {ANN}", f'Resent-From: "a\n <b@c>" <{ANN}>')
         changes = [f"m\0\0\0\1From\0Cron Daemon <{ANN}>\0", f'm\0\0\0\2Resent-From\0"a (b at c)" <{ANN}>\0']
         self.assertEqual(self.answers(make_packets(*fields)), [*map(str.encode, changes), *signed_for("example.org")])
@@ -113,13 +113,13 @@ class MilterTests(MtaServerCase):
         change = self.answers(make_packets(f"From: {ANN}", "Subject: a" + "€" * 700))[0]
         self.assertEqual(change[5:].decode().replace("\n ", ""), "Subject\0a" + "€" * 700 + "\0")
 
-    def test_milter_folds_header_lines_only_if_they_are_too_long_and_the_mail_is_outgoing(self) -> None:
+    def test_milter_folds_only_the_overlong_header_lines_of_outgoing_mail(self) -> None:
         own, fitting = f"From: {ANN}", "Subject: ".ljust(998, "a")
         self.assertEqual(self.answers(make_packets(own, fitting)), signed_for("example.org"))
         self.assertEqual(self.answers(make_packets(own, fitting + "a"))[0][:1], b"m")
         self.assertEqual(self.answers(make_packets(own, fitting + "a", login="")), PASSED)
 
-    def test_milter_refuses_a_spoofed_sender_without_counting_it_towards_the_rate_limit(self) -> None:
+    def test_milter_refuses_a_spoofed_sender_with_550(self) -> None:
         own = f"From: {ANN}"
         for message in (
             make_packets("From: boss@example.org", sender=""),
@@ -134,7 +134,7 @@ class MilterTests(MtaServerCase):
             self.assertEqual(self.refusal(message), "550 5.7.1", message)
         self.assertEqual(self.answers(make_packets(own)), signed_for("example.org"))
 
-    def test_milter_refuses_mail_of_a_suspended_account_despite_its_smtp_login(self) -> None:
+    def test_milter_refuses_authenticated_mail_from_a_suspended_account(self) -> None:
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
         self.assertEqual(self.refusal(make_packets(f"From: {ANN}")), "550 5.7.1")
 
@@ -175,7 +175,7 @@ class MilterTests(MtaServerCase):
             self.assertEqual(self.refusal(make_packets(f"From: {ANN}", *fields)), "550 5.7.1")
         self.assertEqual(self.answers(make_packets(f"From: {ANN}", "Subject: a\r\n b")), signed_for("example.org"))
 
-    def test_incoming_mail_cannot_get_a_dkim_signature_by_hiding_a_header_behind_a_bare_cr(self) -> None:
+    def test_milter_refuses_a_dkim_signing_header_that_is_hidden_behind_a_bare_cr(self) -> None:
         own, hidden = f"From: {ANN}", "Subject: a\rFrom: boss@example.org"
         self.assertEqual(
             self.refusal(make_packets(own, f"Subject: a\r{FIELD.upper()}: example.org", login="")), "550 5.6.0"

@@ -74,7 +74,7 @@ class PolicyTests(MtaServerCase):
     def limit(self, **limits: int) -> None:
         self.successResultOf(self.store.quotas.set_limits(self.account, QuotaLimits(**limits)))
 
-    def test_policy_server_answers_dunno_for_recipients_within_quota_and_other_domains(self) -> None:
+    def test_policy_server_answers_dunno_for_recipients_that_are_not_over_quota(self) -> None:
         self.limit(messages=1, storage=1_000)
         for recipient in (ANN, "Ann+x@Example.org", "anybody@example.com", "you@elsewhere.example", "", "postmaster"):
             self.assertEqual(self.exchange(rcpt(recipient)), DUNNO, recipient)
@@ -85,7 +85,7 @@ class PolicyTests(MtaServerCase):
             self.exchange(rcpt("bob@example.org"), rcpt(ANN), rcpt("bob@example.net")), refused + DUNNO + refused
         )
 
-    def test_policy_server_answers_dunno_for_an_unknown_user_if_refusing_is_disabled(self) -> None:
+    def test_policy_server_can_be_configured_to_answer_dunno_for_unknown_users(self) -> None:
         self.serve(refuse_unknown=False)
         self.limit(storage=0)
         self.assertEqual(self.exchange(rcpt("bob@example.org"), rcpt(ANN)), DUNNO + FULL)
@@ -100,7 +100,7 @@ class PolicyTests(MtaServerCase):
         self.serve(refuses_for_good=True)
         self.assertEqual(self.exchange(rcpt(ANN)), FULL.replace(b"452 4", b"552 5"))
 
-    def test_policy_server_answers_dunno_for_an_account_over_quota_that_has_a_sieve_script(self) -> None:
+    def test_policy_server_skips_the_quota_check_if_the_account_has_a_sieve_script(self) -> None:
         self.limit(storage=0)
         self.successResultOf(
             self.store.scripts.store_script(self.account, "on", b'redirect "a@example.net";', count_max=5)
@@ -108,7 +108,7 @@ class PolicyTests(MtaServerCase):
         self.successResultOf(self.store.scripts.activate(self.account, "on"))
         self.assertEqual(self.exchange(rcpt(ANN)), DUNNO)
 
-    def test_policy_server_defers_or_answers_dunno_in_a_database_outage_as_configured(self) -> None:
+    def test_policy_server_gives_the_configured_answer_during_a_database_outage(self) -> None:
         def away(_: object) -> "Deferred[Any]":
             return fail(DatabaseUnavailable("no connection"))
 

@@ -122,7 +122,7 @@ class SocketmapTests(MtaServerCase):
         self.assertEqual(transport.value() + transport_of_other.value(), b"")
         self.assertTrue(protocol.closing)
 
-    def test_socketmap_answers_temp_to_a_disallowed_client_or_too_many_connections(self) -> None:
+    def test_socketmap_server_answers_temp_when_it_refuses_a_connection(self) -> None:
         peers = (IPv4Address("TCP", "192.0.2.1", 1), LOCAL, IPv4Address("TCP", "127.0.0.1", 1), LOCAL)
         transports = [self.connect(peer)[1] for peer in peers]
         told = [netstring("TEMP you may not connect from here"), b"", b"", netstring("TEMP too many connections")]

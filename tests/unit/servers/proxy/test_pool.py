@@ -111,7 +111,7 @@ class PoolTests(SynchronousTestCase):
         pool = self.pool(backends("a", "b", "c"), in_turn=True)
         self.assertEqual([pool.order_backends("anna@example.org")[0].host for _ in range(6)], ["a", "b", "c"] * 2)
 
-    def test_draining_backend_gets_no_users_even_if_the_others_are_down(self) -> None:
+    def test_proxy_never_falls_back_to_a_backend_that_is_being_drained(self) -> None:
         pool = self.pool(backends("a", "b"))
         pool.backends[0].is_draining = True
         pool.record_failure(pool.backends[1], BackendUnavailable("it does not answer", proven=True))

@@ -69,7 +69,7 @@ class SparesTests(unittest.SynchronousTestCase):
         self.assertIsNone(self.take())
         self.assertEqual(self.backend.connections, 0)
 
-    def test_proxy_limits_its_spare_backend_connections_and_uses_none_after_shutdown(self) -> None:
+    def test_proxy_opens_a_limited_number_of_spare_backend_connections(self) -> None:
         self.answer = Deferred()
         for _ in range(50):
             self.take()

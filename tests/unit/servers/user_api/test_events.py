@@ -170,7 +170,7 @@ class EventTests(ListeningTestCase):
             self.assertTrue(stream.transport.value().endswith(b"event: end\ndata: {}\n\n\r\n0\r\n\r\n"))
             self.assertEqual(self.services.gate.connections_by_account, {})
 
-    def test_event_stream_still_ends_on_logout_after_a_configuration_reload(self) -> None:
+    def test_logout_ends_an_event_stream_that_predates_a_config_reload(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         before = self.services
@@ -219,7 +219,7 @@ class CursorTests(UserApiTestCase):
         for text in ("", "x", "!!!!", "gA", "AQ", "_" * 40, "A" * (CURSOR_MAX + 1)):
             self.assertIsNone(decode_cursor(text), text)
 
-    def test_event_id_is_empty_for_an_account_with_too_many_mailboxes(self) -> None:
+    def test_event_stream_sends_an_empty_id_if_the_account_has_too_many_mailboxes(self) -> None:
         known = {MailboxId(3 * id): _KnownMailbox("a", 2**30, 2**20) for id in range(1, 2_000)}
         self.assertEqual(encode_cursor(known), "")
         few = dict(list(known.items())[:100])

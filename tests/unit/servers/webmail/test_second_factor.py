@@ -79,7 +79,7 @@ class SecondFactorTests(SignInTestCase):
         self.clock.advance(20)
         return bool(self.successResultOf(result.addErrback(lambda failure: not failure.trap(AuthenticationFailed))))
 
-    def test_adding_a_second_factor_stops_logins_with_only_the_main_password_even_if_cached(self) -> None:
+    def test_adding_a_second_factor_makes_mail_clients_need_an_app_password(self) -> None:
         self.add_app_password()
         protocols = ("imap", "pop3", "managesieve", "smtp", "http")
         self.assertTrue(all(self.opens(protocol, PASSWORD) for protocol in protocols))
@@ -114,7 +114,7 @@ class SecondFactorTests(SignInTestCase):
         for action in ("offer-factor", "add-factor", "list-factors", "remove-factor", "renew-codes"):
             self.assertEqual(self.send_step(action, token=token, id="totp").status, 401)
 
-    def test_login_waiting_for_its_second_factor_ends_on_timeout_password_change_or_suspension(self) -> None:
+    def test_unfinished_two_factor_login_ends_on_timeout_or_account_change(self) -> None:
         codes, accounts, account = self.enrol(), self.store.accounts, self.ids[ANN]
         for end in (
             lambda: self.clock.advance(601),
@@ -132,7 +132,7 @@ class SecondFactorTests(SignInTestCase):
         self.assertEqual(self.prove(self.make_code()), 403)
         self.assertFalse(self.can_read_mail())
 
-    def test_recovery_code_works_once_and_expires_when_replaced(self) -> None:
+    def test_recovery_code_works_only_once(self) -> None:
         codes = self.enrol()
         self.assertEqual(
             [self.prove(code) for code in (codes[0].upper(), codes[0], "totp", codes[1])], [200, 403, 403, 200]
@@ -188,7 +188,7 @@ class SecondFactorTests(SignInTestCase):
         self.send_password()
         self.assertEqual(self.send_step("add-factor", offer=offer["offer"], code=self.make_code()).status, 401)
 
-    def test_totp_secret_is_stored_encrypted_and_is_reencrypted_when_a_new_key_is_configured(self) -> None:
+    def test_totp_secret_is_reencrypted_when_a_new_key_is_configured(self) -> None:
         self.enrol()
         self.assertNotIn(
             self.secret.encode().hex(), self.store.state.accounts[self.ids[ANN]].second_factors["totp"].data

@@ -55,7 +55,7 @@ class SingleSignOnTests(SignInTestCase):
         self.issuer.request = dict(parse_qsl(urlsplit(self.send_step("begin-provider").json["url"]).query))
         return self.send_step("redeem-code", **{"code": "c", "state": self.issuer.request["state"], **changes})
 
-    def test_single_sign_on_user_can_create_app_passwords_but_cannot_change_second_factors(self) -> None:
+    def test_single_sign_on_session_cannot_add_a_second_factor(self) -> None:
         self.successResultOf(self.store.accounts.set_password(self.ids[ANN], None))
         self.assertEqual(self.send_step("finish-provider", **self.redeem().json).json, {"address": ANN})
         self.assertTrue(self.can_read_mail())
@@ -87,7 +87,7 @@ class SingleSignOnTests(SignInTestCase):
         self.issuer.changes = {"aud": [AUDIENCE, "other"], "azp": AUDIENCE}
         self.assertEqual((self.redeem().status, self.redeem(iss=ISSUER).status), (401, 200))
 
-    def test_oauth_client_secret_is_sent_by_http_basic_unless_the_provider_requires_a_form_field(self) -> None:
+    def test_oauth_client_prefers_http_basic_for_sending_its_secret(self) -> None:
         section = SingleSignOnSection(issuer=ISSUER, client_id=AUDIENCE, client_secret=Secret("a+b"))
         for methods, expected in (
             (None, (None, (AUDIENCE, "a+b"))),
@@ -108,7 +108,7 @@ class SingleSignOnTests(SignInTestCase):
         ]
         self.assertEqual(["too many" in detail for detail in details], [False, False, False, True])
 
-    def test_single_sign_on_token_works_only_in_the_same_browser_and_for_the_same_account(self) -> None:
+    def test_single_sign_on_token_is_bound_to_one_browser_and_account(self) -> None:
         first = self.redeem().json
         self.assertEqual(self.send_step("finish-provider", address=BOB, token=first["token"]).status, 401)
         self.redeem()
@@ -122,7 +122,7 @@ class SingleSignOnTests(SignInTestCase):
         self.issuer.details["sub"] = "1"
         self.assertEqual(self.redeem().json["address"], BOB)
 
-    def test_single_sign_on_refuses_an_unverified_address_even_if_userinfo_has_a_null_claim(self) -> None:
+    def test_single_sign_on_refuses_an_address_that_the_id_token_marks_as_unverified(self) -> None:
         for name, value in (("email_verified", False), ("xms_edov", False)):
             self.issuer.changes = {"email": None, name: value}
             self.issuer.details = {"sub": "1", "email": BOB, name: None}
@@ -132,7 +132,7 @@ class SingleSignOnTests(SignInTestCase):
         self.successResultOf(self.store.accounts.set_status(self.ids[ANN], AccountStatus.SUSPENDED))
         self.assertEqual(self.send_step("finish-provider", **self.redeem().json).status, 401)
 
-    def test_single_sign_on_never_redirects_to_a_javascript_url_or_returns_to_another_site(self) -> None:
+    def test_single_sign_on_refuses_unsafe_redirect_urls(self) -> None:
         self.assertEqual(self.send_step("begin-provider", page="https://other.example.org/").status, 400)
         self.issuer.described["authorization_endpoint"] = "javascript:alert(1)"
         self.assertEqual(self.send_step("begin-provider").status, 503)

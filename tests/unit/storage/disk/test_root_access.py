@@ -87,7 +87,7 @@ class RootAccessTests(unittest.TestCase):
         startup.clear_sockets(home, self.closed, 1)
         self.assertEqual(set(os.listdir(self.closed)), {"PG_VERSION", ".s.PGSQL.1", "data.ready", "secret"})
 
-    def test_symlinks_in_the_state_directory_cannot_make_root_switch_to_another_user(self) -> None:
+    def test_planted_symlink_cannot_make_root_switch_to_a_third_user(self) -> None:
         third = self.top / "third"
         (third / "data").mkdir(parents=True)
         for path in (third, third / "data"):
@@ -108,14 +108,14 @@ class RootAccessTests(unittest.TestCase):
             with self.assertRaisesRegex(client.ServerNotRunning, "nothing listens"):
                 client.exchange_lines(self.theirs, {}, timeout=1)
 
-    def test_leaving_a_nested_privilege_drop_does_not_restore_root_privileges(self) -> None:
+    def test_root_privileges_stay_dropped_until_the_outermost_block_ends(self) -> None:
         with act_in(self.theirs):
             with act_in(self.theirs):
                 self.assertRaises(PermissionError, self.secret.read_text)
             self.assertRaises(PermissionError, self.secret.read_text)
         self.assert_untouched()
 
-    async def test_disk_store_run_by_root_acts_as_the_owner_of_its_directory(self) -> None:
+    async def test_root_accesses_the_disk_store_as_the_owner_of_its_directory(self) -> None:
         self.assertEqual(find_directory_owner(self.make_link("place", self.closed)), OTHER)
         store = DirectoryObjectStore(self.theirs, reactor=reactor, owner=find_directory_owner(self.theirs))
         self.addCleanup(store.close)
@@ -144,10 +144,10 @@ class RootAccessTests(unittest.TestCase):
             host.give_backups_to_server(path)
         self.assertEqual((self.closed.stat().st_uid, (self.top / "new").stat().st_uid), (0, OTHER.uid))
 
-    def test_root_reads_a_backup_directory_that_its_owner_cannot_reach(self) -> None:
+    def test_root_keeps_its_privileges_for_a_directory_that_the_owner_cannot_reach(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))
 
-    def test_disk_store_in_a_directory_owned_by_root_acts_as_the_owner_of_its_subfolders(self) -> None:
+    def test_disk_store_under_a_root_owned_directory_takes_its_owner_from_the_subfolders(self) -> None:
         self.assertIsNone(find_store_owner(self.top))
         for name in ("objects", "arriving"):
             self.theirs = self.theirs.rename(self.top / name)

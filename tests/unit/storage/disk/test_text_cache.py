@@ -44,7 +44,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(list(self.directory.iterdir()), [letter])
 
-    def test_search_text_cache_does_not_write_through_a_link(self) -> None:
+    def test_search_text_cache_does_not_overwrite_the_target_of_a_planted_link(self) -> None:
         self.directory.mkdir()
         letter = self.directory / "letter.txt"
         letter.write_bytes(b"letter")

@@ -119,7 +119,7 @@ class ClientTests(unittest.SynchronousTestCase):
         self.request(f"http://[::1]:9000{target}")
         self.assertTrue(self.connections[0].transport.value().startswith(f"GET {target} HTTP/1.1\r\n".encode()))
 
-    def test_s3_client_returns_a_redirect_instead_of_following_it(self) -> None:
+    def test_s3_http_client_does_not_follow_a_redirect(self) -> None:
         waiting = self.request()
         self.answer(b"HTTP/1.1 307 Moved\r\nLocation: http://other.example/\r\nContent-Length: 0\r\n\r\n")
         self.assertEqual(self.successResultOf(waiting).get_header("location"), "http://other.example/")
@@ -162,7 +162,7 @@ class ClientTests(unittest.SynchronousTestCase):
         self.hang_up()
         self.failureResultOf(waiting, NoAnswer)
 
-    def test_s3_client_accepts_a_response_without_a_length_only_if_it_is_an_error(self) -> None:
+    def test_s3_client_refuses_a_success_response_of_unknown_length(self) -> None:
         error = self.request()
         self.answer(b"HTTP/1.1 500 Broken\r\n\r\ntext")
         self.hang_up()

@@ -34,7 +34,7 @@ class SlotsTests(unittest.SynchronousTestCase):
         self.slots.leave(reads=True)
         self.assertEqual(self.let_in[4:], ["r4"])
 
-    def test_s3_connections_are_handed_out_in_waiting_order(self) -> None:
+    def test_waiting_s3_requests_get_connections_in_order_of_arrival(self) -> None:
         for number in range(4):
             self.enter(f"r{number}", reads=True)
         for name in ("w0", "r4", "w1", "w2", "w3", "r5"):

@@ -41,7 +41,7 @@ class XmlTests(unittest.SynchronousTestCase):
         page = xml.parse_listing(LISTING.replace(b">true<", b">false<"))
         self.assertEqual((page.has_more, page.next_token), (False, ""))
 
-    def test_s3_listing_parser_chooses_the_url_decoding_that_makes_keys_match_the_prefix(self) -> None:
+    def test_keys_in_an_s3_listing_are_decoded_however_the_server_encodes_them(self) -> None:
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         for given, prefix in (
             (LISTING.replace(b"a%2Bb+c", b"a+b%20c"), "a+b c/"),
@@ -52,7 +52,7 @@ class XmlTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(xml.parse_listing(given, prefix).objects[0][0], "a+b c/ü", given)
 
-    def test_s3_key_outside_the_requested_prefix_is_url_decoded_only_if_the_listing_says_so(self) -> None:
+    def test_s3_listing_with_unexpected_keys_is_decoded_by_its_encodingtype(self) -> None:
         self.assertEqual(xml.parse_listing(LISTING, "other/").objects[0][0], "a+b c/ü")
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         self.assertEqual(xml.parse_listing(plain, "other/").objects[0][0], "a%2Bb+c/%C3%BC")

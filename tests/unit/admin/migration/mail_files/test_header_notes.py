@@ -67,7 +67,7 @@ class NoteTests(SynchronousTestCase):
         self.assertEqual((found.raw, found.flags), (b"A: b\n\n", SEEN | ANSWERED | FLAGGED))
         self.assertTrue(read(b"X-Evolution: 0000002a-0012\nA: b\n\n").is_deleted)
 
-    def test_import_removes_mbox_from_lines_but_keeps_the_from_header(self) -> None:
+    def test_import_strips_the_mbox_separator_line_but_keeps_the_from_header(self) -> None:
         for line in (
             b">From - Sat Apr 12 2025 15:59:28\n",
             b"From a@b.example Sat Apr 12 15:59:28 2025\n",

@@ -120,7 +120,7 @@ class DovecotTests(DoveadmCase):
         with self.assertRaisesRegex(PathUnreadable, "Maildir is a link"):
             self.home("ann@example.org")
 
-    def test_migration_copies_mdbox_or_scattered_maildir_mail_to_a_temporary_maildir_first(self) -> None:
+    def test_migration_first_converts_mdbox_mail_to_a_temporary_maildir(self) -> None:
         for user in ("bob@example.org", "eve@example.org"):
             self.assertEqual(self.home(user, copies=False).maildir, f"{self.staging}/{user}")
         self.assertNotIn("backup", (self.folder / "asked").read_text())
@@ -139,7 +139,7 @@ class DovecotTests(DoveadmCase):
             (self.folder / "asked").read_text(),
         )
 
-    def test_mail_moved_back_to_dovecot_is_encrypted_again(self) -> None:
+    def test_migration_back_to_dovecot_disables_hard_links_if_mail_crypt_is_enabled(self) -> None:
         self.install(DOVEADM.replace(" in\n", ' in\n*"config -h mail_plugins") echo "mail_crypt" ;;\n', 1))
         Dovecot("x").restore_copy("ann@example.org", "/copy")
         expected = "-c x -o maildir_copy_with_hardlinks=no backup -R -u ann@example.org maildir:/copy\n"

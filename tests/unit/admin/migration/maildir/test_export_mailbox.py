@@ -30,20 +30,20 @@ class LateMailTests(AccountCase):
         files = [file for name in ("cur", "new") for file in Path(self.made.path, folder, name).iterdir()]
         return sorted(file.read_text().partition("Subject: ")[2].partition("\n")[0] for file in files)
 
-    def test_export_after_moving_back_to_dovecot_writes_only_new_mail(self) -> None:
+    def test_follow_up_maildir_export_writes_only_new_mail(self) -> None:
         self.deliver_messages("INBOX", "Late")
         report = self.export_maildir(is_after_move=True)
         self.assertEqual((report.messages, report.problems), (1, []))
         self.assertEqual(self.subjects(), ["From before", "Late", "Written with the others"])
         self.assertEqual(self.export_maildir(is_after_move=True).messages, 0)
 
-    def test_export_after_moving_back_to_dovecot_creates_new_mailboxes(self) -> None:
+    def test_export_of_late_mail_to_dovecot_creates_missing_mailboxes(self) -> None:
         self.get_result(self.store.mailboxes.create(self.account.id, NewMailbox("Work/2026")))
         self.deliver_messages("Work/2026", "Filed late")
         self.assertEqual(self.export_maildir(is_after_move=True).messages, 1)
         self.assertEqual(self.subjects(".Work.2026"), ["Filed late"])
 
-    def test_export_after_moving_back_to_dovecot_ignores_flag_changes_and_deletions(self) -> None:
+    def test_final_export_to_dovecot_leaves_already_exported_messages_unchanged(self) -> None:
         before = contents(self.made.path)[INBOX]
         inbox = self.row()
         self.get_result(self.store.messages.store_flags(inbox.id, [FlagChange((1,), FlagChangeMode.REMOVE, SEEN, ())]))

@@ -13,7 +13,7 @@ class RecentTests(AccountCase):
         self.import_maildir(preserve_uids=True)
         self.assertEqual((self.row().messages, self.row().recent), (4, 2))
 
-    def test_recent_messages_stay_recent_after_a_second_import(self) -> None:
+    def test_second_maildir_import_keeps_the_recent_flag(self) -> None:
         self.made.add("", mail("New"), 1, None)
         self.import_maildir(preserve_uids=True)
         self.made.add("", mail("Seen there"), 2, "S")

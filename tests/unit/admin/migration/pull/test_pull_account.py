@@ -104,7 +104,7 @@ class FailedMessageTests(PullCase):
         self.assertEqual(self.pull(remote_server).problems, [])
         self.assertEqual(len(self.uids()), 4)
 
-    def test_repeated_imap_pulls_reach_the_messages_that_follow_many_unreadable_ones(self) -> None:
+    def test_repeated_imap_imports_get_past_a_long_run_of_unreadable_messages(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 11))
         remote_server.bad, remote_server.patience = set(range(1, 7)), 3
         report = self.pull(remote_server)
@@ -112,7 +112,7 @@ class FailedMessageTests(PullCase):
         self.assertEqual(self.pull(remote_server).problems[-1], f"INBOX, UIDs 7:10,1:3: {NOT_ASKED_TEXT}")
         self.assertEqual(self.pull(remote_server).messages, 4)
 
-    def test_imap_import_gives_a_higher_uid_to_a_message_that_failed_in_its_first_run(self) -> None:
+    def test_imap_import_gives_a_retried_message_a_new_higher_uid(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 4))
         remote_server.bad = {2}
         self.pull(remote_server, preserve_uids=True)

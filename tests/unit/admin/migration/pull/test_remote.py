@@ -204,7 +204,7 @@ class AnswerTests(SynchronousTestCase):
                 self.assertEqual(list(self.remote.fetch_messages(self.work, [5]).errors), [5])
             self.assertEqual(self.remote.fetch_messages(self.work, [9]).bodies, {9: b"a"})
 
-    def test_imap_pull_skips_a_message_whose_size_cannot_be_fetched_but_not_the_others(self) -> None:
+    def test_imap_import_skips_only_the_message_whose_size_cannot_be_fetched(self) -> None:
         refused = ("NO", [b"cannot be read"])
         uids = [b"1 (UID 5 FLAGS ())", b"2 (UID 6 FLAGS ())"]
         sizes = [b"2 (UID 6 FLAGS () RFC822.SIZE 30)"]

@@ -24,7 +24,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.addCleanup(os.close, descriptor)
         self.one, self.other = ChangePage(descriptor), ChangePage(descriptor)
 
-    def test_change_recorded_in_shared_memory_invalidates_caches_of_only_that_mailbox_or_account(self) -> None:
+    def test_invalidation_through_shared_memory_does_not_affect_other_mailboxes(self) -> None:
         before, beside = self.other.read_mark((7, -3)), self.other.read_mark((8,))
         self.assertEqual(self.other.read_mark((7, -3)), before)
         self.one.write_change((-3,))
@@ -40,7 +40,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.one.write_modseq(same_cell, 9)
         self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_cell)), (0, 9))
 
-    def test_modseq_cache_is_trusted_only_while_database_notifications_are_up_to_date(self) -> None:
+    def test_modseq_cache_is_ignored_while_database_notifications_lag(self) -> None:
         is_feed_current = True
         pool: Any = None
         database = DatabaseClient(pool, self.other, is_feed_current=lambda: is_feed_current)
@@ -49,7 +49,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         is_feed_current = False
         self.assertFalse(database.is_modseq_outdated(7, 4))
 
-    def test_cache_invalidation_marker_in_shared_memory_never_repeats_a_value(self) -> None:
+    def test_each_change_writes_a_unique_cache_version_to_shared_memory(self) -> None:
         seen = {self.one.read_mark((7,))}
         for _ in range(100):
             for board in (self.one, self.other):
@@ -57,7 +57,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
                 self.assertNotIn(board.read_mark((7,)), seen)
                 seen.add(board.read_mark((7,)))
 
-    def test_notification_of_an_already_known_modseq_does_not_invalidate_caches(self) -> None:
+    def test_cached_result_stays_valid_if_it_already_has_the_announced_modseq(self) -> None:
         mark = self.other.read_mark((7, 8))
         self.one.write_modseq(7, 5)
         # Until a mailbox is named its cell has another number.
@@ -113,7 +113,7 @@ class AnswerCacheTests(unittest.SynchronousTestCase):
         self.assertIsNone(self.known.get("a"))
         self.assertEqual(self.known.get("a", first=1), "of a")
 
-    def test_cached_query_result_stays_valid_until_a_newer_modseq_is_announced(self) -> None:
+    def test_newer_modseq_invalidates_a_cached_query_result(self) -> None:
         self.board.write_modseq(1, 4)
         self.store_answer("a", 1)
         self.board.write_modseq(1, 5)
@@ -187,7 +187,7 @@ class HeartbeatTests(unittest.SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.feed.start()))
         self.addCleanup(lambda: self.successResultOf(Deferred.fromCoroutine(self.feed.stop())))
 
-    def test_database_notifications_count_as_current_only_after_a_recent_heartbeat(self) -> None:
+    def test_database_notifications_are_trusted_only_after_a_recent_heartbeat(self) -> None:
         self.assertFalse(self.feed.is_current)
         self.clock.advance(1)
         self.connection.answer((False,))
@@ -195,7 +195,7 @@ class HeartbeatTests(unittest.SynchronousTestCase):
         self.clock.pump([0.5] * int(2 * (CURRENT_TIME - 1)))
         self.assertFalse(self.feed.is_current)
 
-    def test_notifications_from_a_postgres_standby_never_count_as_up_to_date(self) -> None:
+    def test_listen_connection_to_a_postgres_standby_is_not_trusted(self) -> None:
         self.connection.answer((True,))
         self.assertFalse(self.feed.is_current)
 

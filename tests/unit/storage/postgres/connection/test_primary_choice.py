@@ -27,12 +27,12 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual(self.choose_host(make_standby("a"), make_status("b")), "b")
         self.assertIsNone(self.choose_host(make_standby("a")))
 
-    def test_postgres_primary_with_the_later_timeline_is_chosen_in_any_host_order(self) -> None:
+    def test_database_client_chooses_the_primary_with_the_later_timeline(self) -> None:
         old, new = make_status("a"), make_status("b", timeline=2)
         self.assertEqual([self.choose_host(old, new), self.choose_host(new, old)], ["b", "b"])
         self.assertIn("it is on timeline 1, but b is on timeline 2", self.reasons["a"])
 
-    def test_postgres_primary_with_a_later_timeline_is_preferred_even_if_read_only(self) -> None:
+    def test_postgres_primary_with_the_latest_timeline_is_chosen(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", timeline=2, is_writable=False)), "b")
 
     def test_postgres_primary_is_refused_if_a_standby_is_on_a_later_timeline(self) -> None:
@@ -60,7 +60,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual(self.choose_host(stranger, make_status("a"), used={"7": 1}), "a")
         self.assertIsNone(self.choose_host(stranger, make_standby("a"), used={"7": 1}))
 
-    def test_new_postgres_system_identifier_is_accepted_after_an_upgrade_or_logical_copy(self) -> None:
+    def test_database_client_accepts_a_primary_with_a_new_postgres_system_identifier(self) -> None:
         upgraded = make_status("b", system="8")
         self.assertEqual(self.choose_host(upgraded, used={"7": 5}), "b")
         self.assertEqual(self.choose_host(make_status("a", is_writable=False), upgraded, used={"7": 1}), "b")

@@ -32,14 +32,14 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
         requirement.record_state(is_required=False)
         self.assertFalse(requirement.needs_checks)
 
-    def test_slow_commit_that_the_standby_confirmed_is_acknowledged(self) -> None:
+    def test_slow_commit_succeeds_if_the_standby_confirmed_it(self) -> None:
         self.assertIsNone(self.successResultOf(self.confirm(seconds=30)))
 
-    def test_outcome_of_a_commit_is_reported_as_unknown_if_the_standby_is_removed_while_it_waits(self) -> None:
+    def test_commit_outcome_is_unknown_if_the_standby_is_removed_during_the_wait(self) -> None:
         self.answer = False
         self.failureResultOf(self.confirm(seconds=3), CommitUnknown)
 
-    def test_commit_is_acknowledged_only_after_a_delay_if_the_standby_was_just_removed(self) -> None:
+    def test_commit_acknowledgement_is_delayed_right_after_the_standby_is_removed(self) -> None:
         self.answer = False
         confirming = self.confirm(seconds=0.01)
         self.clock.advance(4.9)
@@ -49,7 +49,7 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
         self.successResultOf(self.confirm(seconds=3))
         self.assertFalse(self.requirement.needs_checks)
 
-    def test_commit_outcome_is_unknown_if_the_primary_fails_just_after_the_standby_is_removed(self) -> None:
+    def test_commit_outcome_is_unknown_if_the_primary_fails_after_losing_its_standby(self) -> None:
         self.answer = False
         confirming = self.confirm(seconds=0.01)
         self.answer = CommitUnknown("the primary is gone")

@@ -56,7 +56,7 @@ class TrustTests(unittest.SynchronousTestCase):
         self.assertIn("no certificates to trust", str(trust.find_trust_complaint("verify-full", HOSTS)))
         self.assertIsNone(trust.find_trust_complaint("require", HOSTS))
 
-    def test_database_tls_skips_default_client_certificates_if_home_is_unreadable(self) -> None:
+    def test_database_client_skips_default_certificates_if_the_home_directory_is_unreadable(self) -> None:
         self.assertNotIn("sslcertmode", make_connection_parameters(DatabaseSettings()))
 
         def refuse(path: str) -> None:

@@ -35,7 +35,7 @@ class StatementTests(unittest.SynchronousTestCase):
     def statement(self, *steps: keys.Step) -> str:
         return search.compose_search(keys.SearchCriteria(steps), recent_from=1, uid_max=100)[0]
 
-    def test_imap_search_by_uid_limits_the_uid_range_of_the_sql_query(self) -> None:
+    def test_uid_search_key_becomes_a_uid_range_in_the_sql_query(self) -> None:
         two = keys.AndOperator(2)
         for steps, bounds in (
             ((uids(5, 9),), "BETWEEN 5 AND 9"),
