@@ -172,7 +172,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await self.cells.keep_lost_accounts(), {ADDRESS: "one"})
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_restore_refuses_the_backup_of_a_different_database_shard(self) -> None:
+    async def test_restore_refuses_the_backup_of_a_different_database_cell(self) -> None:
         place = str(self.home / "backups")
         await self.run_command("backup", "--cell", "one", "--to", place)
         await self.cells.close()

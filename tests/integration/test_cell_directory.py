@@ -46,7 +46,7 @@ class CellRegistrationTests(DirectoryTests):
     adds_cells = False
 
     @returns_deferred
-    async def test_additional_database_must_be_empty_to_join_the_cluster(self) -> None:
+    async def test_additional_database_must_be_empty_to_become_a_cell(self) -> None:
         for cell, address in (("one", "ann@a.example"), ("two", "ben@b.example")):
             self.sql(cell, f"INSERT INTO accounts DEFAULT VALUES; INSERT INTO addresses VALUES ('{address}', 1, true)")
         with self.assertRaisesRegex(DatabaseUnavailable, "cells init"):
@@ -58,7 +58,7 @@ class CellRegistrationTests(DirectoryTests):
         self.assertEqual(self.sql("two", "SELECT * FROM own_cell"), [])
 
     @returns_deferred
-    async def test_database_with_another_schema_version_cannot_join_the_cluster(self) -> None:
+    async def test_database_with_another_schema_version_cannot_become_a_cell(self) -> None:
         await self.cells.create_directory("one")
         self.sql("two", "INSERT INTO schema_version VALUES (9999, 14)")
         try:
@@ -102,7 +102,7 @@ class CellCommandTests(DirectoryTests):
 
 class CellPlacementTests(DirectoryTests):
     @returns_deferred
-    async def test_database_shards_use_separate_id_ranges_but_the_same_secret_keys(self) -> None:
+    async def test_database_cells_use_separate_id_ranges_but_the_same_secret_keys(self) -> None:
         self.assertEqual(await self.create("one", "ann@a.example"), 1)
         self.assertEqual(await self.create("two", "ben@b.example"), 2**40 + 1)
         low = f"SELECT sequencename FROM pg_sequences WHERE coalesce(last_value, 0) < {2**40} AND max_value > {2**48}"
@@ -111,7 +111,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(self.sql("one", keys), self.sql("two", keys))
 
     @returns_deferred
-    async def test_two_database_shards_cannot_use_the_same_address(self) -> None:
+    async def test_two_database_cells_cannot_use_the_same_address(self) -> None:
         ann = await self.create("one", "ann@a.example", "sales@a.example")
         ben = await self.create("two", "ben@b.example")
         one, two = [(await self.cells.open_cell(name)).store.accounts for name in ("one", "two")]
@@ -179,7 +179,7 @@ class CellPlacementTests(DirectoryTests):
             await router.find_serving_cell("x@d0.example")
 
     @returns_deferred
-    async def test_lost_shard_directory_is_rebuilt_from_the_database_shards(self) -> None:
+    async def test_lost_cell_directory_is_rebuilt_from_the_database_cells(self) -> None:
         await self.create("one", "ann@a.example")
         await self.create("two", "ben@b.example", "ben@a.example")
         await self.cells.directory.place("two", domains=["gone.example"])
@@ -204,7 +204,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(listed, ["ann@a.example", "new@a.example"])
 
     @returns_deferred
-    async def test_quota_usage_of_a_domain_is_summed_over_all_database_shards(self) -> None:
+    async def test_quota_usage_of_a_domain_is_summed_over_all_database_cells(self) -> None:
         await self.create("one", "ann@a.example")
         await self.cells.directory.place("two", domains=["a.example"])
         await self.create("two", "ben@a.example")

@@ -101,7 +101,7 @@ class CellRoutingTests(CellTests):
         return exchange(self.ports["socketmap"], data, b",").partition(":")[2].removesuffix(",").strip()
 
     @returns_deferred
-    async def test_proxy_routes_every_protocol_to_the_cluster_that_holds_the_account(self) -> None:
+    async def test_proxy_routes_every_protocol_to_the_cell_that_holds_the_account(self) -> None:
         for cell in CELL_HOSTS:
             self.assertEqual(self.sql(cell, "SELECT objects FROM own_cell"), [(f"the directory {self.home / cell}",)])
         await in_thread(self.use_mail_protocols)
@@ -163,7 +163,7 @@ class CellRoutingTests(CellTests):
             self.assertEqual((await in_thread(request, client, "GET", "/.well-known/jmap", None, headers))[0], 200)
 
     @returns_deferred
-    async def test_one_node_serves_postfix_and_admin_requests_for_all_database_shards(self) -> None:
+    async def test_one_node_serves_postfix_and_admin_requests_for_all_database_cells(self) -> None:
         await in_thread(self.ask_as_postfix)
         await in_thread(self.ask_as_administrator)
 
@@ -186,7 +186,7 @@ class CellRoutingTests(CellTests):
         self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/{BEN}")[0], 409)
 
     @returns_deferred
-    async def test_database_outage_in_a_sharded_cluster_defers_only_the_affected_recipients(self) -> None:
+    async def test_outage_of_one_database_cell_defers_only_its_own_recipients(self) -> None:
         self.assertEqual(await in_thread(self.deliver, ANN, BEN), [250, 250])
         self.assertEqual(await in_thread(self.look_up, f"recipients {BEN}"), f"OK {BEN}")
         self.sql("directory", "UPDATE directory_state SET is_ready = false")
