@@ -144,14 +144,14 @@ class CallTests(unittest.SynchronousTestCase):
         """Compare a count with its budget in `CALLS`."""
         self.assertLess(calls, CALLS[name] * TOLERANCE + SLACK, f"{name}: counted {calls:.1f}")
 
-    def test_pipelined_imap_noop_stays_below_a_limit_of_function_calls(self) -> None:
+    def test_pipelined_imap_noop_makes_a_limited_number_of_python_function_calls(self) -> None:
         client = self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide")
         self.assert_within_budget(
             "a pipelined NOOP", self.count_calls_per_item(lambda n: self.wait(client.send(b"n NOOP\r\n" * n)), 10, 50)
         )
         self.assertTrue(client.rest().endswith(b"n OK completed\r\n"))
 
-    def test_simple_imap_commands_make_a_limited_number_of_function_calls(self) -> None:
+    def test_simple_imap_commands_stay_within_their_budgets_of_python_calls(self) -> None:
         # The first LOGOUT pays for objects that a process creates only once.
         self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide", b"b LOGOUT")
         client = self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide", b"b CREATE Sent")
@@ -166,7 +166,7 @@ class CallTests(unittest.SynchronousTestCase):
             self.assertRegex(client.rest(), rb"c OK [^\r]*\r\n\Z")
             self.assertLess(calls, budget * TOLERANCE, f"{command!r}: counted {calls}")
 
-    def test_imap_reconnect_with_qresync_makes_few_function_calls(self) -> None:
+    def test_imap_reconnect_with_qresync_stays_within_its_budget_of_python_calls(self) -> None:
         # An empty mailbox: the memory store counts its messages one by one.
         factory = self.world.imap()
         select = b"c SELECT INBOX (QRESYNC (1 1 1:1000))"
@@ -184,7 +184,7 @@ class CallTests(unittest.SynchronousTestCase):
         self.world.clock.advance(BATCH_DELAY)
         self.assert_within_budget("a phone's return", self.count_calls_per_item(connect, 2, 6))
 
-    def test_imap_login_and_logout_stay_below_a_limit_of_function_calls(self) -> None:
+    def test_imap_login_and_logout_stay_within_their_budget_of_python_calls(self) -> None:
         known = LoginAccountCache(
             self.world.store.accounts, clock=self.world.clock.seconds, is_feed_current=lambda: True
         )
@@ -216,15 +216,15 @@ class CallTests(unittest.SynchronousTestCase):
         self.assertTrue(lines[-1].startswith(b"c OK"), lines[-1])
         self.assertRegex(lines[-2], answer)
 
-    def test_imap_fetch_of_flags_makes_no_function_calls_per_message(self) -> None:
+    def test_imap_fetch_of_flags_does_not_call_a_python_function_for_each_message(self) -> None:
         self.check_calls_per_message("a row of UID and FLAGS", b"FETCH 1:$n (UID FLAGS)", rb"FETCH \(UID 1000 FLAGS")
 
-    def test_imap_fetch_of_modseqs_makes_no_function_calls_per_message(self) -> None:
+    def test_imap_fetch_of_modseqs_does_not_call_a_python_function_for_each_message(self) -> None:
         self.check_calls_per_message(
             "a row of UID, FLAGS and MODSEQ", b"FETCH 1:$n (UID FLAGS MODSEQ)", rb"FETCH \(UID 1000 .*MODSEQ"
         )
 
-    def test_imap_fetch_of_envelopes_makes_almost_no_function_calls_per_message(self) -> None:
+    def test_imap_fetch_of_envelopes_calls_almost_no_python_functions_for_each_message(self) -> None:
         self.check_calls_per_message(
             "a row of a listing with ENVELOPE",
             b"FETCH 1:$n (UID FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODYSTRUCTURE)",
@@ -255,17 +255,17 @@ class CallTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(client.rest().count(b") BODY[] {"), 2 * sum(counts))
 
-    def test_imap_search_by_flags_makes_no_function_calls_per_message(self) -> None:
+    def test_imap_search_by_flags_does_not_call_a_python_function_for_each_message(self) -> None:
         self.check_calls_per_message(
             "a message found by its flags", b"UID SEARCH 1:$n UNSEEN", rb"SEARCH 1 2 3 .* 1000"
         )
 
-    def test_imap_store_makes_few_function_calls_per_message(self) -> None:
+    def test_imap_store_command_stays_within_its_budget_of_python_calls_per_message(self) -> None:
         self.check_calls_per_message(
             "a message whose flags are changed", b"STORE 1:$n FLAGS (\\Flagged)", rb"1000 FETCH \(FLAGS"
         )
 
-    def test_inserting_a_message_into_postgresql_stays_below_a_limit_of_function_calls(self) -> None:
+    def test_inserting_a_message_makes_a_limited_number_of_python_function_calls(self) -> None:
         answer = [('[[1, "inserted", 7, 1, 2, 1, null, null, null, 7]]', None, "")]
         pool: Any = SimpleNamespace(reactor=self.world.clock, query=lambda statement, params: succeed(answer))
         pool.primary_watch = PrimaryWatch(DatabaseSettings(), self.world.clock)
@@ -280,7 +280,7 @@ class CallTests(unittest.SynchronousTestCase):
             "a message for PostgreSQL", count_calls(lambda: self.successResultOf(arrivals.insert([message])))
         )
 
-    def test_lmtp_delivery_stays_below_a_limit_of_function_calls(self) -> None:
+    def test_lmtp_delivery_makes_a_limited_number_of_python_function_calls(self) -> None:
         client = self.connect_client(self.world.lmtp(), b"LHLO client.example.com")
         numbers = iter(range(10_000))
 

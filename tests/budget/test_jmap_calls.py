@@ -158,7 +158,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
         # States, identities and the header are read before it; the changes and the moved message after it.
         self.assertEqual((len(changes), cost), (1, 7))
 
-    async def test_auxiliary_jmap_methods_take_few_database_queries(self) -> None:
+    async def test_jmap_methods_for_blobs_vacation_sieve_and_quota_need_few_database_queries(self) -> None:
         for _ in range(2):
             _, [query] = await self.call(("Email/query", {"limit": 20}))
         upload = {"create": {"k": {"data": [{"data:asText": "keep;"}]}}}
@@ -196,7 +196,7 @@ class SharedJmapBudgetTests(JmapBudgetTestCase):
         cost, _ = await self.call(("Mailbox/get", there), ("Email/query", there), ("Mailbox/get", {}))
         self.assertEqual(cost, 0)
 
-    async def test_jmap_email_set_over_quota_changes_neither_keywords_nor_mailboxes(self) -> None:
+    async def test_jmap_update_that_exceeds_the_quota_changes_neither_keywords_nor_mailboxes(self) -> None:
         owner = await self.store.accounts.create("bert@example.org", None, [NewMailbox("INBOX"), NewMailbox("Work")])
         work = await self.store.mailboxes.find(owner, "Work")
         await self.store.grants.change_rights(work.id, USER, RightsEdit.REPLACE, ALL_RIGHTS, negative=False)

@@ -125,7 +125,7 @@ class IdleTests(unittest.SynchronousTestCase):
 
 
 class TransportTests(unittest.SynchronousTestCase):
-    def test_custom_tcp_transport_uses_little_memory_per_connection(self) -> None:
+    def test_lean_transport_uses_little_memory_per_connection(self) -> None:
         pairs = [socket.socketpair() for _ in range(SESSIONS)]
         for pair in pairs:
             for end in pair:

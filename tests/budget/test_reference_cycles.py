@@ -100,7 +100,7 @@ class ReferenceCycleTests(unittest.SynchronousTestCase):
             _, left = self.run_session(factory, last)
             self.assert_freed(left, last)
 
-    def test_closed_lmtp_connection_is_freed_without_garbage_collection(self) -> None:
+    def test_closed_lmtp_connection_leaves_no_reference_cycles(self) -> None:
         envelope = (b"LHLO x", b"MAIL FROM:<>", b"RCPT TO:<%b>" % OTHER.encode(), b"DATA")
         for last in ((b"x", b"."), (b"x",), (b"x", b".", b"QUIT")):
             heard, left = self.run_session(self.servers.lmtp(), *envelope, *last)

@@ -84,7 +84,7 @@ class SelectedTests(BudgetTests):
         await self.fill([1], claim=False)
         await self.assert_round_trips(client, [(1, "SELECT INBOX"), (1, "SELECT INBOX")])
 
-    async def test_imap_noop_and_select_need_no_query_after_a_change_by_the_same_session(self) -> None:
+    async def test_imap_noop_and_select_need_no_database_query_after_the_client_itself_made_a_change(self) -> None:
         client = await self.signed_in("SELECT INBOX", "NOOP", "NOOP", 'LIST "" "*"', 'LIST "" "*"')
         await self.assert_round_trips(
             client,

@@ -83,13 +83,13 @@ class RowsReadTests(DatabaseTests):
         await self.add_flag(uids)
         await self.assert_cheap_refresh(self.start, uids)
 
-    async def test_flag_change_log_merges_very_many_uid_ranges_into_one_range(self) -> None:
+    async def test_flag_change_on_many_scattered_uids_is_recorded_as_one_uid_range(self) -> None:
         uids = list(range(11, 2_000, 2))
         await self.add_flag(uids)
         self.assertEqual(self.sql("SELECT uids::text FROM flag_changes"), [("{[11,2000)}",)])
         self.assertEqual(await self.read_changed_uids(self.start), uids)
 
-    async def test_flag_change_log_merges_thousands_of_small_uid_ranges(self) -> None:
+    async def test_log_of_flag_changes_merges_thousands_of_small_uid_ranges_into_one(self) -> None:
         uids = range(1, 800, 2)
         for mode in (FlagChangeMode.ADD, FlagChangeMode.REMOVE) * 7:
             await self.store.messages.store_flags(self.inbox, [FlagChange(tuple(uids), mode, FLAGGED, ())])
@@ -98,19 +98,19 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(self.sql(count_runs, (self.inbox, self.start, last)), [(1,)])
         self.assertEqual(await self.read_changed_uids(self.start), list(uids))
 
-    async def test_flag_change_log_is_not_written_for_a_small_mailbox(self) -> None:
+    async def test_changing_a_flag_in_a_small_mailbox_adds_no_row_to_the_flag_changes_table(self) -> None:
         self.sql("DELETE FROM messages WHERE uid > 9; UPDATE mailboxes SET messages = 9, unseen = 9 WHERE messages > 0")
         await self.add_flag([2])
         self.assertEqual(self.sql("SELECT count(*) FROM flag_changes"), [(0,)])
         self.assertEqual(await self.read_changed_uids(self.start), [2])
 
-    async def test_mailbox_refresh_skips_unchanged_messages_after_a_bulk_store(self) -> None:
+    async def test_mailbox_refresh_reads_only_the_messages_whose_flags_really_changed(self) -> None:
         await self.add_flag(uid for uid in range(1, MESSAGES + 1) if uid not in (5, 2_500))
         since = self.read_modseq()
         await self.add_flag(range(1, MESSAGES + 1))
         await self.assert_cheap_refresh(since, [5, 2_500])
 
-    async def test_refreshing_a_mailbox_finds_all_flag_changes_that_were_written_together(self) -> None:
+    async def test_refreshing_a_mailbox_finds_two_flag_changes_that_were_committed_together(self) -> None:
         change = FlagChange((7,), FlagChangeMode.ADD, SEEN, ()), FlagChange((900,), FlagChangeMode.ADD, 0, ("word",))
         await self.store.messages.store_flags(self.inbox, change)
         await self.assert_cheap_refresh(self.start, [7, 900])
@@ -136,7 +136,7 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(await self.read_changed_uids(self.start, self.reader), [1, 2, 3])
         await self.assert_cheap_refresh(since, [3])
 
-    async def test_outdated_log_entry_does_not_hide_a_flag_change_from_a_mailbox_refresh(self) -> None:
+    async def test_mailbox_refresh_finds_a_flag_change_that_is_missing_from_the_change_log(self) -> None:
         await self.add_flag([1])
         since = self.read_modseq()
         self.sql("UPDATE mailboxes SET highest_modseq = highest_modseq + %s", (SLOTS - 1,))

@@ -38,7 +38,7 @@ class SharingTests(BudgetTests):
         work = (await self.store.mailboxes.find(self.world.ids[OWNER], "Work")).id
         await self.store.grants.change_rights(work, USER, RightsEdit.REPLACE, ALL_RIGHTS, negative=False)
 
-    async def test_imap_commands_on_a_users_own_mailboxes_need_no_extra_query_for_sharing(self) -> None:
+    async def test_imap_commands_on_the_users_own_mailboxes_make_no_extra_query_for_acl_rights(self) -> None:
         client = await self.signed_in()
         await self.assert_round_trips(
             client,
@@ -87,7 +87,7 @@ class SharingTests(BudgetTests):
             ]
             self.assertEqual(len(set(costs)), 1, (template, costs))
 
-    async def test_imap_commands_on_per_user_seen_flags_take_few_database_queries(self) -> None:
+    async def test_imap_commands_need_few_database_queries_in_a_mailbox_with_private_seen_flags(self) -> None:
         work = (await self.store.mailboxes.find(self.world.ids[OWNER], "Work")).id
         body = await prepare_body(
             self.world.appender, b"a: b\r\n\r\nc", account=self.world.ids[OWNER], address="a@example.org"

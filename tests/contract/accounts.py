@@ -19,7 +19,7 @@ class AccountsContract(StoreContract):
         self.assertEqual((found.account, found.address, found.status), (self.account, ADDRESS, AccountStatus.ACTIVE))
         self.assertEqual([credential.hash for credential in found.credentials], [HASH])
 
-    async def test_login_lookup_of_an_unknown_address_finds_nothing(self) -> None:
+    async def test_looking_up_an_unknown_login_address_returns_no_account(self) -> None:
         self.assertIsNone(await self.store.accounts.find_login_account("nobody@example.org"))
 
     async def test_login_lookup_of_an_alias_returns_the_primary_address(self) -> None:
@@ -38,7 +38,7 @@ class AccountsContract(StoreContract):
         with self.assertRaises(AccountExists):
             await self.store.accounts.create(ADDRESS, HASH, FIRST)
 
-    async def test_creating_an_account_with_a_taken_alias_fails_completely(self) -> None:
+    async def test_account_is_not_created_if_one_of_its_aliases_is_already_taken(self) -> None:
         with self.assertRaises(AccountExists):
             await self.store.accounts.create("bob@example.org", HASH, FIRST, aliases=[ADDRESS])
         self.assertIsNone(await self.store.accounts.find_login_account("bob@example.org"))
@@ -52,7 +52,7 @@ class AccountsContract(StoreContract):
         self.assertEqual(listing.subscriptions, ("INBOX",))
         self.assertEqual((await self.store.accounts.read_account("b@example.org")).id, bob)
 
-    async def test_account_keeps_a_given_creation_time_to_the_microsecond(self) -> None:
+    async def test_creation_time_given_for_a_new_account_is_stored_to_the_microsecond(self) -> None:
         accounts, moment = self.store.accounts, datetime(2015, 3, 4, 5, 6, 7, 123_457, tzinfo=UTC)
         bob = await accounts.create("bob@example.org", HASH, FIRST, aliases=["b@example.org"], created_at=moment)
         self.assertEqual((await accounts.read_account("bob@example.org")).created_at, moment)
@@ -133,7 +133,7 @@ class AccountsContract(StoreContract):
         await self.store.accounts.replace_hash(credential.id, HASH, "{STRONG}")
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).credentials[0].hash, "{STRONG}")
 
-    async def test_alias_taken_by_another_account_is_refused(self) -> None:
+    async def test_account_cannot_take_the_address_of_another_account_as_an_alias(self) -> None:
         await self.store.accounts.create("bob@example.org", HASH, FIRST)
         with self.assertRaises(AccountExists):
             await self.store.accounts.add_alias(self.account, "bob@example.org")
@@ -245,7 +245,7 @@ class AccountsContract(StoreContract):
         with self.assertRaises(NoSuchAccount):
             await self.store.accounts.set_status(AccountId(10**9), AccountStatus.ACTIVE)
 
-    async def test_account_search_matches_a_substring_of_any_address(self) -> None:
+    async def test_accounts_can_be_found_by_a_substring_of_their_address_or_alias(self) -> None:
         accounts = self.store.accounts
         await accounts.create("bob@example.net", HASH, FIRST, aliases=["robert@example.org"])
         await accounts.create("rob%@example.org", HASH, FIRST)

@@ -61,7 +61,7 @@ class AnnotationsContract(StoreContract):
             list(await self.store.annotations.read(self.work, self.account, names, AnnotationDepth.NOTHING)), names[:1]
         )
 
-    async def test_one_call_reads_the_annotations_of_several_mailboxes(self) -> None:
+    async def test_annotations_of_several_mailboxes_can_be_read_at_once(self) -> None:
         await self.store.annotations.write(self.work, self.account, {"/shared/a": b"w", "/shared/b": b"-"})
         await self.store.annotations.write(None, self.account, {"/private/a": b"-"})
         found = await self.store.annotations.read_many(

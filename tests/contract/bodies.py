@@ -79,7 +79,7 @@ class BodiesContract(StoreContract):
         (upload,) = await self.store.bodies.claim_uploads(10, LEASE)
         self.assertEqual((upload.ref, upload.data), (done.body, raw))
 
-    async def test_one_database_call_records_finished_uploads_and_claims_the_next_batch(self) -> None:
+    async def test_uploader_can_mark_bodies_as_uploaded_and_claim_the_next_ones_in_one_database_call(self) -> None:
         first, second = await self.stage(), await self.stage()
         (claimed,) = await self.store.bodies.claim_uploads(1, LEASE)
         self.assertEqual(claimed.ref.id, first.body.id)
@@ -88,7 +88,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(list(await self.store.bodies.read_staged([first.body.id, second.body.id])), [second.body.id])
         self.assertFalse((await self.fetch_row(first.uid, FetchWant.BODY_REF)).ref.staged)
 
-    async def test_upload_batch_is_limited_in_size_but_never_empty(self) -> None:
+    async def test_batch_of_uploads_respects_its_size_limit_but_holds_at_least_one_body(self) -> None:
         made = [(await self.stage(message(f"Body {number}"))).body for number in range(4)]
         octets = made[0].size + made[1].size
         for expected in (made[:2], made[2:3], made[3:]):
@@ -283,7 +283,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key, "global/none"})
         self.assertNotIn(key, await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9))
 
-    async def test_lookup_of_object_keys_returns_only_keys_that_are_in_the_database(self) -> None:
+    async def test_storage_check_can_ask_which_of_several_object_keys_the_database_knows(self) -> None:
         done = await self.stage()
         key = done.body.object_key
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key})

@@ -26,7 +26,7 @@ class CatalogueContract(StoreContract):
         await self.store.catalogue.record_written_state(one.account, one.state)
         return one.is_changed
 
-    async def test_account_is_due_for_a_metadata_backup_only_once_per_interval(self) -> None:
+    async def test_account_is_due_for_an_update_of_the_catalogue_only_once_per_interval(self) -> None:
         (one,) = await self.claim_accounts(age=HOUR)
         self.assertEqual((one.account, one.address, one.is_changed), (self.account, ADDRESS, True))
         self.assertEqual(await self.claim_accounts(age=HOUR), [])
@@ -34,7 +34,7 @@ class CatalogueContract(StoreContract):
         await self.store.catalogue.record_written_state(one.account, one.state)
         self.assertTrue(await self.store.catalogue.is_complete())
 
-    async def test_every_account_change_marks_the_metadata_backup_outdated(self) -> None:
+    async def test_every_change_to_an_account_marks_its_catalogue_as_outdated(self) -> None:
         store = self.store
         self.assertTrue(await self.has_changed())
         self.assertFalse(await self.has_changed())
@@ -56,7 +56,7 @@ class CatalogueContract(StoreContract):
         self.assertTrue(await self.has_changed())
         self.assertFalse(await self.has_changed())
 
-    async def test_purging_an_account_schedules_one_last_metadata_backup(self) -> None:
+    async def test_purging_an_account_schedules_one_last_update_of_the_catalogue(self) -> None:
         await self.has_changed()
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         await self.store.accounts.purge(self.account)

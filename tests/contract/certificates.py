@@ -39,7 +39,7 @@ class CertificatesContract(StoreContract):
         await leases.release("it", first)
         await leases.extend("it", second, seconds=60.0)
 
-    async def test_saving_a_certificate_fails_without_the_renewal_lock(self) -> None:
+    async def test_saving_a_certificate_fails_after_the_lease_is_released(self) -> None:
         certificates = self.store.certificates
         await certificates.add_hosts([NAME, "other.example.org"])
         await certificates.add_hosts([NAME])

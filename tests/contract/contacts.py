@@ -60,7 +60,7 @@ class ContactsContract(StoreContract):
         self.assertEqual(await contacts.list_books(self.account), [attrs.evolve(first, settings=settings)])
         self.assertEqual(await contacts.read_cards(self.account, None), [kept])
 
-    async def test_each_refused_contact_in_a_batch_gets_its_own_reason(self) -> None:
+    async def test_adding_several_contact_cards_returns_a_separate_reason_for_each_refused_card(self) -> None:
         first = await self.add_card("a")
         cards = [
             CardContent(FIRST_BOOK, "a", "{}"),
@@ -95,7 +95,7 @@ class ContactsContract(StoreContract):
         self.assertEqual(await self.store.contacts.remove_cards(self.account, [card.id, card.id + 1]), [card.id])
         self.assertEqual(await self.list_changed(CARD_TYPE, state), [[], [], [f"K{card.id}"]])
 
-    async def test_pages_of_contact_cards_are_limited_by_their_size(self) -> None:
+    async def test_large_contact_cards_are_read_from_the_database_in_pages_of_limited_size(self) -> None:
         cards = [await self.add_card(uid, media="1" * (PAGE_SIZE // 2)) for uid in "abc"]
 
         async def read_pages(ids: list[int] | None, *, with_media: bool = True) -> list[list[StoredCard]]:

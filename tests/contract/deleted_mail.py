@@ -64,7 +64,7 @@ class DeletedMailContract(StoreContract):
         await self.store.messages.move(self.inbox, [second], theirs.id, self.actor)
         self.assertEqual(list((await self.read_view(row)).uids), [1])
 
-    async def test_copying_a_message_out_of_the_deleted_mail_folder_restores_it_once(self) -> None:
+    async def test_message_can_be_restored_only_once_by_copying_it_out_of_the_deleted_view(self) -> None:
         uids = await self.fill(2, flags=FLAGGED)
         emails = await self.read_email_ids(self.inbox, uids)
         await self.expunge(*uids)
@@ -99,7 +99,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual((shelf.view_mailbox.id, shelf.view_mailbox.messages), (row.id, 2))
         self.assertEqual((await self.store.deleted_mail.open_view(self.account, shelf.source, grace=_DAY)).id, row.id)
 
-    async def test_user_can_open_deleted_mail_of_a_deleted_mailbox(self) -> None:
+    async def test_deleted_view_shows_the_messages_of_a_mailbox_that_was_deleted(self) -> None:
         await self.fill(2, self.work)
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
         row = await self.store.deleted_mail.open_view(
@@ -178,7 +178,7 @@ class DeletedMailContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.deleted_mail.open_view(other, self.inbox, grace=_DAY)
 
-    async def test_opening_the_folder_of_deleted_mail_adds_no_visible_account(self) -> None:
+    async def test_opening_the_deleted_view_adds_no_entry_to_the_list_of_accounts(self) -> None:
         await self.expunge(*await self.fill(1))
         await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         self.assertEqual([one.id for one in await self.store.accounts.list_accounts()], [self.account])

@@ -14,7 +14,7 @@ class DeparturesContract(StoreContract):
         """Return the messages that left a mailbox."""
         return (await self.store.departures.list_departed(self.account, {mailbox: ModSeq(since)}))[mailbox]
 
-    async def test_mailbox_lists_the_messages_that_have_left_it_since_a_modseq(self) -> None:
+    async def test_database_lists_the_messages_moved_or_expunged_from_a_mailbox_since_a_modseq(self) -> None:
         uids = await self.fill(4)
         emails = {uid: (await self.fetch_row(uid, FetchWant.EMAIL)).email for uid in uids}
         threads = {uid: (await self.fetch_row(uid, FetchWant.THREAD)).thread for uid in uids}
@@ -29,7 +29,7 @@ class DeparturesContract(StoreContract):
         self.assertTrue(found.is_complete)
         self.assertEqual(sorted((await self.list_departed(self.inbox, between)).uids), uids[1:3])
 
-    async def test_list_of_removed_messages_includes_every_message_of_a_bulk_expunge(self) -> None:
+    async def test_every_message_of_a_bulk_expunge_is_reported_as_removed_from_the_mailbox(self) -> None:
         uids = await self.fill(40, flags=DELETED)
         emails = [(await self.fetch_row(uid, FetchWant.EMAIL)).email for uid in uids]
         before = (await self.read_row()).highest_modseq
@@ -37,14 +37,14 @@ class DeparturesContract(StoreContract):
         found = await self.list_departed(self.inbox, before)
         self.assertEqual(sorted(zip(found.uids, found.emails, strict=True)), list(zip(uids, emails, strict=True)))
 
-    async def test_list_of_removed_messages_includes_the_messages_of_a_deleted_mailbox(self) -> None:
+    async def test_messages_of_a_deleted_mailbox_are_reported_as_removed_since_an_earlier_modseq(self) -> None:
         uids = await self.fill(2, self.work)
         before = (await self.read_row("Work")).highest_modseq
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
         found = await self.list_departed(self.work, before)
         self.assertEqual((sorted(found.uids), found.is_complete), (uids, True))
 
-    async def test_garbage_collection_marks_the_expunge_history_as_incomplete(self) -> None:
+    async def test_list_of_expunged_messages_is_marked_incomplete_after_tombstones_are_removed(self) -> None:
         uids = await self.fill(3, self.work)
         before = (await self.read_row("Work")).highest_modseq
         await self.store.messages.remove(self.work, uids[:1], self.actor)

@@ -106,7 +106,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(await self.store.descriptions.replace_descriptions([(done.body.id, better)]), 1)
         self.assertEqual((await self.fetch_row(done.uid, FetchWant.PREVIEW)).preview, "better")
 
-    async def test_inserting_a_known_body_keeps_its_stored_preview_and_thread(self) -> None:
+    async def test_storing_the_same_body_again_does_not_overwrite_its_preview_and_thread_id(self) -> None:
         raw = message("again")
         first = await self.insert_outdated(raw, preview="old", thread=ThreadId(1))
         new = {"preview": "new", "thread": ThreadId(2)}
@@ -124,7 +124,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual((row.preview, row.thread), ("new", 2))
         self.assertEqual(await self.list_outdated_ids(), [])
 
-    async def test_list_of_messages_that_need_reparsing_is_paginated(self) -> None:
+    async def test_bodies_that_need_reparsing_can_be_listed_page_by_page(self) -> None:
         for number in range(5):
             await self.insert_outdated(message(f"{number}"))
         other = await self.store.accounts.create("bob@example.org", HASH, (NewMailbox("INBOX"),))
@@ -212,7 +212,7 @@ class DescriptionsContract(StoreContract):
         await self.renew(same[0], make_test_description(raws[1], body_text="afterwards"))
         self.assertNotIn(uids[1], await self.read_indexed_uids("afterwards"))
 
-    async def test_search_index_rejects_stale_entries_of_a_reparsed_message(self) -> None:
+    async def test_text_index_does_not_store_the_old_text_of_a_message_that_was_reparsed_meanwhile(self) -> None:
         raws = [message(f"{number}") for number in range(2)]
         uids = [await self.insert_outdated(raw, body_text="before") for raw in raws]
         await self.read_indexed_uids("any")

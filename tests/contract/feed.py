@@ -93,14 +93,14 @@ class FeedContract(StoreContract):
         await self.store.sessions.end(self.account, "one")
         await listener.until(lambda event: event == MailboxChanged(get_account_feed_id(self.account), ModSeq(0)))
 
-    async def test_mailbox_changes_do_not_notify_subscribers_of_the_outgoing_queue(self) -> None:
+    async def test_change_feed_does_not_send_mailbox_changes_to_a_subscriber_of_the_outgoing_queue(self) -> None:
         sender, follower = (await self.subscribe(OUTGOING_QUEUE))[0], EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(follower))
         (done,) = await self.insert(new_message(self.inbox))
         await follower.until(lambda event: event == MailboxChanged(self.inbox, done.modseq))
         self.assertEqual(sender.events, [])
 
-    async def test_changing_password_alias_or_account_status_sends_a_change_notification(self) -> None:
+    async def test_change_feed_announces_changes_to_the_passwords_aliases_and_status_of_an_account(self) -> None:
         accounts, credentials = self.store.accounts, self.store.credentials
         changed = MailboxChanged(get_account_feed_id(self.account), ModSeq(0))
         phone = NewCredential(hash=HASH, name="phone")
@@ -220,7 +220,7 @@ class FeedContract(StoreContract):
         await self.fill(1)
         await listener.until(lambda event: event.modseq > highest)
 
-    async def test_changing_the_mailbox_list_notifies_only_subscribers_of_that_account(self) -> None:
+    async def test_creating_renaming_or_deleting_a_mailbox_sends_no_notification_to_other_accounts(self) -> None:
         other = await self.store.accounts.create("other@example.org", HASH, FIRST)
         heard, elsewhere = EventRecorder(), EventRecorder()
         self.addCleanup(self.store.feed.subscribe(get_account_feed_id(self.account), heard))

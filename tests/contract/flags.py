@@ -40,7 +40,7 @@ class FlagsContract(StoreContract):
         stored = await self.change([5, 6], FlagChangeMode.ADD, SEEN)
         self.assertEqual((list(stored.columns.uids), stored.refused_uids), ([], ()))
 
-    async def test_store_with_unchangedsince_refuses_only_messages_that_changed_later(self) -> None:
+    async def test_imap_store_with_unchangedsince_fails_only_for_messages_with_a_higher_modseq(self) -> None:
         one, two = await self.fill(2)
         since = (await self.read_row()).highest_modseq
         await self.change([two], FlagChangeMode.ADD, FLAGGED)
@@ -49,14 +49,14 @@ class FlagsContract(StoreContract):
         self.assertEqual(await self.read_flags(two), (FLAGGED, set()))
         self.assertEqual(await self.read_flags(one), (SEEN, set()))
 
-    async def test_store_with_unchangedsince_zero_refuses_every_message(self) -> None:
+    async def test_imap_store_of_the_seen_flag_with_unchangedsince_0_fails_for_every_message(self) -> None:
         uids = await self.fill(2)
         before = (await self.read_row()).highest_modseq
         stored = await self.change(uids, FlagChangeMode.ADD, SEEN, unchanged_since=0)
         self.assertEqual((list(stored.columns.uids), stored.refused_uids), ([], tuple(uids)))
         self.assertEqual((await self.read_row()).highest_modseq, before)
 
-    async def test_store_with_unchangedsince_zero_can_set_a_keyword_that_is_still_missing(self) -> None:
+    async def test_imap_store_with_unchangedsince_0_can_add_a_keyword_that_the_message_lacks(self) -> None:
         none, other = await self.fill(2, flags=SEEN)
         (there,) = await self.fill(1, keywords=("$mdnsent", "Word"))
         for change, flags, words in (
@@ -108,7 +108,7 @@ class FlagsContract(StoreContract):
         self.assertEqual((row.unseen, row.deleted), (0, 5))
 
     # Covers V10 of docs/develop/promises.md.
-    async def test_only_one_of_two_concurrent_stores_with_unchangedsince_succeeds(self) -> None:
+    async def test_only_one_of_two_concurrent_flag_changes_succeeds_if_both_use_unchangedsince(self) -> None:
         (uid,) = await self.fill(1)
         since = (await self.read_row()).highest_modseq
         results = await gather(
@@ -128,7 +128,7 @@ class FlagsContract(StoreContract):
         self.assertEqual(stored.columns.keywords, {one: ("ToDo",), two: ("ToDo",)})
         self.assertEqual((await self.read_row()).keywords, ("ToDo",))
 
-    async def test_storing_too_many_keywords_changes_no_flags(self) -> None:
+    async def test_flag_change_is_refused_entirely_if_it_adds_too_many_keywords(self) -> None:
         (uid,) = await self.fill(1)
         many = [f"k{number}" for number in range(limits.KEYWORDS_PER_MESSAGE_MAX + 1)]
         with self.assertRaises(LimitReached):

@@ -22,13 +22,13 @@ class InsertionContract(StoreContract):
         self.assertEqual((after.messages, after.unseen, after.highest_modseq), (4, 3, before.highest_modseq + 1))
         self.assertEqual(after.size, before.size + first.body.size + second.body.size)
 
-    async def test_atomic_insert_of_messages_accepts_a_mailbox_name_instead_of_an_id(self) -> None:
+    async def test_several_messages_can_be_inserted_atomically_into_a_mailbox_given_by_name(self) -> None:
         target = MailboxByName(self.account, "Work")
         done = await self.store.messages.insert_all_or_none([new_message(target), new_message(target)])
         self.assertEqual([one.uid for one in done], [1, 2])
         self.assertEqual(await self.read_uids("Work"), [1, 2])
 
-    async def test_atomic_insert_stores_nothing_if_one_message_fails(self) -> None:
+    async def test_all_or_nothing_insert_stores_no_message_if_one_of_them_is_refused(self) -> None:
         await self.fill(1)
         inbox, work = await self.read_row(), await self.read_row("Work")
         many = tuple(f"k{number}" for number in range(51))
@@ -42,7 +42,7 @@ class InsertionContract(StoreContract):
             self.assertEqual((await self.read_row(), await self.read_row("Work")), (inbox, work))
         self.assertEqual((await self.insert(new_message(self.inbox)))[0].uid, 2)
 
-    async def test_atomic_insert_stores_nothing_if_uids_run_out(self) -> None:
+    async def test_all_or_nothing_insert_stores_no_message_if_the_mailbox_runs_out_of_uids(self) -> None:
         await self.set_uid_next(self.inbox, UID_MAX)
         before = await self.read_row()
         with self.assertRaises(UidsExhausted):

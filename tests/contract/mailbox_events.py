@@ -59,7 +59,7 @@ class MailboxEventsContract(StoreContract):
         await self.add(1, fallback="mine")
         self.assertEqual([event.script for event in await self.claim()], ["mine"])
 
-    async def test_imapsieve_queue_hands_out_the_events_of_a_mailbox_in_order(self) -> None:
+    async def test_imapsieve_events_of_one_mailbox_are_taken_from_the_queue_in_order(self) -> None:
         await self.set_script_name()
         for uids in ((1, 2, 3, 7, 8), (4,)):
             await self.add(*uids)
@@ -85,7 +85,7 @@ class MailboxEventsContract(StoreContract):
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
         self.assertEqual(await self.claim(), [])
 
-    async def test_setting_an_imapsieve_script_or_queueing_an_event_sends_a_notification(self) -> None:
+    async def test_change_feed_announces_a_changed_event_script_and_a_queued_imapsieve_event(self) -> None:
         waiting: Deferred[None] = Deferred()
         readers: list[int | None] = []
 

@@ -48,7 +48,7 @@ class MailboxesContract(StoreContract):
             await self.store.mailboxes.find(bob, "Work")
         self.assertEqual(len((await self.store.mailboxes.read_listing(bob)).mailboxes), 1)
 
-    async def test_mailbox_that_does_not_exist_is_not_found(self) -> None:
+    async def test_finding_or_opening_an_unknown_mailbox_raises_no_such_mailbox(self) -> None:
         for attempt in (self.store.mailboxes.find, self.open_without_claim):
             with self.assertRaises(NoSuchMailbox):
                 await attempt(self.account, "Nowhere")
@@ -97,7 +97,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.mailboxes.adopt_uid_numbering(MailboxId(987_654), 7, 1)
 
-    async def test_replacing_uidvalidity_fails_if_a_message_arrived_in_the_meantime(self) -> None:
+    async def test_replacing_uidvalidity_fails_if_mail_has_arrived_since_the_mailbox_was_read(self) -> None:
         outdated = await self.read_row()
         await self.fill(2)
         validity = outdated.uid_validity + 5_000
@@ -198,7 +198,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual(await self.list_names(), ["INBOX", "Sent", "Two", "Work"])
 
     # Covers L14 of docs/develop/promises.md.
-    async def test_subscriptions_per_account_are_limited(self) -> None:
+    async def test_account_cannot_subscribe_to_more_mailboxes_than_the_limit(self) -> None:
         mailboxes = self.store.mailboxes
         had = len((await mailboxes.read_listing(self.account)).subscriptions)
         self.patch(limits, "SUBSCRIPTIONS_MAX", had + 1)
@@ -209,7 +209,7 @@ class MailboxesContract(StoreContract):
         await mailboxes.unsubscribe(self.account, "one")
         await mailboxes.subscribe(self.account, "two")
 
-    async def test_wildcard_characters_in_mailbox_names_are_literal(self) -> None:
+    async def test_percent_underscore_and_star_are_ordinary_characters_in_mailbox_names(self) -> None:
         for name in ("50%", "a_b", "a*", "back\\slash", "Entwürfe", "日本"):
             await self.store.mailboxes.create(self.account, NewMailbox(name))
         await self.store.mailboxes.create(self.account, NewMailbox("axb/child"))
@@ -276,7 +276,7 @@ class MailboxesContract(StoreContract):
             await self.store.mailboxes.rename(self.account, "Work", "Work/Below")
         self.assertEqual(await self.list_names(), ["INBOX", "Sent", "Work"])
 
-    async def test_subscription_keeps_the_old_name_after_mailbox_rename_or_delete(self) -> None:
+    async def test_old_mailbox_name_stays_subscribed_after_the_mailbox_is_renamed_or_deleted(self) -> None:
         await self.store.mailboxes.rename(self.account, "Sent", "Posted")
         self.assertFalse((await self.read_row("Posted")).subscribed)
         await self.store.mailboxes.subscribe(self.account, "Posted")
@@ -381,7 +381,7 @@ class MailboxesContract(StoreContract):
         changes = await self.store.mailboxes.read_changes(self.inbox, (await self.read_row()).highest_modseq)
         self.assertEqual((list(changes.columns.uids), list(changes.vanished)), ([], []))
 
-    async def test_mailbox_sync_reports_a_short_lived_message_only_as_vanished(self) -> None:
+    async def test_message_added_and_expunged_since_the_last_sync_is_reported_only_as_vanished(self) -> None:
         since = (await self.read_row()).highest_modseq
         uids = await self.fill(2, flags=DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)

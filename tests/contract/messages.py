@@ -43,7 +43,7 @@ class InsertContract(StoreContract):
         results = await self.insert(*[new_message(self.inbox) for _ in range(3)])
         self.assertEqual({done.modseq for done in results}, {before + 1})
 
-    async def test_append_to_the_selected_mailbox_resets_its_recent_count(self) -> None:
+    async def test_appending_to_the_selected_mailbox_resets_the_count_of_recent_messages(self) -> None:
         await self.insert(new_message(self.inbox))
         self.assertEqual((await self.read_row()).recent, 1)
         other, told, elsewhere = await self.insert(
@@ -401,7 +401,7 @@ class FetchContract(StoreContract):
                 list((await self.store.messages.fetch_columns(MailboxId(0), [1], FetchWant.LISTED)).uids), []
             )
 
-    async def test_bulk_lookup_of_body_locations_agrees_with_an_ordinary_fetch(self) -> None:
+    async def test_looking_up_many_bodies_at_once_gives_the_same_locations_as_fetching_the_messages(self) -> None:
         for number, trace in enumerate((b"", b"X: \0\r\n", b"Y: \xff\r\n" * 9)):
             await self.insert(new_message(self.inbox, message(str(number)), trace=trace))
         for _ in range(3):
@@ -412,7 +412,7 @@ class FetchContract(StoreContract):
             self.assertEqual([located.get_body_ref(at) for at in range(3)], [row.ref for row in rows])
             self.assertEqual(list((await self.store.messages.locate_bodies(self.inbox, [9])).uids), [])
 
-    async def test_oversized_header_is_not_returned_from_the_database(self) -> None:
+    async def test_database_returns_no_header_for_a_message_that_was_stored_without_one(self) -> None:
         (done,) = await self.insert(new_message(self.inbox, body=new_body(message("Large"), header=None)))
         row = await self.fetch_row(done.uid, FetchWant.HEADER)
         self.assertEqual((row.trace, row.header), (b"", None))

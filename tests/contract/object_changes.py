@@ -71,7 +71,7 @@ class ObjectChangesContract(StoreContract):
         with self.assertRaises(LimitReached):
             await self.add()
 
-    async def test_jmap_identity_changes_list_each_id_once_as_created_updated_or_destroyed(self) -> None:
+    async def test_each_changed_jmap_identity_is_listed_once_as_created_updated_or_destroyed(self) -> None:
         old, gone = await self.add(name="old"), await self.add(name="gone")
         since = await self.state()
         new = await self.add(name="new")
@@ -97,7 +97,7 @@ class ObjectChangesContract(StoreContract):
             state, has_more = page.state, page.has_more
         self.assertEqual((told, state), (made, await self.state()))
 
-    async def test_jmap_identity_changes_cannot_be_listed_since_a_future_state(self) -> None:
+    async def test_jmap_cannot_list_changes_of_identities_since_a_state_in_the_future(self) -> None:
         log = self.store.object_changes
         self.assertIsNone(await log.list_changes(self.account, IDENTITY_TYPE, await self.state() + 1))
         self.assertEqual(await log.read_states(AccountId(10**9)), {})

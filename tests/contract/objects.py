@@ -92,7 +92,7 @@ class PackStoreContract(ObjectStoreContract):
 
     objects: PackStore
 
-    async def test_bodies_bundled_into_one_object_can_be_read_like_separate_objects(self) -> None:
+    async def test_bodies_in_a_pack_can_be_read_like_separate_objects(self) -> None:
         pack, names = make_pack_key(), [f"domain/example.org/ab/{number}.1+2/3" for number in range(300)]
         members = [PackMember(name, b"%d\n" % number * 100, f"[{number}]") for number, name in enumerate(names)]
         keys = await self.objects.put_pack(pack, [PackMember("empty/00/a", b""), *members])
@@ -115,7 +115,7 @@ class PackStoreContract(ObjectStoreContract):
         )
         self.assertLess(sum(one.size for one in held), size)
 
-    async def test_several_bodies_are_read_from_one_bundled_object_in_one_call(self) -> None:
+    async def test_several_bodies_are_read_from_one_pack_in_one_call(self) -> None:
         pack, sizes = make_pack_key(), [0, 10, 70_000, 70_000, 20, 0]
         members = [PackMember(f"a/00/{number}", b"%d" % number * size) for number, size in enumerate(sizes)]
         keys = await self.objects.put_pack(pack, members)
@@ -126,13 +126,13 @@ class PackStoreContract(ObjectStoreContract):
         # An empty body needs no request to S3, so it is left out here.
         self.assertEqual((await self.objects.get_packed_bodies(keys[1:5]))[0], None)
 
-    async def test_bundle_of_200_message_bodies_with_long_metadata_is_listed_completely(self) -> None:
+    async def test_listing_a_pack_returns_all_200_bodies_even_if_their_object_labels_are_long(self) -> None:
         members = [PackMember(f"a/00/{number}", b"x", "[" + "l" * 1300) for number in range(200)]
         pack = make_pack_key()
         keys = await self.objects.put_pack(pack, members)
         self.assertEqual([one.key for one in await self.objects.list_packed_bodies(pack)], keys)
 
-    async def test_deleted_bundle_of_message_bodies_is_listed_as_empty(self) -> None:
+    async def test_deleting_a_pack_from_the_object_store_removes_the_bodies_in_it(self) -> None:
         pack = make_pack_key()
         (key,) = await self.objects.put_pack(pack, [PackMember("a/00/b", b"one")])
         await self.objects.delete([key])

@@ -189,7 +189,7 @@ class OrderContract(StoreContract):
         """Return a cached column of INBOX."""
         return await self.store.messages.read_search_column(self.inbox, name, after=after, uid_max=ALL, limit=limit)
 
-    async def test_bulk_read_of_a_header_field_marks_absent_and_truncated_values(self) -> None:
+    async def test_reading_the_cc_of_all_messages_tells_whether_each_is_present_absent_or_truncated(self) -> None:
         await self.insert_numbered(1, fields={"cc": "zoë\nann", "x": ""})
         await self.insert_numbered(2, fields={})
         await self.insert_numbered(3, fields={"cc": "cut"}, text_complete=False)
@@ -225,7 +225,7 @@ class OrderContract(StoreContract):
         moments = [int(at.timestamp()) * 1_000_000 for at in (NOON, NOON + timedelta(hours=2))]
         self.assertEqual(list((await self.read_column(NumberColumn.SENT_TIME)).values), moments)
 
-    async def test_search_can_read_subjects_and_sizes_page_by_page(self) -> None:
+    async def test_subjects_and_sizes_of_messages_can_be_read_from_the_database_page_by_page(self) -> None:
         for number in (1, 2, 3):
             await self.insert_numbered(number)
         for name in ("subject", NumberColumn.SIZE):

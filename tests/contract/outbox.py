@@ -43,7 +43,7 @@ class QueueContract:
         await self.outbox.add(messages)
         return [row.id for row in await self.outbox.list_messages(limit=1000) if row.id not in before]
 
-    async def test_outgoing_queue_hands_out_a_message_once_with_all_its_fields(self) -> None:
+    async def test_message_in_the_outgoing_queue_can_be_claimed_only_once_and_keeps_its_fields(self) -> None:
         wishes = DeliveryWishes(notify="FAILURE", ret="HDRS", by="600;R")
         await self.add(outgoing(wishes=wishes), outgoing("c@example.net", sender="", lifetime=60.0))
         first, second = await self.outbox.claim(10, 60.0)
@@ -76,7 +76,7 @@ class QueueContract:
         self.assertEqual((row.id, row.attempts, row.error), (soon, 1, "450 soon"))
         self.assertEqual((await self.outbox.find_message(late)).state, OutboxState.PENDING)
 
-    async def test_requeuing_an_untried_message_does_not_count_as_a_delivery_attempt(self) -> None:
+    async def test_returning_an_unsent_message_to_the_outgoing_queue_does_not_count_as_an_attempt(self) -> None:
         first, second = await self.add(outgoing(), outgoing())
         await self.outbox.claim(2, 60.0)
         await self.outbox.release([first, 10**9])
@@ -96,7 +96,7 @@ class QueueContract:
         await self.outbox.retry([id])
         self.assertIsNone((await self.outbox.find_message(id)).tried_at)
 
-    async def test_extending_the_lock_on_a_queued_message_prevents_a_second_claim(self) -> None:
+    async def test_outgoing_message_cannot_be_claimed_again_after_its_lock_is_extended(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.claim(1, 0.0)
         await self.outbox.extend([id, 10**9], 60.0)
@@ -124,7 +124,7 @@ class QueueContract:
         await self.outbox.retry([first])
         self.assertEqual({row.id for row in await self.outbox.claim(10, 60.0)}, {first, second})
 
-    async def test_outgoing_queue_holds_back_mail_for_busy_domains(self) -> None:
+    async def test_outgoing_queue_skips_mail_for_destinations_that_are_marked_as_busy(self) -> None:
         ids = await self.add(outgoing("a@slow.example"), outgoing("b@SLOW.example"), outgoing("c@quick.example"))
         self.assertEqual([row.id for row in await self.outbox.claim(10, 60.0, busy=["slow.example"])], ids[2:])
         self.assertEqual(await self.outbox.claim(10, 60.0, training_only=True), [])
@@ -203,7 +203,7 @@ class OutboxContract(QueueContract, StoreContract):
         found = await self.store.scripts.find_remembered_keys(self.account, [key.ljust(32, b".") for key in keys])
         return sorted(key.rstrip(b".") for key in found)
 
-    async def test_delivery_stores_messages_and_queues_outgoing_mail_together(self) -> None:
+    async def test_one_database_call_stores_the_delivered_copies_and_queues_the_outgoing_mail(self) -> None:
         raw = message("Twice")
         body = new_body(raw)
         done = await self.outbox.insert_and_queue(
@@ -233,7 +233,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual((len(await self.read_uids()), len(await self.read_uids("Work"))), (1, 1))
         self.assertEqual(len(await self.outbox.list_messages()), 1)
 
-    async def test_duplicate_check_requires_the_same_body_account_and_recipient(self) -> None:
+    async def test_delivery_is_a_duplicate_only_if_body_account_and_recipient_are_the_same(self) -> None:
         new = new_message(self.inbox, suppress=("Delivered-To: a", 600.0))
         new = attrs.evolve(new, trace=b"Delivered-To: a\r\n")
         await self.outbox.insert_and_queue([new], [])
@@ -246,7 +246,7 @@ class OutboxContract(QueueContract, StoreContract):
             found = await self.outbox.has_delivery(account, new.body.scope, hash, lines=["other", line], seconds=600.0)
             self.assertEqual(found, expected)
 
-    async def test_failed_delivery_stores_and_queues_nothing(self) -> None:
+    async def test_delivery_that_fails_stores_no_copy_and_queues_no_outgoing_mail(self) -> None:
         gone = MailboxId(10**9)
         with self.assertRaises(NoSuchMailbox):
             await self.outbox.insert_and_queue(

@@ -114,7 +114,7 @@ class PacksContract(StoreContract):
 
     # ------------------------------------------------------------ writing
 
-    async def test_bodies_bundled_into_one_object_are_readable_and_pass_the_storage_check(self) -> None:
+    async def test_bodies_remain_readable_after_they_are_uploaded_together_in_one_pack(self) -> None:
         uploads = await self.store.bodies.claim_uploads(10, LEASE)
         self.assertEqual(await self.pack(uploads), 6)
         self.assertEqual((await self.store.bodies.read_upload_backlog())[0], 0)
@@ -143,14 +143,14 @@ class PacksContract(StoreContract):
         self.assertEqual((step, len(await self.packs())), (3, 2))
         await self.check_all_readable()
 
-    async def test_already_uploaded_message_bodies_are_not_added_to_a_bundle(self) -> None:
+    async def test_body_that_is_already_uploaded_is_not_added_to_a_pack(self) -> None:
         uploads = await self.store.bodies.claim_uploads(10, LEASE)
         await self.store.bodies.record_uploads([uploads[0].ref.id])
         await self.objects.put(uploads[0].ref.object_key, uploads[0].data)
         self.assertEqual([await self.pack(uploads) for _ in range(2)], [5, 0])
         await self.check_all_readable()
 
-    async def test_bundle_of_bodies_is_discarded_if_its_upload_misses_the_deadline(self) -> None:
+    async def test_pack_is_discarded_if_its_upload_misses_the_deadline(self) -> None:
         (first, *_) = await self.store.bodies.claim_uploads(10, LEASE)
         late, unknown = make_pack_key(), make_pack_key()
         await self.store.bodies.announce_pack(late, 0.0)
@@ -160,7 +160,7 @@ class PacksContract(StoreContract):
         self.assertEqual(await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [late])
         await self.check_all_readable()
 
-    async def test_retrying_a_timed_out_upload_leaves_no_orphaned_object(self) -> None:
+    async def test_bodies_uploaded_by_a_timed_out_attempt_leave_no_garbage_after_the_retry(self) -> None:
         claims = [await self.store.bodies.claim_uploads(10, 0.0) for _ in range(2)]
         self.assertEqual([{one.attempts for one in claim} for claim in claims], [{0}, {1}])
         for upload in claims[0][:3]:
@@ -185,7 +185,7 @@ class PacksContract(StoreContract):
         await self.objects.delete(await self.packs())
         self.assertFalse(await StorageCheck(self.store.checks, self.objects, clock=Clock()).repair(found[0]))
 
-    async def test_truncated_object_still_yields_the_bodies_before_the_cut(self) -> None:
+    async def test_bodies_in_the_intact_part_of_a_truncated_pack_can_still_be_read(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (pack,) = await self.packs()
         refs = await self.refs()
@@ -215,7 +215,7 @@ class PacksContract(StoreContract):
             pass
         self.assertEqual(await self.packs(), [])
 
-    async def test_garbage_collection_rewrites_an_old_object_to_drop_one_deleted_body(self) -> None:
+    async def test_garbage_collection_rewrites_an_old_pack_after_one_of_its_bodies_is_deleted(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         packs = await self.packs()
         await self.delete(1)
@@ -225,7 +225,7 @@ class PacksContract(StoreContract):
         self.assertNotEqual(await self.packs(), packs)
         await self.check_all_readable()
 
-    async def test_garbage_collection_does_not_compact_a_damaged_bundle_of_messages(self) -> None:
+    async def test_garbage_collection_does_not_compact_a_damaged_pack(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()
         data = await self.objects.get(old)
@@ -237,7 +237,7 @@ class PacksContract(StoreContract):
         self.assertEqual(await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9), [])
 
     # Covers D10 of docs/develop/promises.md.
-    async def test_crash_while_compacting_a_bundle_of_message_bodies_loses_no_body(self) -> None:
+    async def test_crash_while_compacting_a_pack_loses_no_body(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()
         await self.delete(1, 2, 3, 5)

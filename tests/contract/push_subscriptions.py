@@ -81,7 +81,7 @@ class PushSubscriptionsContract(StoreContract):
         await store.record_told("W1", {}, due.change_count, pause=0.0)
         self.assertEqual(await store.claim_due(None, limit=5, lease=60.0), [])
 
-    async def test_mailboxes_are_watched_for_web_push_only_if_their_account_has_a_push_subscription(self) -> None:
+    async def test_web_push_watches_only_the_mailboxes_of_accounts_that_have_a_push_subscription(self) -> None:
         store = self.store.push_subscriptions
         self.assertEqual(await store.list_followed(None), [])
         await self.add()

@@ -110,7 +110,7 @@ class QuotasContract(StoreContract):
         moved = await self.store.messages.move(self.inbox, uids, self.work, self.actor)
         self.assertEqual(len(moved.source_uids), 2)
 
-    async def test_copying_to_trash_may_exceed_the_quota_once(self) -> None:
+    async def test_copying_to_trash_may_exceed_the_quota_but_a_further_copy_is_refused(self) -> None:
         trash = (await self.store.mailboxes.create(self.account, NewMailbox("Trash", "\\Trash"))).id
         uids = await self.fill(3)
         full = await self.store.quotas.read_account_usage(self.account)
@@ -209,7 +209,7 @@ class QuotasContract(StoreContract):
         await accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertEqual(await quotas.read_rooms(asked), {})
 
-    async def test_reported_free_quota_predicts_whether_a_delivery_succeeds(self) -> None:
+    async def test_message_is_stored_only_if_it_fits_into_the_quota_that_is_reported_as_free(self) -> None:
         one = new_message(self.inbox, message("One"))
         size = len(message("One"))
         for left, taken in ((size, True), (size - 1, False)):
@@ -236,7 +236,7 @@ class DefaultQuotasContract(StoreContract):
         self.assertEqual(usage.limits, QuotaLimits(storage=50_000))
         self.assertEqual((await self.store.quotas.set_limits(self.account, None)).limits, self.defaults)
 
-    async def test_updating_one_quota_limit_keeps_the_defaults_of_the_others(self) -> None:
+    async def test_setting_the_storage_quota_keeps_the_default_limit_on_the_number_of_messages(self) -> None:
         usage = await self.store.quotas.update_limits(self.account, {"storage": 50_000})
         self.assertEqual(usage.limits, QuotaLimits(storage=50_000, messages=2))
         await self.fill(2)

@@ -99,7 +99,7 @@ class RecoveriesContract(StoreContract):
         self.assertEqual((list(changes.vanished), list(changes.columns.uids)), ([uid], [uid + 1]))
         self.assertGreater(changes.mailbox.highest_modseq, gone)
 
-    async def test_move_to_another_account_leaves_the_source_message_restorable(self) -> None:
+    async def test_message_moved_to_another_account_can_still_be_restored_in_the_source_account(self) -> None:
         first, second = await self.fill(2)
         await self.store.messages.move(self.inbox, [first], self.work, self.actor)
         self.assertEqual(await self.count(), {})

@@ -79,7 +79,7 @@ class SearchContract(StoreContract):
         self.assertEqual(await self.find_uids(uids((900, 901))), [])
         self.assertEqual(await self.find_uids(uids((4, 2))), [2, 3, 4])
 
-    async def test_uid_sets_work_at_any_position_in_the_search_criteria(self) -> None:
+    async def test_search_can_combine_uid_sets_with_other_criteria_in_any_order(self) -> None:
         await self.fill(9)
         unseen, two = keys.FlagCriterion(SEEN, False), keys.AndOperator(2)
         self.assertEqual(await self.find_uids(uids((2, 7)), unseen, uids((5, 9)), two, two), [5, 6, 7])
@@ -277,18 +277,18 @@ class SearchContract(StoreContract):
         await self.insert_complete_and_truncated()
         self.assertEqual(await self.find_uids(text(keys.SearchField.BODY, "early")), [1, 2])
 
-    async def test_database_search_does_not_rule_out_a_message_whose_text_is_truncated(self) -> None:
+    async def test_sql_search_leaves_a_message_undecided_if_its_stored_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"))
         self.assertEqual((list(result.uids), list(result.undecided)), ([], [2]))
         self.assertEqual(result.undecided.typecode, "I")
 
-    async def test_negated_search_gives_no_verdict_on_a_message_with_truncated_text(self) -> None:
+    async def test_negated_sql_search_leaves_a_message_undecided_if_its_stored_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"), keys.NotOperator())
         self.assertEqual((list(result.uids), list(result.undecided)), ([1], [2]))
 
-    async def test_search_needs_no_full_text_if_other_criteria_decide_the_match(self) -> None:
+    async def test_search_skips_the_rest_of_a_truncated_text_if_other_criteria_decide_the_match(self) -> None:
         await self.insert_complete_and_truncated()
         late = text(keys.SearchField.BODY, "late")
         self.assertEqual(await self.find_uids(late, uids((1, 1)), keys.AndOperator(2)), [])

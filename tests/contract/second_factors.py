@@ -72,7 +72,7 @@ class SecondFactorsContract(StoreContract):
         keys = [await self.store.second_factors.read_key(self.account, key) for key in (b"\0one", b"two")]
         self.assertEqual(keys, [b"\0one", b"\0one"])
 
-    async def test_second_factor_requirement_affects_only_its_own_domain(self) -> None:
+    async def test_requiring_a_second_factor_for_a_subdomain_does_not_affect_the_parent_domain(self) -> None:
         factors, domain = self.store.second_factors, ADDRESS.partition("@")[2]
         await factors.set_required(f"sub.{domain}", is_required=True)
         self.assertFalse(await self.needs_factor())

@@ -119,7 +119,7 @@ class SeenContract(StoreContract):
         self.assertEqual(list(stored.columns.flags), [0])
         self.assertEqual((await self.list_seen_uids(self.bob), await self.list_seen_uids(None)), ([], [1]))
 
-    async def test_storing_an_unchanged_per_user_seen_flag_keeps_the_modseq(self) -> None:
+    async def test_modseq_stays_the_same_if_a_private_seen_flag_is_set_to_its_current_value(self) -> None:
         await self.fill(2, self.work)
         await self.store_as_reader([1])
         before = await self.read_row("Work")
@@ -133,7 +133,7 @@ class SeenContract(StoreContract):
             self.assertEqual((stored.is_changed, stored.modseq), (False, before.highest_modseq))
         self.assertEqual(await self.read_row("Work"), before)
 
-    async def test_several_per_user_flag_changes_are_applied_in_order(self) -> None:
+    async def test_setting_and_then_clearing_a_private_seen_flag_in_one_batch_leaves_it_cleared(self) -> None:
         await self.fill(2, self.work)
         asked = [
             FlagChange((1, 2), FlagChangeMode.ADD, SEEN, ()),
@@ -179,7 +179,7 @@ class SeenContract(StoreContract):
         self.assertEqual(await self.read_changed_flags(seen.modseq, self.bob), {1: 0})
         self.assertEqual(await self.list_seen_uids(self.bob), [2])
 
-    async def test_mailbox_sync_merges_per_user_and_shared_flag_changes_of_a_message(self) -> None:
+    async def test_changes_of_a_shared_mailbox_include_both_private_seen_flags_and_shared_flags(self) -> None:
         await self.fill(4, self.work)
         since = (await self.read_row("Work")).highest_modseq
         await self.store_as_reader([1, 2])
@@ -206,7 +206,7 @@ class SeenContract(StoreContract):
         self.assertEqual((list(stored.refused_uids), list(stored.columns.uids)), ([2], [1, 3]))
         self.assertEqual(await self.read_flags(2, "Work"), (0, set()))
 
-    async def test_store_with_unchangedsince_zero_fails_if_the_keyword_is_already_set(self) -> None:
+    async def test_imap_store_with_unchangedsince_0_fails_if_the_keyword_is_already_set(self) -> None:
         await self.fill(2, self.work)
         await self.store_as_reader([1], 0, keywords=("Word",))
         stored = await self.store_as_reader([1, 2], 0, keywords=("word",), unchanged_since=0)
@@ -374,7 +374,7 @@ class SeenContract(StoreContract):
                 )
                 self.assertEqual(list(found.uids), expected)
 
-    async def test_multi_mailbox_search_uses_per_user_seen_flags_only_in_shared_mailboxes(self) -> None:
+    async def test_search_of_several_mailboxes_uses_private_seen_flags_only_in_the_shared_ones(self) -> None:
         own, _ = await self.read_bobs_mailbox("INBOX")
         await self.fill(2, self.work, flags=SEEN)
         await self.fill(2, own, flags=SEEN)

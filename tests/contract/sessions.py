@@ -34,7 +34,7 @@ class SessionsContract(StoreContract):
         self.assertIsNone(await self.store.sessions.find(self.account, "two"))
         self.assertIsNone(await self.store.sessions.find(AccountId(10**9), "one"))
 
-    async def test_expired_login_session_is_not_found_renewed_or_listed(self) -> None:
+    async def test_expired_login_session_cannot_be_looked_up_or_renewed(self) -> None:
         await self.begin(lasts=-1.0)
         self.assertIsNone(await self.store.sessions.find(self.account, "one"))
         self.assertIsNone(await self.store.sessions.renew(self.account, "one", lifetime=60.0, age_max=3_600.0))

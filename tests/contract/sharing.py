@@ -116,7 +116,7 @@ class SharingContract(StoreContract):
             await self.store.grants.find_shared_mailbox(stranger, "alice", "Work")
         self.assertEqual(await self.store.grants.list_shared_mailboxes(stranger), [])
 
-    async def test_shared_mailbox_is_listed_with_user_rights_and_public_rights_combined(self) -> None:
+    async def test_listing_of_shared_mailboxes_combines_rights_granted_to_the_user_and_to_anyone(self) -> None:
         self.assertEqual(await self.store.grants.list_shared_mailboxes(self.bob), [])
         await self.give(BOB, "l")
         await self.give(ANYONE, "r")
@@ -140,7 +140,7 @@ class SharingContract(StoreContract):
         await self.give(BOB, "")
         self.assertEqual(await self.read_bobs_rights("Work/a/b"), "klr")
 
-    async def test_private_mailbox_and_its_new_parents_inherit_no_acl(self) -> None:
+    async def test_mailbox_created_as_private_inherits_no_acl_and_neither_do_its_new_parents(self) -> None:
         await self.give(BOB, "lr")
         await self.store.mailboxes.create(self.account, NewMailbox("Work/a/b", private=True))
         self.assertEqual([await self.read_bobs_rights(name) for name in ("Work", "Work/a", "Work/a/b")], ["lr", "", ""])
@@ -148,7 +148,7 @@ class SharingContract(StoreContract):
         with self.assertRaises(MailboxExists):
             await self.store.mailboxes.create(self.account, NewMailbox("Work", private=True))
 
-    async def test_deleted_account_can_lose_rights_but_not_gain_them(self) -> None:
+    async def test_acl_rights_can_be_revoked_from_a_deleted_account_but_not_granted_to_it(self) -> None:
         await self.give(BOB, "lrs")
         await self.store.grants.create_group(SALES)
         await self.store.grants.set_group_membership(SALES, BOB, member=True)
@@ -200,7 +200,7 @@ class SharingContract(StoreContract):
             rights[name] = (await self.store.grants.find_shared_mailbox(self.account, None, name)).rights
         self.assertEqual(rights, {"Sales": frozenset(), "Sales/2026": ALL_RIGHTS, "Sales/2026/May": ALL_RIGHTS})
 
-    async def test_list_of_shared_mailboxes_reflects_group_membership_and_owner_status(self) -> None:
+    async def test_mailbox_shared_with_a_group_is_visible_to_a_member_until_the_owner_is_deleted(self) -> None:
         async def visible() -> int:
             return len(await self.store.grants.list_shared_mailboxes(self.bob, counted=False))
 

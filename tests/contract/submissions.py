@@ -119,7 +119,7 @@ class SubmissionsContract(StoreContract):
         self.assertEqual(len(await self.store.submissions.list_submissions(self.account)), 1)
         await self.submit(hourly_max=3)
 
-    async def test_delayed_submission_waits_and_can_be_cancelled(self) -> None:
+    async def test_jmap_submission_with_a_delay_waits_in_the_queue_and_can_be_cancelled(self) -> None:
         made = await self.submit(delay=3_600.0)
         self.assertEqual(await self.store.outbox.claim(10, 60.0), [])
         due = await self.store.outbox.find_next_due()

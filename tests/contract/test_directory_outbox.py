@@ -39,6 +39,6 @@ class DirectoryOutboxTests(QueueContract, unittest.TestCase):
         with self.assertRaises(BodyUnavailable):
             await self.outbox.add([outgoing(body=new_body(raw, staged=False))])
 
-    async def test_outgoing_messages_with_the_same_deduplication_key_are_queued_once(self) -> None:
+    async def test_two_outgoing_messages_with_the_same_deduplication_key_are_queued_only_once(self) -> None:
         once = RememberedKey(AccountId(1), b"k" * 32, 60.0)
         self.assertEqual(len(await self.add(outgoing(once=once), outgoing(once=once), outgoing())), 2)

@@ -192,7 +192,7 @@ class MemoryDescriptionsTests(MemoryStoreSetup, DescriptionsContract, unittest.T
 class MemoryFeedTests(MemoryStoreSetup, FeedContract, unittest.TestCase):
     """The feed in memory."""
 
-    async def test_subscribers_are_told_when_change_notifications_are_interrupted(self) -> None:
+    async def test_every_subscriber_is_told_when_the_change_feed_is_interrupted(self) -> None:
         inbox, work = await self.subscribe(self.inbox, self.work)
         self.store.interrupt_feed()
         self.assertEqual((inbox.events, work.events), ([FeedLost()], [FeedLost()]))

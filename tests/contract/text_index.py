@@ -113,14 +113,14 @@ class TextIndexContract(StoreContract):
         self.assertEqual(await self.claim(), (self.inbox, 2))
         self.assertIsNone(await self.claim(2))
 
-    async def test_expunged_messages_do_not_trigger_indexing(self) -> None:
+    async def test_expunged_messages_do_not_count_towards_the_threshold_for_updating_the_text_index(self) -> None:
         await self.fill(3)
         await self.request_index(self.inbox)
         await self.change([2], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
         self.assertEqual([await self.claim(3), await self.claim(2)], [None, (self.inbox, 0)])
 
-    async def test_search_index_accepts_only_batches_that_continue_from_its_last_uid(self) -> None:
+    async def test_text_index_accepts_a_batch_of_messages_only_if_it_follows_the_last_indexed_uid(self) -> None:
         await self.fill(5)
         await self.add(0, [1, 2], "", "")
         self.assertEqual(await self.uids_indexed(), [])

@@ -46,7 +46,7 @@ class ThreadLinksContract(StoreContract):
         self.assertEqual([len(set(threads[first : first + 3])) for first in range(0, 18, 3)], [1] * 6)
         self.assertEqual(len(set(threads)), 6)
 
-    async def test_in_reply_to_header_puts_a_message_in_a_thread_even_if_its_references_differ(self) -> None:
+    async def test_threading_follows_the_in_reply_to_header_even_if_the_references_header_differs(self) -> None:
         await self.add_message("a")
         await self.add_message("b", "References: <x@example.net>\r\nIn-Reply-To: <a@example.net>\r\n")
         await self.link()
@@ -68,7 +68,7 @@ class ThreadLinksContract(StoreContract):
         self.assertFalse(await self.link())
         self.assertEqual((await self.read_threads(), (await self.read_row()).highest_modseq), (threads, modseq))
 
-    async def test_thread_merge_records_the_former_thread_id(self) -> None:
+    async def test_merging_two_threads_stores_the_former_thread_id_of_the_affected_message(self) -> None:
         await self.add_message("a", mailbox=self.work)
         await self.add_reply("c", "b")
         await self.link()
@@ -82,7 +82,7 @@ class ThreadLinksContract(StoreContract):
         self.assertEqual([tuple(move) for move in departed[self.inbox].former_threads], [(1, former)])
         self.assertEqual((await self.read_row()).highest_modseq, since + RETHREADING_STEP)
 
-    async def test_threading_job_discards_its_result_if_another_process_was_faster(self) -> None:
+    async def test_thread_links_are_not_saved_if_another_process_has_already_linked_the_messages(self) -> None:
         for own in ("a", "b"):
             await self.add_message(own)
             page = await self.store.thread_links.list_unlinked(self.account, limit=9)

@@ -55,7 +55,7 @@ class TransactionsContract(StoreContract):
             await self.store.transact(partial(self.change_everything, error=NoSuchMessage("gone")))
         self.assertEqual(await self.describe_account(), before)
 
-    async def test_transaction_is_rolled_back_if_its_last_operation_is_refused(self) -> None:
+    async def test_transaction_is_rolled_back_completely_if_its_last_step_raises_an_error(self) -> None:
         async def end_with_refusal(store: TransactionalStore) -> None:
             await self.change_everything(store)
             await store.mailboxes.create(self.account, NewMailbox("Office"))

@@ -27,7 +27,7 @@ class TransfersContract(StoreContract):
             copy = await self.fetch_row(target, FetchWant.ENVELOPE | FetchWant.BODY_REF, mailbox=self.work)
             self.assertEqual((copy.envelope, copy.ref), (original.envelope, original.ref))
 
-    async def test_copy_of_missing_uids_changes_nothing(self) -> None:
+    async def test_copying_messages_that_do_not_exist_leaves_the_target_mailbox_unchanged(self) -> None:
         before = await self.read_row("Work")
         copied = await self.store.messages.copy(self.inbox, [7, 8], self.work)
         self.assertEqual((tuple(copied.source_uids), tuple(copied.target_uids)), ((), ()))
@@ -40,7 +40,7 @@ class TransfersContract(StoreContract):
         self.assertEqual((await self.read_row()).messages, 4)
 
     # Covers V12 of docs/develop/promises.md.
-    async def test_copy_copies_no_message_if_the_target_has_too_few_uids_left(self) -> None:
+    async def test_no_message_is_copied_if_the_target_mailbox_has_too_few_uids_left(self) -> None:
         uids = await self.fill(3)
         await self.set_uid_next(self.work, UID_MAX - 1)
         with self.assertRaises(UidsExhausted):
@@ -111,7 +111,7 @@ class TransfersContract(StoreContract):
         self.assertEqual(len(await self.read_uids("Work")) + len(await self.read_uids("Sent")), 3)
         self.assertEqual(await self.read_uids(), [])
 
-    async def test_moves_in_opposite_directions_do_not_deadlock(self) -> None:
+    async def test_moving_messages_between_two_mailboxes_in_both_directions_does_not_deadlock(self) -> None:
         here, there = await self.fill(5), await self.fill(5, self.work)
         await gather(
             [
@@ -192,7 +192,7 @@ class TransfersContract(StoreContract):
         await self.store.messages.expunge(self.inbox, None, self.actor)
         self.assertEqual(await self.fill(1), [uids[-1] + 1])
 
-    async def test_copy_and_move_accept_a_target_mailbox_name_instead_of_an_id(self) -> None:
+    async def test_messages_can_be_copied_or_moved_to_a_mailbox_that_is_given_by_name(self) -> None:
         uids = await self.fill(2)
         copied = await self.store.messages.copy(self.inbox, uids[:1], MailboxByName(self.account, "Work"))
         self.assertEqual(

@@ -39,7 +39,7 @@ class VacationsContract(StoreContract):
             states.append((await self.store.object_changes.read_states(self.account))["VacationResponse"])
         self.assertLess(states[0], states[1])
 
-    async def test_recipient_lookup_returns_the_vacation_reply_only_while_it_is_active(self) -> None:
+    async def test_lookup_of_a_recipient_includes_the_vacation_text_only_during_the_vacation(self) -> None:
         now = datetime.now(UTC)
         # The clock of the memory store may be in another year.
         long_ago, late = now - timedelta(days=36_500), now + timedelta(days=36_500)

@@ -35,11 +35,11 @@ class JmapRequestTests(CostlyAccount):
     mailbox_count = 5
     doublings = 8
 
-    def test_performance_fuzzer_has_expensive_arguments_for_every_jmap_method(self) -> None:
+    def test_performance_fuzzer_generates_calls_for_every_jmap_method(self) -> None:
         chance = random.Random(SEED)
         self.assertEqual({name for name, _ in self.list_calls(chance)}, set(METHODS))
 
-    def test_repetitive_jmap_request_does_not_block_the_server(self) -> None:
+    def test_jmap_request_with_many_repeated_filters_or_ids_does_not_block_the_reactor(self) -> None:
         for name, arguments in (
             ("Email/query", {"filter": self.values["filter"][1]}),
             ("Blob/lookup", {"ids": self.values["ids"][3], "typeNames": ["Email"]}),
@@ -66,7 +66,7 @@ class SubjectTests(unittest.SynchronousTestCase):
         ):
             self.assertIn(f"sora.{name}", names)
 
-    def test_performance_fuzzer_finds_which_method_of_each_regex_the_server_calls(self) -> None:
+    def test_performance_fuzzer_detects_whether_a_regex_is_used_with_finditer_or_fullmatch(self) -> None:
         names = {expression.name for expression in find_expressions(("protocols.imap", "mime"))}
         self.assertIn("sora.mime.parameters._PARAMETER.finditer", names)
         self.assertIn("sora.protocols.imap.framer._SIMPLE_COMMAND.fullmatch", names)

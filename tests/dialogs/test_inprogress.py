@@ -84,7 +84,7 @@ class InProgressTests(unittest.TestCase):
         self.world.advance(10)
         self.assertEqual(client.rest(), b"")
 
-    async def test_timed_out_command_gets_a_limit_response_and_the_session_continues(self) -> None:
+    async def test_imap_command_that_times_out_gets_the_response_code_limit_and_the_session_continues(self) -> None:
         client = await self.begin()
         services = self.world.factory.services  # type: ignore[union-attr]
         services.command_timeout = 30.0
@@ -104,7 +104,7 @@ class InProgressTests(unittest.TestCase):
         await client.hang_up()
         self.assertEqual(self.world.factory.connections, set())  # type: ignore[union-attr]
 
-    async def test_flags_stored_before_a_command_timeout_are_kept(self) -> None:
+    async def test_imap_store_that_times_out_keeps_the_flags_that_it_has_already_set(self) -> None:
         self.patch(limits, "IMAP_CHANGE_PAGE", 2)
         client = await self.begin(messages=5)
         self.world.factory.services.command_timeout = 10.0  # type: ignore[union-attr]

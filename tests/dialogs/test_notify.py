@@ -132,7 +132,7 @@ class NotifyTests(unittest.TestCase):
         await again.hang_up()
         self.assertEqual(self.listeners(), before)
 
-    async def test_notify_merges_a_burst_of_deliveries_into_one_status_response(self) -> None:
+    async def test_imap_notify_sends_one_status_response_for_a_burst_of_deliveries(self) -> None:
         client = await self.client()
         await client.send(SET)
         await self.until(client, b"b OK")

@@ -197,7 +197,7 @@ class RightsTests(unittest.TestCase):
         row = await world.store.mailboxes.open(world.ids[OWNER], "Work", claim_recent=False)
         self.assertEqual((row.columns.flags[0], row.columns.keywords), (1, {}))
 
-    async def test_imap_fetch_does_not_set_the_seen_flag_if_the_user_lacks_the_acl_right_s(self) -> None:
+    async def test_imap_fetch_leaves_a_message_unseen_if_the_acl_forbids_setting_the_seen_flag(self) -> None:
         world, client = await self.start_server(frozenset("lrwt"))
         await self.send_command(client, f"SELECT {BOX}")
         await self.send_command(client, "FETCH 1 BODY[]")

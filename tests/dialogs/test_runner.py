@@ -54,30 +54,30 @@ class RunnerTests(unittest.TestCase):
         await Run(self.dialog(text), echo).run_steps()
         return echo
 
-    async def test_scripted_imap_test_sends_adjacent_client_lines_in_one_write(self) -> None:
+    async def test_runner_of_imap_test_scripts_sends_consecutive_commands_in_one_write(self) -> None:
         echo = await self.run_over("C: a NOOP\nC~ b\\x00\nC: {{x*3}}\nS: ok\nC: c\n", b"ok\r\n")
         self.assertEqual(echo.heard, [b"a NOOP\r\nb\x00xxx\r\n", b"c\r\n"])
 
-    async def test_scripted_imap_test_fails_on_an_unexpected_server_line(self) -> None:
+    async def test_runner_of_imap_test_scripts_fails_if_the_server_sends_an_unexpected_line(self) -> None:
         for text in ("S: no\n", "S: ok then\n", "S? no\n", "S* no\n", "S+ 2 ok\n", "X: closed\n", "S! silence\n"):
             with self.assertRaises(DialogMismatch, msg=text):
                 await self.run_over(text, b"ok\r\n")
 
-    async def test_scripted_imap_test_fails_if_server_output_is_left_unread(self) -> None:
+    async def test_runner_of_imap_test_scripts_fails_if_the_server_sends_more_lines_than_expected(self) -> None:
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: ok\n", b"ok\r\nmore\r\n")
 
-    async def test_each_unordered_expectation_in_an_imap_test_script_needs_its_own_response(self) -> None:
+    async def test_one_response_cannot_satisfy_two_expected_lines_of_an_imap_test_script(self) -> None:
         await self.run_over("S? * a\nS? * b\n", b"* b\r\n* a\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S? * a\nS? * a\n", b"* a\r\n* b\r\n")
 
-    async def test_wildcard_in_an_imap_test_script_skips_only_untagged_responses(self) -> None:
+    async def test_runner_of_imap_test_scripts_lets_a_wildcard_skip_only_untagged_responses(self) -> None:
         await self.run_over("S* a OK\n", b"* 1\r\n* 2\r\na OK\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S* a OK\n", b"b OK\r\na OK\r\n")
 
-    async def test_variable_in_a_scripted_imap_test_must_match_the_same_value_each_time(self) -> None:
+    async def test_imap_test_script_fails_if_one_variable_matches_two_different_values(self) -> None:
         await self.run_over("S: $a $a $b\nC: $b\n", b"1 1 2\r\n")
         for says in (b"1 2 2\r\n", b"1 1 x y\r\n"):
             with self.assertRaises(DialogMismatch):
@@ -85,15 +85,15 @@ class RunnerTests(unittest.TestCase):
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: $a\nS: x $a\n", b"1\r\nx 2\r\n")
 
-    def test_scripted_imap_test_does_not_treat_dollar_keywords_as_variables(self) -> None:
+    def test_runner_of_imap_test_scripts_does_not_expand_a_keyword_that_starts_with_a_dollar_sign(self) -> None:
         self.assertEqual(Bindings().sent(Step("C", "", ":", "$Forwarded $unknown", 1)), b"$Forwarded $unknown\r\n")
         self.assertFalse(Bindings().matches("$Forwarded", b"anything"))
 
-    def test_number_wildcard_of_the_imap_test_runner_matches_only_digits(self) -> None:
+    def test_numeric_placeholder_in_an_imap_test_script_matches_only_digits(self) -> None:
         self.assertTrue(Bindings().matches("[$#] $*", b"[12] any thing"))
         self.assertFalse(Bindings().matches("[$#]", b"[1x]"))
 
-    def test_parser_of_imap_test_scripts_reads_the_setup_lines(self) -> None:
+    def test_parser_of_imap_test_scripts_reads_the_accounts_mailboxes_and_messages_to_create(self) -> None:
         dialog = self.dialog(
             "## remark\n# account a@b.c pw x@b.c\n# mailbox Sent \\Sent subscribed\n# messages INBOX 2 \\Seen\n"
             "# message INBOX <<\nSubject: x\n\ny\n>>\n# setting recent kept\n# begin selected INBOX\nC: hi\n"

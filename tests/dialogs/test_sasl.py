@@ -156,7 +156,7 @@ class TokenCases(SaslCases):
             self.assertEqual(self.client.asked(), b"")
             self.assert_accepted(self.client.answer(message))
 
-    def test_oauth_login_accepts_any_own_address_or_an_empty_user_name(self) -> None:
+    def test_oauth_login_accepts_an_alias_or_an_empty_string_as_the_user_name(self) -> None:
         for name in (ALIAS, USER.upper(), unicodedata.normalize("NFD", USER)):
             self.assert_accepted(self.connect().start("XOAUTH2", self.messages(self.token(), name)["XOAUTH2"]))
         self.assert_accepted(self.connect().start("XOAUTH2", self.messages(self.token(ALIAS))["XOAUTH2"]))
@@ -171,7 +171,7 @@ class TokenCases(SaslCases):
             self.connect().start(mechanism)
             self.assert_accepted(self.client.answer(message))
 
-    def test_expired_oauth_token_gets_an_error_challenge_and_then_a_refusal(self) -> None:
+    def test_login_with_an_expired_oauth_token_fails_after_a_sasl_challenge_with_the_error(self) -> None:
         expired = self.messages(self.token(exp=int(time.time()) - 600))
         told = {
             "OAUTHBEARER": {

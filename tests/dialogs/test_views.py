@@ -236,7 +236,7 @@ class OwnWritesTests(unittest.TestCase):
         await self.mailbox.refresh()
         self.assertEqual(list(self.mailbox.version.uids), [1, 2])
 
-    async def test_no_op_imap_store_does_not_hide_new_mail_from_the_session(self) -> None:
+    async def test_imap_store_that_changes_no_flags_does_not_hide_new_mail_from_the_session(self) -> None:
         await self.changer.store(self.mailbox, [FlagChange((1,), FlagChangeMode.REMOVE, SEEN, ())])
         await self.assert_both_messages_visible()
 

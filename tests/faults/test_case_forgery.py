@@ -57,7 +57,7 @@ class ForgeryTests(BareHostTestCase):
     skip = SKIP_LONG or None
     maxDiff = None
 
-    def test_postfix_dkim_signs_only_mail_that_passes_the_sender_check(self) -> None:
+    def test_mail_sent_through_postfix_gets_a_dkim_signature_only_if_the_sender_is_verified(self) -> None:
         require_programs(("rspamd", "redis-server"))
         done = run("env", f"BIN={BIN}", *make_isolated_command(self.folder, "sh", "-c", SIGNING), timeout=LIMIT)
         self.assertEqual(done.stdout.partition("--- checks\n")[2], OUTCOMES)

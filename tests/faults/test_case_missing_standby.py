@@ -73,7 +73,7 @@ class StandbyAwayTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(letter), 250)
         self.assertEqual(await self.read_uids(), [1, 2, 3])
 
-    async def test_discarded_duplicate_gets_451_while_the_database_standby_is_down(self) -> None:
+    async def test_duplicate_that_sieve_would_discard_gets_451_while_the_database_standby_is_down(self) -> None:
         script = self.state / "before.sieve"
         script.write_text('require "duplicate"; if duplicate :header "subject" { discard; stop; }')
         await self.start_server(f'[sieve]\nbefore = ["{script}"]\n')
@@ -85,7 +85,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_delivery_gets_451_while_the_standby_is_down_even_if_libpq_cannot_be_loaded(self) -> None:
+    async def test_delivery_without_binary_sql_connections_also_gets_451_while_the_standby_is_down(self) -> None:
         self.patch(BinaryConnection, "library", None)
         await self.start_server()
         await self.require_missing_standby()

@@ -54,7 +54,7 @@ class TemporaryFaultTests(ObjectsTests):
         await self.deliver_with_faults(packs=False)
 
     # Covers D8 of docs/develop/promises.md.
-    async def test_bundled_message_bodies_survive_temporary_s3_faults(self) -> None:
+    async def test_bodies_stored_in_packs_survive_temporary_s3_faults(self) -> None:
         await self.deliver_with_faults(packs=True)
 
     async def deliver_with_faults(self, *, packs: bool) -> None:
@@ -135,7 +135,7 @@ class S3OutageTests(ObjectsTests):
     """S3 becomes unreachable and returns."""
 
     # Covers U8 of docs/develop/promises.md.
-    async def test_search_in_recent_mail_uses_cached_texts_during_an_s3_outage(self) -> None:
+    async def test_imap_search_finds_newly_delivered_mail_in_the_local_cache_while_s3_is_down(self) -> None:
         sora = await self.start_server(self.start_s3())
         for number in range(3):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)

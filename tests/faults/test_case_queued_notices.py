@@ -99,21 +99,21 @@ class QueuedNoticeTests(unittest.TestCase):
         for mailbox in (*self.boxes, get_account_feed_id(self.account)):
             await self.wait_for_notice(mailbox)
 
-    async def test_change_notification_is_sent_without_queueing_if_libpq_cannot_be_loaded(self) -> None:
+    async def test_change_feed_notifies_directly_instead_of_queueing_if_libpq_cannot_be_loaded(self) -> None:
         self.patch(BinaryConnection, "library", None)
         store = await self.open_node()
         await store.messages.insert([new_message(self.boxes[0])])
         self.assertEqual(self.list_queued(), [])
         await self.wait_for_notice(self.boxes[0])
 
-    async def test_another_node_sends_the_queued_notifications_of_a_dead_process(self) -> None:
+    async def test_node_sends_the_change_notifications_that_a_dead_process_left_in_the_queue(self) -> None:
         await self.open_node(ChangePage())
         for box in self.boxes[:2]:
             self.sql(QUEUING + REMOVE, box)
             await self.wait_for_notice(box)
         self.assertEqual(self.list_queued(), [])
 
-    async def test_notification_of_a_password_change_is_sent_at_commit_without_queueing(self) -> None:
+    async def test_password_change_is_announced_at_commit_even_if_other_notifications_are_queued(self) -> None:
         self.sql(REMOVE, self.boxes[0])
         self.sql(QUEUING + CHANGE_PASSWORD, self.account)
         self.assertEqual(self.list_queued(), [])

@@ -83,7 +83,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
 
     # Covers P10 of docs/develop/promises.md.
-    async def test_imap_reads_work_if_the_database_is_read_only_after_a_crash(self) -> None:
+    async def test_imap_clients_can_read_mail_if_the_database_is_read_only_after_a_crash(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
         self.refuse(changes=True)

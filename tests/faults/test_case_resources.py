@@ -140,7 +140,7 @@ class NoMemoryTests(unittest.TestCase):
         skip = SKIP_LONG
 
     # Covers D12 of docs/develop/promises.md.
-    async def test_server_out_of_memory_loses_no_acknowledged_mail(self) -> None:
+    async def test_server_that_runs_out_of_memory_loses_no_acknowledged_mail(self) -> None:
         run = KillRun(reactor, seed=14, layout=Layout.OWN, workers=2)
         # The speed of the recovery is not tested here.
         run.timeout_factor = 6.0

@@ -98,7 +98,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertEqual(await database.fetch("SELECT 1 FROM pg_locks WHERE locktype = 'transactionid'"), [])
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_restarted_server_still_refuses_the_old_primary_database_after_a_failover(self) -> None:
+    async def test_server_refuses_the_former_primary_database_after_a_failover_even_when_restarted(self) -> None:
         record = self.state / "database-timeline"
         settings = self.make_settings(self.primary, self.standby, timeline_file=str(record))
         await in_thread(self.standby.promote)
@@ -113,7 +113,7 @@ class SplitBrainTests(DatabaseFaultCase):
         (await ConnectionOpener(settings, reactor).open()).close()
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_waiting_commit_fails_if_the_standby_is_removed_from_the_settings(self) -> None:
+    async def test_commit_that_waits_for_a_standby_fails_if_postgresql_stops_requiring_the_standby(self) -> None:
         """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
         database = await self.open_client(self.primary)
         await in_thread(self.standby.promote)

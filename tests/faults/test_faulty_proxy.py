@@ -100,7 +100,7 @@ class OctetFramingTests(unittest.TestCase):
         self.assertEqual(data, SENT[: len(data)])
         self.assertLessEqual(len(data), 1000)
 
-    async def test_fault_injection_proxy_forwards_nothing_if_it_resets_at_the_first_byte(self) -> None:
+    async def test_fault_injection_proxy_can_reset_a_connection_before_forwarding_any_byte(self) -> None:
         data, ended = await self.send_with_fault(ProxyFault(FaultAction.RESET, Direction.TO_SERVER, position=0))
         self.assertEqual((data, ended), (b"", True))
 

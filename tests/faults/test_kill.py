@@ -115,7 +115,7 @@ class KillTests(unittest.TestCase):
 class PlanTests(unittest.SynchronousTestCase):
     """The seed determines the plans."""
 
-    def test_crash_testing_covers_every_process_and_kill_point_reproducibly(self) -> None:
+    def test_random_plans_for_crash_tests_cover_every_process_and_every_kill_point(self) -> None:
         def draw_plans(seed: int) -> list[KillPlan]:
             return [draw_plan(seed, number, workers=2, layout=Layout.OWN) for number in range(600)]
 
@@ -124,7 +124,7 @@ class PlanTests(unittest.SynchronousTestCase):
         self.assertEqual({plan.target for plan in draw_plans(1)}, set(TARGETS))
         self.assertEqual({plan.point for plan in draw_plans(1)}, set(POINTS))
 
-    def test_crash_test_with_embedded_postgresql_kills_no_workers_or_proxies(self) -> None:
+    def test_crash_testing_plans_no_kills_of_workers_or_proxies_if_postgresql_is_embedded(self) -> None:
         plans = [draw_plan(1, number, workers=0, layout=Layout.EMBEDDED) for number in range(200)]
         self.assertEqual({plan.target for plan in plans}, {"server", "postgres", "ending"})
         self.assertFalse({plan.point for plan in plans} & {*STATEMENT_POINTS, *REQUEST_POINTS})
@@ -134,7 +134,7 @@ class PlanTests(unittest.SynchronousTestCase):
         plans = [draw_plan(1, n, workers=2, layout=Layout.OWN, targets=("postgres", "reload")) for n in range(50)]
         self.assertEqual({plan.target for plan in plans}, {"postgres", "reload"})
 
-    def test_crash_test_defaults_to_1000_kills_and_two_workers(self) -> None:
+    def test_tool_for_crash_testing_uses_1000_kills_and_two_workers_by_default(self) -> None:
         options: Any = kill.parse_arguments([])
         self.assertIsInstance(options, argparse.Namespace)
         self.assertEqual((options.kills, options.workers, options.layout), (1000, 2, "own"))

@@ -67,7 +67,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         self.actual["INBOX"].append((6, 5, NONE))
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_mail_loss_checker_allows_at_most_one_copy_of_an_unacknowledged_delivery(self) -> None:
+    def test_mail_loss_checker_reports_an_unacknowledged_message_only_if_it_is_stored_twice(self) -> None:
         self.expected.record_sending(6)
         self.assertEqual(self.find_kinds(), [])
         self.actual["INBOX"].append((6, 6, NONE))
@@ -91,7 +91,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
     def test_mail_loss_checker_reports_a_message_with_altered_content(self) -> None:
         self.assertEqual(self.count_octet_problems(ActualMessage(4, 2, SEEN, b"another digest")), 1)
 
-    def test_mail_loss_checker_reports_a_message_that_has_no_content(self) -> None:
+    def test_checker_for_lost_mail_reports_a_message_that_has_no_content(self) -> None:
         self.assertEqual(self.count_octet_problems(ActualMessage(4, 2, SEEN)), 1)
 
     def count_octet_problems(self, message: ActualMessage) -> int:
@@ -100,7 +100,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         problems = find_problems(self.expected, actual, self.writer, now=NOW)
         return sum(problem.kind == "octets" for problem in problems)
 
-    def test_mail_loss_checker_tolerates_the_loss_of_flags_set_just_before_a_crash(self) -> None:
+    def test_mail_loss_checker_tolerates_losing_a_flag_change_made_just_before_a_crash(self) -> None:
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
         self.assertEqual(self.find_kinds(), ["flags"])
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
@@ -134,14 +134,14 @@ class FindProblemsTests(unittest.SynchronousTestCase):
             self.actual["Trash"] = [(1 + n, 1 + n % 2, SEEN) for n in range(made)]
             self.assertEqual(bool(self.find_kinds()), wrong, made)
 
-    def test_mail_loss_checker_allows_at_most_one_copy_of_an_interrupted_append(self) -> None:
+    def test_checker_for_lost_mail_complains_if_an_interrupted_append_leaves_two_copies(self) -> None:
         for made, wrong in ((0, False), (1, False), (2, True)):
             self.setUp()
             self.set_pending("append", number=8, flags=SEEN)
             self.actual["INBOX"] += [(6 + n, 8, SEEN) for n in range(made)]
             self.assertEqual(bool(self.find_kinds()), wrong, made)
 
-    def test_mail_loss_checker_requires_an_interrupted_flag_change_to_be_all_or_nothing(self) -> None:
+    def test_mail_loss_checker_reports_a_flag_change_that_was_only_half_applied(self) -> None:
         for changed, wrong in ((0, False), (1, True), (2, False)):
             self.setUp()
             self.set_pending("store", uids=(3, 4), flags=frozenset({"\\Flagged"}))
@@ -152,7 +152,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
             ]
             self.assertEqual(bool(self.find_kinds()), wrong, changed)
 
-    def test_mail_loss_checker_requires_an_interrupted_expunge_to_be_all_or_nothing(self) -> None:
+    def test_mail_loss_checker_reports_an_expunge_that_was_only_half_applied(self) -> None:
         before = self.actual["INBOX"]
         for gone, wrong in ((0, False), (1, True), (2, False)):
             self.setUp()

@@ -387,14 +387,14 @@ class InterruptedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("two", "SELECT count(*) FROM bodies"), [(0,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_undo_is_refused_once_a_moving_account_has_left_its_old_database(self) -> None:
+    async def test_account_move_cannot_be_undone_once_the_account_has_left_its_old_cell(self) -> None:
         await self.kill_after(SourceMarks, "leave")
         await self.assert_fails(Impossible, (await self.make_mover("two")).undo(), "has left one already")
         await self.collect_everything(self.one)
         await self.move("two")
         await self.assert_served_by("two")
 
-    async def test_moving_an_account_stops_if_another_admin_command_takes_over(self) -> None:
+    async def test_account_move_aborts_if_a_second_command_undoes_or_repeats_the_move(self) -> None:
         async def undo() -> None:
             await (await self.make_mover("two")).undo()
 
@@ -420,7 +420,7 @@ class SharingMoveTests(MoveTestCase):
             mailbox, identifier, RightsEdit.REPLACE, parse_rights(rights), negative=False
         )
 
-    async def test_moving_an_account_is_refused_unless_the_target_uses_the_configured_object_store(self) -> None:
+    async def test_account_move_is_refused_if_the_target_cell_uses_an_unexpected_object_store(self) -> None:
         self.sql("two", "UPDATE own_cell SET objects = NULL")
         await self.assert_fails(Impossible, self.move("two"), "no node of two has started")
         self.cells = await self.open_cells()
@@ -431,7 +431,7 @@ class SharingMoveTests(MoveTestCase):
         lookups = await (await self.open_cells(serving=True)).reach_cell("two")
         self.assertEqual(await lookups.store.accounts.find_recipients(["nobody@example.com"]), {})
 
-    async def test_invalid_request_to_move_an_account_is_refused_before_anything_changes(self) -> None:
+    async def test_moving_an_account_is_refused_if_the_cell_is_unknown_or_the_account_shares_a_mailbox(self) -> None:
         bobs_inbox = (await self.one.mailboxes.find(await self.one.accounts.create(BOB, HASH, FIRST), "INBOX")).id
         await self.one.grants.create_group("$staff@example.org")
         await self.assert_fails(NoSuchCell, self.move("three"))
@@ -484,7 +484,7 @@ class SharingMoveTests(MoveTestCase):
         self.assertEqual(self.read_rows("one"), rows)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_one_account_of_a_moved_domain_can_be_moved_back_to_the_old_database(self) -> None:
+    async def test_single_account_can_be_moved_back_after_its_whole_domain_moved_to_another_cell(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", DOMAIN)
         await self.move("one")

@@ -162,7 +162,7 @@ class AdminTests(AdminCase):
         await self.admin("quota", "show", code=2)
         await self.admin("quota", "set", "--email", USER, "--storage", "much", code=2)
 
-    async def test_admin_commands_share_mailboxes_with_accounts_and_groups(self) -> None:
+    async def test_cli_can_grant_and_revoke_mailbox_rights_for_accounts_and_groups(self) -> None:
         for user in (USER, "other@example.com"):
             await self.admin("accounts", "create", "--email", user, "--password", "pass")
         await self.admin("groups", "create", "--group", "$sales@example.com")

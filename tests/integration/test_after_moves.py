@@ -51,7 +51,7 @@ class StayingAccountTests(MoveTestCase):
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
 
-    async def test_catch_all_of_a_moving_account_does_not_capture_other_accounts_mail(self) -> None:
+    async def test_moving_an_account_with_a_catch_all_alias_does_not_reroute_mail_for_other_accounts(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         for alias in (CATCH_ALL, OLD):
             await self.one.accounts.add_alias(self.account, alias)
@@ -90,7 +90,7 @@ class MovedMemberTests(MoveTestCase):
 
 
 class DomainRuleTests(MoveTestCase):
-    async def test_account_still_requires_a_second_factor_after_it_is_moved_to_another_database(self) -> None:
+    async def test_account_still_requires_a_second_factor_after_it_is_moved_to_another_cell(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two")
         login = await self.two.accounts.find_login_account(ADDRESS)
@@ -98,7 +98,7 @@ class DomainRuleTests(MoveTestCase):
         await self.two.second_factors.set_required("new.example", is_required=True)
         self.assertEqual(await self.cells.router.find_cell("new.example"), "two")
 
-    async def test_moving_a_domain_keeps_two_factor_login_mandatory_in_the_old_database(self) -> None:
+    async def test_cell_still_requires_a_second_factor_for_a_domain_that_moves_away_and_returns(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two", DOMAIN)
         await place_domain(self.cells, DOMAIN, "one")
@@ -110,7 +110,7 @@ class DomainRuleTests(MoveTestCase):
 class AbandonedMoveTests(MoveTestCase):
     timeout = 300
 
-    async def test_interrupted_account_move_is_resolved_even_if_its_record_is_lost(self) -> None:
+    async def test_interrupted_account_move_is_undone_or_finished_even_if_the_cell_directory_forgot_it(self) -> None:
         await self.fill(1)
         for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):
             await self.kill_after(owner, step)
@@ -124,7 +124,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("one", "SELECT settled_at IS NOT NULL FROM move_marks"), [(True,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_old_database_keeps_a_moved_account_that_the_new_database_has_lost(self) -> None:
+    async def test_old_cell_does_not_purge_a_moved_account_that_the_new_cell_has_lost(self) -> None:
         await self.kill_after(AccountMover, "_switch_cells")
         self.sql("directory", "DELETE FROM moves")
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
@@ -133,7 +133,7 @@ class AbandonedMoveTests(MoveTestCase):
         await self.collect_everything(self.one)
         self.assertEqual(self.sql("one", "SELECT state FROM move_marks"), [("left",)])
 
-    async def test_source_database_keeps_a_moved_account_if_the_target_database_lost_it(self) -> None:
+    async def test_old_cell_keeps_its_copy_of_a_moved_account_if_the_new_cell_has_lost_the_account(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.fill(1)
         for address in (ADDRESS, BOB):
@@ -156,7 +156,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await let_a_day_pass(), [])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_purging_a_deleted_account_after_its_move_does_not_report_it_as_lost(self) -> None:
+    async def test_account_that_is_purged_after_moving_to_another_cell_is_not_reported_as_lost(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         await self.one.accounts.set_status(bob, AccountStatus.DELETED)
@@ -172,7 +172,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await self.cells.keep_lost_accounts(), {ADDRESS: "one"})
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_restore_refuses_the_backup_of_a_different_database_cell(self) -> None:
+    async def test_restore_refuses_to_replace_a_cell_with_the_backup_of_another_cell(self) -> None:
         place = str(self.home / "backups")
         await self.run_command("backup", "--cell", "one", "--to", place)
         await self.cells.close()

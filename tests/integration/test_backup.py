@@ -237,7 +237,7 @@ class BackupTests(BackupCase):
         for last, first in zip(seen[1::2], seen[2::2], strict=False):
             self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
 
-    async def test_restore_warns_that_old_credentials_are_valid_again(self) -> None:
+    async def test_restore_warns_if_it_makes_a_former_password_or_api_key_valid_again(self) -> None:
         server().execute(
             self.settings.name,
             "INSERT INTO sessions SELECT 's', account_id, id, '', '', now(), now() + '1 day' FROM secrets;"
@@ -264,7 +264,7 @@ class BackupTests(BackupCase):
             ],
         )
 
-    async def test_restore_keeps_custom_tables_and_warns_of_dropped_views(self) -> None:
+    async def test_database_restore_keeps_tables_in_other_schemas_and_warns_if_it_drops_a_view(self) -> None:
         repository, name = await self.open_repository(), self.create_database()
         await self.back_up(repository)
         chosen = await choose_backup(repository, None)
@@ -314,7 +314,7 @@ class BackupTests(BackupCase):
             dump.cursor().execute("LOCK TABLE messages IN ACCESS SHARE MODE")
             await migrate.migrate_database(self.settings, reactor)
 
-    async def test_restore_overwrites_existing_mail_only_with_the_replace_option(self) -> None:
+    async def test_restore_overwrites_a_database_that_has_accounts_only_with_the_replace_option(self) -> None:
         repository = await self.open_repository()
         backup = await self.back_up(repository)
         name = self.create_database()

@@ -65,7 +65,7 @@ class BulkExpungeTests(PostgresStoreSetup, unittest.TestCase):
         """Count burials and tombstones."""
         return server().execute(self.database_name, COUNT_ROWS)[0]
 
-    async def test_bulk_expunge_takes_one_database_row_until_a_message_is_restored(self) -> None:
+    async def test_restoring_one_message_splits_its_bulk_tombstone_into_single_tombstones(self) -> None:
         await self.expunge()
         self.assertEqual(self.count(), (1, 0))
         self.assertEqual([lost.messages for lost in await self.store.recoveries.count_by_mailbox(self.account)], [MANY])
@@ -76,7 +76,7 @@ class BulkExpungeTests(PostgresStoreSetup, unittest.TestCase):
         )
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_bulk_expunge_uses_the_old_row_format_while_older_releases_are_supported(self) -> None:
+    async def test_expunge_writes_no_bulk_tombstone_while_the_schema_supports_older_releases(self) -> None:
         sql = "UPDATE schema_version SET compat_version = {} WHERE version IN (44, 65)"
         server().execute(self.database_name, sql.format(14))
         self.addCleanup(server().execute, self.database_name, sql.format("version"))

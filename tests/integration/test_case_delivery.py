@@ -85,7 +85,7 @@ class DeliveryTests(DatabaseTests):
         self.assertEqual((before, after, len(self.objects.objects)), (MAIL, MAIL, 1))
 
     # Covers D9 of docs/develop/promises.md.
-    async def test_missing_or_corrupt_body_never_reads_as_empty(self) -> None:
+    async def test_reading_a_missing_or_corrupt_body_gives_an_error_instead_of_empty_content(self) -> None:
         await self.deliver(MAIL, NAMES[0])
         (row,) = await self.rows(NAMES[0])
         self.sql("DELETE FROM staged_bodies; UPDATE bodies SET stored = true")

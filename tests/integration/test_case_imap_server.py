@@ -206,7 +206,7 @@ class ImapServerTests(unittest.TestCase):
     # ------------------------------------------------------------ L6
 
     # Covers L6 of docs/develop/promises.md.
-    async def test_imap_search_matches_special_characters_literally_and_quickly(self) -> None:
+    async def test_imap_search_treats_special_characters_as_plain_text_and_stays_fast(self) -> None:
         await search_for_needles(self, await bytes_kept.signed_in(await self.world()))
 
 

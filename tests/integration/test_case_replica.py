@@ -96,7 +96,7 @@ class LaggingStandbyTests(DatabaseTests):
         mailbox.close()
 
     # Covers V5 of docs/develop/promises.md.
-    async def test_body_is_readable_despite_a_lagging_replica(self) -> None:
+    async def test_uploaded_body_is_readable_even_if_a_lagging_replica_still_shows_it_as_staged(self) -> None:
         objects = MemoryObjects(reactor)
         for upload in await self.store.bodies.claim_uploads(10, 60.0):
             await objects.put(upload.ref.object_key, upload.data)
@@ -175,7 +175,7 @@ class GrantsTests(DatabaseTests):
         self.assertEqual(await self.read(), 0)
         self.assertEqual(self.said[1:], ["the read endpoint answers again"])
 
-    async def test_replica_check_reports_missing_select_privileges(self) -> None:
+    async def test_check_of_the_read_replica_reports_a_table_that_sora_may_not_read(self) -> None:
         reading = server().settings(self.settings.name, user="reader", writable=False)
         lacking = await examine_read_endpoint(reading, reactor, replica.READ_TABLES)
         self.assertEqual(lacking, "reader may not read the table messages: run what `sora-admin config grants` prints")

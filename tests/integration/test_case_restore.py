@@ -41,7 +41,7 @@ class RestoreTests(DatabaseTests):
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_dump_restored_over_a_fresh_database_is_complete(self) -> None:
+    async def test_pg_restore_into_a_freshly_migrated_database_brings_back_all_mail(self) -> None:
         account = await self.store.accounts.create("a@example.org", "hash", [NewMailbox("INBOX")])
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id
         mails = [message(f"number {n}", text="\xe9" * n) for n in range(20)]

@@ -46,7 +46,7 @@ class CellRegistrationTests(DirectoryTests):
     adds_cells = False
 
     @returns_deferred
-    async def test_additional_database_must_be_empty_to_become_a_cell(self) -> None:
+    async def test_adding_a_second_cell_is_refused_if_its_database_already_has_accounts(self) -> None:
         for cell, address in (("one", "ann@a.example"), ("two", "ben@b.example")):
             self.sql(cell, f"INSERT INTO accounts DEFAULT VALUES; INSERT INTO addresses VALUES ('{address}', 1, true)")
         with self.assertRaisesRegex(DatabaseUnavailable, "cells init"):
@@ -88,7 +88,7 @@ class CellCommandTests(DirectoryTests):
         return str(done.stdout)
 
     @returns_deferred
-    async def test_cli_creates_an_account_in_the_database_that_is_assigned_to_its_domain(self) -> None:
+    async def test_cli_creates_an_account_in_the_cell_that_is_assigned_to_its_domain(self) -> None:
         await self.admin("cells", "init", "one")
         await self.admin("cells", "add", "two")
         await self.admin("cells", "place", "B.example", "two")
@@ -102,7 +102,7 @@ class CellCommandTests(DirectoryTests):
 
 class CellPlacementTests(DirectoryTests):
     @returns_deferred
-    async def test_database_cells_use_separate_id_ranges_but_the_same_secret_keys(self) -> None:
+    async def test_cells_use_separate_id_ranges_but_the_same_secret_keys(self) -> None:
         self.assertEqual(await self.create("one", "ann@a.example"), 1)
         self.assertEqual(await self.create("two", "ben@b.example"), 2**40 + 1)
         low = f"SELECT sequencename FROM pg_sequences WHERE coalesce(last_value, 0) < {2**40} AND max_value > {2**48}"
@@ -131,7 +131,7 @@ class CellPlacementTests(DirectoryTests):
             await one.set_status(ann, AccountStatus.ACTIVE)
 
     @returns_deferred
-    async def test_recipient_lookup_recognizes_an_address_that_lives_in_another_database(self) -> None:
+    async def test_recipient_lookup_recognizes_an_address_that_belongs_to_another_cell(self) -> None:
         await self.create("one", "ann@a.example", "*@c.example")
         one = (await (await self.open_following()).open_cell("one")).store.accounts
         await self.create("two", "ben@b.example", "ben@a.example", "ben@c.example")
@@ -149,7 +149,7 @@ class CellPlacementTests(DirectoryTests):
             await one.find_login_account("nobody@a.example")
 
     @returns_deferred
-    async def test_cached_database_routes_are_used_while_the_routing_directory_is_down(self) -> None:
+    async def test_cell_of_an_address_is_taken_from_the_cache_while_the_cell_directory_is_down(self) -> None:
         await self.create("one", "ann@a.example")
         router = (await self.open_following()).router
         names = ("ann@a.example", "other@a.example", "ben@b.example", "other@unknown.example")
@@ -167,7 +167,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual((await router.find_serving_cell(names[3]), router.cached_count), ("one", 2))
 
     @returns_deferred
-    async def test_database_routing_cache_stays_within_its_size_limit(self) -> None:
+    async def test_cache_of_the_cell_directory_stays_within_its_size_limit(self) -> None:
         await self.create("two", *(f"ben@d{number}.example" for number in range(8)))
         router = (await self.open_following("cache_size = 4")).router
         for number in range(12):
@@ -179,7 +179,7 @@ class CellPlacementTests(DirectoryTests):
             await router.find_serving_cell("x@d0.example")
 
     @returns_deferred
-    async def test_lost_cell_directory_is_rebuilt_from_the_database_cells(self) -> None:
+    async def test_lost_cell_directory_is_rebuilt_from_the_accounts_in_each_cell(self) -> None:
         await self.create("one", "ann@a.example")
         await self.create("two", "ben@b.example", "ben@a.example")
         await self.cells.directory.place("two", domains=["gone.example"])
@@ -194,7 +194,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(found, ["one", "two", None])
 
     @returns_deferred
-    async def test_registering_a_database_frees_its_stale_address_reservations(self) -> None:
+    async def test_adding_a_cell_frees_addresses_that_it_reserved_long_ago_but_never_used(self) -> None:
         await self.create("one", "ann@a.example")
         await self.cells.directory.reserve_addresses("one", ["old@a.example"])
         self.sql("directory", "UPDATE addresses SET reserved_at = now() - interval '1 hour'")

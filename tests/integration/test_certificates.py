@@ -168,7 +168,7 @@ class CertificatesTests(unittest.TestCase):
         self.assertIn(".", self.authority.ordered[1]["replaces"])
         self.assertIn(first.object_key, await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9))
 
-    async def test_certificate_renewal_succeeds_after_the_acme_error_already_replaced(self) -> None:
+    async def test_certificate_is_renewed_even_if_the_acme_server_first_answers_alreadyreplaced(self) -> None:
         self.authority.window = (datetime.now(UTC) - timedelta(days=2), datetime.now(UTC) - timedelta(days=1))
         await self.node().order_due_certificates()
         await self.node().order_due_certificates()

@@ -112,7 +112,7 @@ class CachedReadTests(DatabaseTests):
             )
         self.assertEqual((await boxes.find(self.account, "INBOX")).messages, 3)
 
-    async def test_mailbox_change_is_visible_in_this_and_other_processes(self) -> None:
+    async def test_expunge_by_one_process_is_visible_in_another_despite_the_query_cache(self) -> None:
         here, there = MessageChanger(self.store.messages), MessageChanger(self.other.messages)
         beside = await self.select(self.other)
         for _ in range(2):
@@ -145,7 +145,7 @@ class CachedReadTests(DatabaseTests):
         await self.other.mailboxes.rename(self.account, "Junk", "Spam")
         self.assertIn("Spam", [row.name for row in (await boxes.read_listing(self.account, counted=False)).mailboxes])
 
-    async def test_folder_of_deleted_mail_shows_a_message_that_another_process_expunged(self) -> None:
+    async def test_deleted_view_shows_a_message_that_another_process_has_just_expunged(self) -> None:
         self.ignore_notifications()
         for _ in range(2):
             await self.insert(self.store)
@@ -186,7 +186,7 @@ class CachedReadTests(DatabaseTests):
         await heard
         self.assertIn("Fresh", [row.name for row in (await self.store.mailboxes.read_listing(self.account)).mailboxes])
 
-    async def test_recipient_cache_is_invalidated_when_sieve_or_vacation_changes(self) -> None:
+    async def test_cached_recipient_is_invalidated_when_its_sieve_script_or_vacation_reply_changes(self) -> None:
         self.board = ChangePage()
         node = await self.open()
         accounts = self.store.accounts
@@ -217,7 +217,7 @@ class CachedReadTests(DatabaseTests):
         for _ in range(3):
             self.assertTrue(await self.queries_database(resolve))
 
-    async def test_lost_notification_connection_invalidates_the_query_cache(self) -> None:
+    async def test_query_cache_is_invalidated_when_the_change_feed_loses_its_connection(self) -> None:
         await self.wait_until_cached(self.changes)
         back: Deferred[None] = Deferred()
         events: list[Any] = []

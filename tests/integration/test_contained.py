@@ -49,7 +49,7 @@ class ContainedTests(unittest.SynchronousTestCase):
         run.wait(60)
         self.assertEqual((find_processes(directory), list(self.temporary.iterdir())), ([], []))
 
-    def test_wrapper_of_a_test_run_kills_a_child_process_that_ignores_sigint_and_sigterm(self) -> None:
+    def test_interrupted_test_run_kills_a_child_process_that_ignores_sigint_and_sigterm(self) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             run, directory = self.start_waiting_run("trap '' INT TERM;")
             run.send_signal(number)

@@ -55,7 +55,7 @@ class ControlSocketTests(unittest.TestCase):
             with client.makefile("rb") as answer:
                 return answer.readline()
 
-    async def test_cli_lists_the_strictest_login_throttle_of_all_processes(self) -> None:
+    async def test_cli_shows_the_longest_delay_or_block_that_any_process_has_for_a_throttled_login(self) -> None:
         listed = await self.admin("list", "--json")
         self.assertEqual(json.loads(listed.output), [ENTRY, WAITING])
         lines = (await self.admin("list", "192.0.2.0/24")).output.splitlines()

@@ -145,7 +145,9 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT 1"), [(1,)])
         await server.stop()
 
-    def test_embedded_postgres_shortens_an_overlong_socket_path(self) -> "Deferred[None]":
+    def test_embedded_postgres_puts_its_socket_elsewhere_if_the_state_directory_path_is_too_long(
+        self,
+    ) -> "Deferred[None]":
         return run(self._long_path())
 
     async def _long_path(self) -> None:
@@ -158,13 +160,13 @@ class EmbeddedTests(StateTests):
         await server.stop()
         self.assertFalse(Path(at["socket_dir"]).exists())
 
-    def test_embedded_postgres_uses_another_folder_if_the_state_directory_is_inaccessible(
+    def test_embedded_postgres_keeps_its_data_elsewhere_if_it_cannot_enter_the_state_directory(
         self,
     ) -> "Deferred[None]":
         return run(self._closed_state())
 
     if not ROOT:
-        test_embedded_postgres_uses_another_folder_if_the_state_directory_is_inaccessible.skip = "needs root"  # type: ignore[attr-defined]
+        test_embedded_postgres_keeps_its_data_elsewhere_if_it_cannot_enter_the_state_directory.skip = "needs root"  # type: ignore[attr-defined]
 
     async def _closed_state(self) -> None:
         closed = self.base / "closed"

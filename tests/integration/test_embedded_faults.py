@@ -160,7 +160,7 @@ class KillTests(StateTests):
 class CopyTests(StateTests):
     """A state directory that was copied or belongs to another user."""
 
-    def test_embedded_postgres_starts_from_an_imperfect_copy_of_its_data(self) -> Any:
+    def test_embedded_postgres_starts_from_a_copy_with_a_stale_pid_file_and_no_empty_folders(self) -> Any:
         return run(self._check_copy())
 
     async def _check_copy(self) -> None:

@@ -40,7 +40,7 @@ class DocumentsTests(TestCase):
         )
         self.assertIn("the status 404", await self.expect_failure(documents, url))
 
-    async def test_oauth_client_reports_bad_issuer_responses_as_unavailable(self) -> None:
+    async def test_oauth_issuer_is_treated_as_unavailable_if_its_response_is_invalid_or_too_slow(self) -> None:
         issuer, documents = self.serve(), self.documents(time_max=1.0)
         for fault, words in (
             ("huge", "is larger than"),

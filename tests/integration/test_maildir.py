@@ -199,7 +199,7 @@ class RoundTripTests(MaildirCase):
         self.assertEqual(after[".Job"]["validity"], 1_600_000_002)
         self.assertEqual(after[".Kept"]["validity"], again.uid_validity)
 
-    async def test_live_migration_imports_a_message_only_after_dovecot_has_given_it_a_uid(self) -> None:
+    async def test_migration_from_a_running_dovecot_skips_a_message_until_it_has_a_uid(self) -> None:
         self.made.add("", mail("Numbered"), 7, "")
         file = self.made.add("", mail("Not yet"), None, "")
         self.assertEqual((await self.run_import(preserve_uids=True, is_part_of_move=True)).messages, 1)
@@ -209,7 +209,7 @@ class RoundTripTests(MaildirCase):
         opened = await self.store.mailboxes.open(self.account, "INBOX", claim_recent=False)
         self.assertEqual(list(opened.columns.uids), [7, 35])
 
-    async def test_maildir_import_after_a_finished_migration_copies_only_newly_arrived_mail(self) -> None:
+    async def test_repeating_a_maildir_import_after_the_move_from_dovecot_copies_only_new_mail(self) -> None:
         for uid in (3, 4):
             self.made.add("", mail(f"Number {uid}"), uid, "")
         await self.run_import(preserve_uids=True)
@@ -228,7 +228,7 @@ class RoundTripTests(MaildirCase):
         report = await self.run_import(preserve_uids=True, is_part_of_move=True)
         self.assertIn("late messages cannot be found", report.problems[0])
 
-    async def test_maildir_import_does_not_duplicate_exported_mail(self) -> None:
+    async def test_importing_a_maildir_that_sora_exported_creates_no_duplicate_messages(self) -> None:
         inbox = await self.row()
         await self.store.messages.insert([new_message(inbox.id, mail(f"Number {number}")) for number in range(3)])
         await self.run_export(self.made.path)
@@ -268,7 +268,7 @@ class RoundTripTests(MaildirCase):
         await self.store.accounts.create("other@example.com", "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
         self.assertEqual((await self.run_import(user="other@example.com")).messages, 1)
 
-    async def test_maildir_import_does_not_trust_an_old_format_state_file(self) -> None:
+    async def test_maildir_import_copies_a_message_even_if_a_legacy_progress_file_already_lists_it(self) -> None:
         file = self.made.add("", mail("One"), 1, "S")
         database = sqlite3.connect(self.made.path / "sora-maildir.db")
         database.execute(
@@ -374,7 +374,7 @@ class LateMailTests(MaildirCase):
         files = [file.read_text() for name in ("cur", "new") for file in (self.made.path / name).iterdir()]
         self.assertEqual(sorted("Late" in text for text in files), [False, True])
 
-    async def test_migration_back_to_a_non_maildir_dovecot_also_transfers_late_mail(self) -> None:
+    async def test_migration_back_to_dovecot_transfers_newly_arrived_mail_even_without_maildir(self) -> None:
         for number in range(2):
             self.assertEqual((await self.fetch_late(copied=True)).messages, 1)
             self.assertEqual(len(self.saved), number + 1)
@@ -395,7 +395,7 @@ class SubscriptionTests(MaildirCase):
         for number, folder in enumerate(folders, 7):
             self.made.mailbox(folder, number, uid_next=1)
 
-    async def test_import_subscribes_to_new_mailboxes_if_the_maildir_has_no_subscriptions(self) -> None:
+    async def test_import_subscribes_the_user_to_new_mailboxes_if_the_maildir_has_no_subscriptions_file(self) -> None:
         self.make(".Clients", ".Clients.2026")
         await self.run_import()
         self.assertEqual(await self.subscriptions(), {"Clients", "Clients/2026"})
@@ -448,7 +448,7 @@ class PublicNamespaceTests(MaildirCase):
         expected = {"Company", "Company/2026", "News", "News/2026", "Plans", "Notes"}
         self.assertEqual(await self.mailboxes(), expected)
 
-    async def test_maildir_import_needs_the_public_option_if_the_folder_layout_is_ambiguous(self) -> None:
+    async def test_folder_that_contains_several_maildirs_is_imported_only_with_the_public_option(self) -> None:
         made = MaildirBuilder(self.folder / "public")
         for folder in ("Plans", "Notes"):
             made.mailbox(folder, 9, uid_next=2)

@@ -104,7 +104,7 @@ class MoveDetailTests(MoveTestCase):
         await self.assert_fails(LimitReached, send(ADDRESS, ADDRESS))
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_groups_move_with_their_domain_to_the_new_database(self) -> None:
+    async def test_moving_a_domain_to_another_cell_also_moves_its_groups(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", BOB)
         await self.two.second_factors.set_required(DOMAIN, is_required=True)

@@ -76,7 +76,7 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual((await in_thread(ben.noop))[0], "OK")
 
     @returns_deferred
-    async def test_old_node_disconnects_a_user_whose_account_was_moved(self) -> None:
+    async def test_node_disconnects_a_user_whose_account_was_moved_to_another_cell(self) -> None:
         self.patch(garbage, "freeze_objects", lambda: None)
         await self.create_account(ANN)
         node = SingleProcessServer(self.make_configuration(self.write_node("one") + _SERVER), reactor=get_reactor())
@@ -100,13 +100,13 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual(self.sql("two", "SELECT objects FROM own_cell"), [(None,)])
 
     @returns_deferred
-    async def test_garbage_collected_account_is_reported_as_absent_from_the_database(self) -> None:
+    async def test_cell_reports_which_of_the_given_account_ids_are_not_in_its_database(self) -> None:
         present, collected = await self.create_account(ANN), AccountId(2**41)
         accounts = (await self.cells.open_cell("one")).store.accounts
         self.assertEqual(await accounts.find_absent_accounts([present, collected]), {collected})
 
     @returns_deferred
-    async def test_account_can_move_between_databases_with_different_output_formats(self) -> None:
+    async def test_account_can_move_to_a_database_with_another_datestyle_timezone_and_bytea_output(self) -> None:
         account = await self.create_account(ANN)
         self.sql("one", f"INSERT INTO annotations VALUES (NULL, {account}, '/private/a', '\\x00ff41')")  # noqa: S608  an id
         target = f"ALTER DATABASE {self.databases['two']}"
@@ -127,7 +127,7 @@ class MoveSurroundingTests(CellTests):
         self.assertGreater(self.sql("two", new), [(forgotten,)])
 
     @returns_deferred
-    async def test_resuming_an_account_move_commits_to_both_databases_before_rerouting(self) -> None:
+    async def test_resumed_account_move_writes_to_both_cells_before_it_updates_the_cell_directory(self) -> None:
         await self.create_account(ANN)
         lockers = []
         with mock.patch.object(PostgresCellDirectory, "place", side_effect=DatabaseUnavailable("it is away")):

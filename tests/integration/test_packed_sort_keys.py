@@ -73,7 +73,7 @@ class PackedSortKeyTests(DatabaseTests):
         )
         self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[PER_PAGE].subjects)
 
-    async def test_precomputed_sort_keys_are_rebuilt_if_they_lack_the_address_fields(self) -> None:
+    async def test_stored_sort_keys_are_rebuilt_if_those_for_sender_and_recipients_are_missing(self) -> None:
         before = await self.read()
         await self.pack()
         self.sql("UPDATE packed_sort_keys SET sort_from = NULL, sort_to = NULL, sort_cc = NULL WHERE page = 1")
@@ -83,7 +83,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
         self.assertEqual(await self.read(), before)
 
-    async def test_sort_key_job_processes_an_empty_uid_range_only_once(self) -> None:
+    async def test_job_that_packs_sort_keys_does_not_repeat_a_uid_range_without_messages(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant
         before = await self.read()
         self.assertEqual(await self.pack(), 2)

@@ -218,7 +218,7 @@ class ParsingTests(unittest.TestCase):
         self.assertEqual(await self.pool.run_with_lowest_priority(scheduling_of, LARGE), os.SCHED_IDLE)
         self.assertEqual(await self.pool.run(scheduling_of, LARGE), os.SCHED_OTHER)
 
-    async def test_parser_subprocess_lowers_its_priority_only_after_loading_its_first_job(self) -> None:
+    async def test_parsing_process_lowers_its_cpu_priority_only_after_unpickling_the_first_request(self) -> None:
         own = os.nice(0)
         lowered = min(own + 10, 19)
         for expected in ((own, lowered), (lowered, lowered)):

@@ -109,7 +109,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched[3:], [[5]])
 
-    def test_small_sql_batch_waits_briefly_for_the_previous_batch(self) -> None:
+    def test_small_batch_of_sql_statements_waits_briefly_for_the_previous_batch_to_finish(self) -> None:
         self.batches = RequestBatcher(self.send, reactor=self.clock, in_flight_max=2, count_max=4, patience=0.05)
         self.add(1)
         self.clock.advance(0)
@@ -132,7 +132,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched, [[1], [2, 3, 4, 5]])
 
-    def test_small_sql_batch_waits_while_more_requests_arrive(self) -> None:
+    def test_small_batch_of_sql_requests_is_not_sent_while_more_requests_keep_arriving(self) -> None:
         turns = SteppedReactor()
         self.batches = RequestBatcher(self.send, reactor=turns, in_flight_max=1, count_max=9, gathered_min=4)
         self.add(1)
@@ -208,7 +208,7 @@ class FailureTests(unittest.SynchronousTestCase):
         for code, kind in ERRORS_BY_SQLSTATE.items():
             self.assertIs(type(translate_error(error(code), changes=True)), kind)
 
-    def test_sql_syntax_error_is_passed_through_unchanged(self) -> None:
+    def test_sql_syntax_error_is_not_translated_into_another_exception(self) -> None:
         wrong = error("42601")
         self.assertIs(translate_error(wrong, changes=True), wrong)
 

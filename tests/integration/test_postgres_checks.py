@@ -115,7 +115,7 @@ class SettingsTests(unittest.SynchronousTestCase):
         self.assertEqual((server_checks.find_complaints(GOOD), server_checks.find_advice(GOOD)), ([], []))
 
     # Covers D13 of docs/develop/promises.md.
-    def test_each_unsafe_postgresql_setting_is_reported(self) -> None:
+    def test_startup_check_reports_unsafe_postgresql_settings_such_as_fsync_off(self) -> None:
         for name, value in (
             ("fsync", "off"),
             ("full_page_writes", "off"),

@@ -103,7 +103,7 @@ class EpochTests(FlagTests):
         (inserted,) = await self.store.messages.insert([new_message(created.id)])
         self.assertEqual((created.uid_next, inserted.uid), (1, 1))
 
-    async def test_two_quick_failovers_advance_uidnext_twice(self) -> None:
+    async def test_uidnext_skips_two_ranges_of_uids_after_two_database_failovers_in_a_row(self) -> None:
         before = await self.read_inbox()
         self.sql("UPDATE database_epoch SET timeline = timeline - 2")
         self.fail_over()

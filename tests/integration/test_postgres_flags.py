@@ -94,7 +94,7 @@ class BatchedFlagTests(FlagTests):
                    coalesce(sum(m.size) FILTER (WHERE flags & 8 <> 0), 0), max(m.modseq))"""
         self.assertEqual(self.sql(recount), [])
 
-    async def test_flag_change_keeps_a_concurrent_write_to_the_same_row(self) -> None:
+    async def test_flag_change_does_not_overwrite_the_flags_set_by_a_concurrent_transaction(self) -> None:
         """No flag is lost, nothing is counted twice, and a deleted message stays deleted."""
         others = server().connect(self.settings.name)
         self.addCleanup(others.close)
@@ -243,7 +243,7 @@ class DiskTests(FlagTests):
                     await store.messages.store_flags(self.inbox, [FlagChange(uids, change, SEEN, ("word",))])
                     self.assertEqual(self.read_commit_modes(), {expected}, (wait, len(uids)))
 
-    async def test_other_database_writes_stay_synchronous_if_flag_changes_commit_asynchronously(self) -> None:
+    async def test_asynchronous_commit_of_flag_changes_does_not_apply_to_other_database_writes(self) -> None:
         self.settings = attrs.evolve(self.settings, min_connections=1, max_connections=1)
         store = await self.open_with_policy(flags_wait_for_disk=False)
         messages, actor = store.messages, Actor(self.account, "alice@example.org", "imap", "s")
@@ -305,7 +305,7 @@ class CrashTests(FlagTests):
         self.assertEqual((await again.mailboxes.find(self.account, "INBOX")).uid_next, inserted.uid + 1)
 
     # Covers P3 of docs/develop/promises.md.
-    async def test_failover_does_not_advance_uidnext_near_the_uid_limit(self) -> None:
+    async def test_failover_does_not_skip_uids_in_a_mailbox_that_has_almost_run_out_of_them(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967000 WHERE id = %s", (self.inbox,))
         self.sql("TRUNCATE unbroken")
         other = await self.open()

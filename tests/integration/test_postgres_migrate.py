@@ -149,7 +149,7 @@ class MigrateTests(unittest.TestCase):
             [(["$Important"], 8), (["b", "$Important"], 8), (["$Important", "$I"], 7), (None, 7)],
         )
 
-    async def test_passwords_with_restrictions_are_hidden_from_older_releases(self) -> None:
+    async def test_older_release_does_not_see_restricted_passwords_after_a_schema_migration(self) -> None:
         await self.run_with(migrate.load_deltas()[:19], *definitions.load_functions())
         self.sql("INSERT INTO accounts (id) VALUES (1)")
         self.sql(OLDER_ADD, ("first",))
@@ -242,7 +242,7 @@ class MigrateTests(unittest.TestCase):
 class DeltaTests(unittest.SynchronousTestCase):
     """The files themselves."""
 
-    def test_schema_migrations_have_consistent_version_numbers(self) -> None:
+    def test_schema_migrations_are_numbered_from_1_without_gaps(self) -> None:
         deltas = migrate.load_deltas()
         self.assertEqual([delta.version for delta in deltas], list(range(1, len(deltas) + 1)))
         self.assertEqual([delta.version for delta in deltas if delta.compat_version > delta.version], [])

@@ -127,7 +127,7 @@ class KeptPlanTests(DatabaseTests):
             await messages.fetch(small, [uid], FetchWant.HEADER)
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
 
-    async def test_short_and_long_uid_lists_fetch_the_same_database_rows(self) -> None:
+    async def test_fetch_returns_the_same_rows_if_the_uid_list_is_padded_with_nonexistent_uids(self) -> None:
         self.create_many_accounts()
         messages, mailbox = self.store.messages, MailboxId(1)
         await messages.insert([new_message(box) for box in (mailbox, MailboxId(2)) for _ in range(9)])

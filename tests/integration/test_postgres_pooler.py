@@ -92,7 +92,7 @@ class PoolerTests(DatabaseTests):
             await sleep(reactor, 0.01)
         self.assertEqual((self.sql(sleeping), store.pool.counters.lost), ([(0,)], 0))
 
-    async def test_database_notifications_resume_through_a_pooler_after_a_reconnect(self) -> None:
+    async def test_change_feed_resumes_after_it_reconnects_through_a_connection_pooler(self) -> None:
         store = await self.store_behind(Mode.SESSION)
         heard: list[Any] = []
         store.feed.subscribe_to_all(heard.append)

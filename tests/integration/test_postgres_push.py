@@ -36,7 +36,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
             await self.subscriptions.record_told(due.subscription.id, {}, due.change_count, pause=0.0)
         return [due.account for due in claimed]
 
-    async def test_push_subscription_gets_no_notifications_after_its_password_expires(self) -> None:
+    async def test_push_notifications_stop_when_the_password_used_to_subscribe_expires(self) -> None:
         self.sql("UPDATE secrets SET expires_at = now()")
         self.assertEqual(await self.claim_accounts(), [])
 
@@ -45,7 +45,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
             self.sql("UPDATE accounts SET status = %s", (status,))
             self.assertEqual(await self.claim_accounts(), expected, status)
 
-    async def test_enabling_two_factor_login_keeps_push_for_app_passwords_and_the_current_session(self) -> None:
+    async def test_adding_a_second_factor_keeps_push_subscriptions_of_app_passwords_and_this_session(self) -> None:
         app = await self.store.credentials.add(self.account, NewCredential(hash="hash", name="phone"), count_max=9)
         await self.subscribe("app", app, None)
         await self.subscribe("page", self.credential, "enrolling")
@@ -53,7 +53,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
         await self.store.second_factors.add_factors(self.account, [factor], are_first=True, session="enrolling")
         self.assertEqual(await self.claim_ids(), ["app", "page"])
 
-    async def test_enforcing_two_factor_login_ends_push_subscriptions_of_the_main_password(self) -> None:
+    async def test_requiring_a_second_factor_ends_push_subscriptions_that_were_made_without_one(self) -> None:
         await self.subscribe("page", self.credential, "without a factor")
         await self.store.second_factors.set_required("example.net", is_required=True)
         self.assertEqual(await self.claim_ids(), [SUBSCRIPTION.id, "page"])

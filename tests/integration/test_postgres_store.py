@@ -67,7 +67,7 @@ class RoundTripTests(StoreTests):
         connections = self.store.pool.connections
         return sum(connection.statement_count for connection in connections), len(connections)
 
-    async def test_each_storage_operation_takes_one_database_round_trip_even_on_first_use(self) -> None:
+    async def test_each_storage_operation_takes_one_database_round_trip(self) -> None:
         await self.fill(3, flags=DELETED)
         boxes, messages = self.store.mailboxes, self.store.messages
         change = FlagChange((1, 2), FlagChangeMode.ADD, SEEN, ("word",))
@@ -153,7 +153,7 @@ class ScriptUploadTests(StoreTests):
         self.assertEqual(self.store.pool.counters.round_trips - before, 1)
         self.assertEqual(await scripts.read_scripts(list(texts)), texts)
 
-    async def test_sieve_upload_over_the_script_limit_does_not_fail_the_rest_of_its_batch(self) -> None:
+    async def test_refusing_the_sieve_script_of_one_account_does_not_fail_simultaneous_uploads(self) -> None:
         scripts, (full, *others) = self.store.scripts, await self.create_accounts(3)
         refused = scripts.store_script(full, "a", b"keep;", count_max=0)
         await gather([scripts.store_script(account, "a", b"keep;", count_max=1) for account in others])
@@ -238,7 +238,7 @@ class ParallelTests(StoreTests):
         self.assertEqual(set(columns.keywords[uid]), {"one", "two", "three"})
 
     # Covers V10 of docs/develop/promises.md.
-    async def test_only_one_of_several_parallel_stores_with_unchangedsince_succeeds(self) -> None:
+    async def test_only_one_of_several_parallel_flag_changes_with_unchangedsince_succeeds(self) -> None:
         (uid,) = await self.fill(1)
         stores = await self.open_stores(3)
         since = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
@@ -350,7 +350,7 @@ class ReadingTests(StoreTests):
     """What the packed columns and the change cursor must get right."""
 
     # Covers V8 of docs/develop/promises.md.
-    async def test_largest_uids_are_stored_and_read_correctly(self) -> None:
+    async def test_messages_with_uids_up_to_4294967295_can_be_stored_and_found(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967294 WHERE name = 'INBOX'")
         first = await self.fill(2)
         self.assertEqual(first, [4294967294, 4294967295])
@@ -374,7 +374,7 @@ class ReadingTests(StoreTests):
             changes = await self.store.mailboxes.read_changes(self.inbox, ModSeq(since))
             self.assertEqual(list(changes.columns.uids), sorted(uid for uid, modseq in now.items() if modseq > since))
 
-    async def test_new_messages_are_found_without_reading_the_whole_mailbox(self) -> None:
+    async def test_finding_the_new_messages_of_a_large_mailbox_reads_only_a_few_rows(self) -> None:
         await self.fill(1)
         self.sql(
             "INSERT INTO messages SELECT mailbox_id, n, body_id, 2, 1, 1, now(), now(), size, 0, NULL, ''"
@@ -391,7 +391,7 @@ class ReadingTests(StoreTests):
         self.assertLess(rows[0][0], 8 * 20)
         self.assertEqual(self.sql(look), [(5001,)])
 
-    async def test_list_of_mailbox_changes_is_complete_after_100_new_messages(self) -> None:
+    async def test_reading_the_changes_since_a_modseq_returns_all_100_new_messages(self) -> None:
         await self.fill(3)
         since = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
         await self.fill(100)
@@ -463,7 +463,7 @@ class StandbyTests(StoreTests):
 class FeedTests(StoreTests):
     """The change feed reconnects by itself."""
 
-    async def test_subscribers_are_told_when_the_postgresql_listen_connection_is_lost(self) -> None:
+    async def test_change_feed_tells_its_subscribers_when_it_loses_the_database_connection(self) -> None:
         events: list[object] = []
         wake: list[Deferred[None]] = []
 
@@ -498,7 +498,7 @@ class FeedTests(StoreTests):
         await store.stop()
         self.assertFalse(retry.active())
 
-    async def test_notification_for_400_mailboxes_reaches_all_subscribers(self) -> None:
+    async def test_change_feed_notifies_every_subscriber_when_400_mailboxes_change_at_once(self) -> None:
         heard: set[MailboxId] = set()
         done: Deferred[None] = Deferred()
 

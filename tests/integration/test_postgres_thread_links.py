@@ -7,7 +7,7 @@ from tests.integration.database import DatabaseTests
 
 
 class LinkCleanUpTests(DatabaseTests):
-    async def test_threading_cleans_up_the_links_of_removed_messages(self) -> None:
+    async def test_thread_links_of_removed_messages_are_deleted_after_many_new_links_were_added(self) -> None:
         account = await self.store.accounts.create("ann@example.org", "hash", DEFAULT_MAILBOXES)
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id
         counts = []

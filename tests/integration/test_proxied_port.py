@@ -62,7 +62,7 @@ class RequiredHeaderCase(ProxiedPortCase):
     proxies = TrustedProxies(networks=LOOPBACK, timeout=0.2)
 
     # Covers T5 of docs/develop/promises.md.
-    def test_client_address_is_taken_from_the_proxy_header(self) -> None:
+    def test_server_takes_the_client_address_from_the_proxy_protocol_header(self) -> None:
         for header in (line(), binary(checksum=True)):
             self.server = Recorder()
             self.server.on_data = lambda server, data: server.transport.write(data)
@@ -71,14 +71,14 @@ class RequiredHeaderCase(ProxiedPortCase):
             self.assertEqual((self.server.origin, self.server.received), (ORIGIN, b"some words"))
 
     # Covers T5 of docs/develop/promises.md.
-    def test_proxy_header_may_arrive_one_octet_at_a_time(self) -> None:
+    def test_proxy_protocol_header_is_parsed_even_if_it_arrives_one_octet_at_a_time(self) -> None:
         header = binary()
         client = self.connect_and_send(*(header[at : at + 1] for at in range(len(header))))
         self.assert_echo(client)
         self.assertEqual(self.server.origin, ORIGIN)
 
     # Covers T5 of docs/develop/promises.md.
-    def test_second_proxy_header_closes_the_connection(self) -> None:
+    def test_server_closes_a_connection_that_sends_a_second_proxy_protocol_header(self) -> None:
         self.assert_closed(self.connect_and_send(line() + binary()))
         self.assertIn("two PROXY headers", self.lines[0])
         self.assertEqual(self.more, [])
@@ -89,20 +89,20 @@ class RequiredHeaderCase(ProxiedPortCase):
         self.assertIn("it has a wrong address", self.lines[0])
 
     # Covers T5 of docs/develop/promises.md.
-    def test_connection_without_a_proxy_header_is_closed(self) -> None:
+    def test_server_closes_a_connection_that_lacks_the_required_proxy_protocol_header(self) -> None:
         self.assert_closed(self.connect_and_send(b"\x16\x03\x01 or a1 NOOP"))
         self.assertIn("begins without a PROXY header", self.lines[0])
         self.assert_closed(self.connect_and_send(b"PROX"))
         self.assertIn("no PROXY header has come within 0.2 seconds", self.lines[1])
         self.assertEqual(self.more, [])
 
-    def test_empty_connection_without_a_proxy_header_is_not_logged(self) -> None:
+    def test_connection_that_closes_without_sending_a_proxy_protocol_header_is_not_logged(self) -> None:
         self.connect_and_send().close()
         port: Any = self.port
         self.until(lambda: not port.pending_connections)
         self.assertEqual((self.lines, self.more), ([], []))
 
-    def test_stopping_a_listener_closes_connections_awaiting_a_proxy_header(self) -> None:
+    def test_stopping_a_listener_closes_connections_whose_proxy_protocol_header_is_incomplete(self) -> None:
         client = self.connect_and_send(b"PROXY")
         self.port.stopListening()
         self.assert_closed(client)

@@ -312,7 +312,7 @@ class ImapProxyTests(ProxyTests):
             )
             self.assertTrue((await in_thread(talk, port)).endswith(large))
 
-    async def test_imap_proxy_answers_a_half_closed_client_when_using_twisteds_own_transport(self) -> None:
+    async def test_imap_proxy_with_the_stock_transport_answers_a_client_that_has_half_closed(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], transport="stock")
 

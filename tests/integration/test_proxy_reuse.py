@@ -69,7 +69,7 @@ class ReuseTests(ProxyTests):
             await self.until(lambda: there.user is None)  # noqa: B023  awaited at once
         self.assertEqual(len(served), 1)
 
-    async def test_proxy_forwards_logout_if_a_command_is_pending(self) -> None:
+    async def test_imap_proxy_passes_logout_to_the_backend_only_if_a_command_is_still_unanswered(self) -> None:
         behind, heard = self.start_scripted_server(
             GREETING, {**REUSABLE_BACKEND, b"UNAUTHENTICATE": UNAUTHENTICATE_OK, b"STATUS": b"* STATUS x\r\n"}
         )
@@ -110,7 +110,7 @@ class ReuseTests(ProxyTests):
         await in_thread(client.ask, b'c ID ("x-originating-ip" "192.0.2.9")')
         self.assertEqual([served.peer for served in backend.sora.servers.imap[0].connections], ["127.0.0.1"])
 
-    async def test_reused_backend_connections_do_not_count_towards_the_per_user_limit(self) -> None:
+    async def test_closed_proxy_session_no_longer_counts_towards_the_connection_limit_of_the_user(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="max_connections_per_user = 1")
         for _ in range(3):
@@ -120,7 +120,7 @@ class ReuseTests(ProxyTests):
         self.assertTrue(wrong.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong)
         await self.wait_until_disconnected(sora)
 
-    async def test_pop3_proxy_applies_deletions_on_a_reused_connection(self) -> None:
+    async def test_pop3_proxy_deletes_messages_at_quit_even_if_the_backend_connection_is_reused(self) -> None:
         backend = await self.backend(POP3)
         for text in ("one", "two", "three"):
             await in_thread(backend.deliver, message(text))

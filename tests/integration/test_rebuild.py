@@ -327,7 +327,7 @@ class RebuildTests(RebuildCase):
                 mailboxes.pop("Entwürfe  und", None)
             self.assertEqual(found, expected)
 
-    async def test_database_rebuild_ignores_metadata_backups_made_after_the_loss(self) -> None:
+    async def test_rebuild_of_a_lost_database_ignores_catalogues_written_after_the_loss(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()
@@ -431,7 +431,7 @@ class PackedRebuildTests(SealedRebuildTests):
         self.packs = False
         await super().test_database_rebuild_finds_the_owner_of_unlabelled_mail_by_its_recipient_headers()
 
-    async def test_database_rebuild_finds_bodies_that_were_moved_in_s3_after_the_metadata_backup(self) -> None:
+    async def test_rebuild_of_a_lost_database_finds_bodies_repacked_after_the_catalogue_was_written(self) -> None:
         await self.fill()
         await self.catalogue()
         await self.upload()

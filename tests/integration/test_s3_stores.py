@@ -71,7 +71,7 @@ class UploadTests(StoreCase):
         await store.put("a", DATA)
         self.assertEqual(await store.get("a"), DATA)
 
-    async def test_unknown_s3_error_400_triggers_no_compatibility_workaround(self) -> None:
+    async def test_s3_client_reports_an_unknown_400_error_without_changing_its_request_format(self) -> None:
         self.s3.refuse = lambda _: Refusal(400, "KMS.DisabledException")
         store = self.store()
         error = await self.refused(store.put("a", DATA), S3Refused)
@@ -102,7 +102,7 @@ class UploadTests(StoreCase):
         await store.put("c", DATA)
         self.assertEqual(self.s3.objects["c"][0], DATA)
 
-    async def test_s3_client_verifies_an_encrypted_upload_with_head(self) -> None:
+    async def test_s3_client_verifies_an_upload_by_a_head_request_if_the_etag_is_not_a_checksum(self) -> None:
         self.s3.peculiarities = {Quirk.ENCRYPTED_TAGS}
         self.s3.echo_checksum = False
         await self.store().put("a", DATA)
@@ -216,7 +216,7 @@ class ListingTests(StoreCase):
             self.assertLessEqual(len(found), 20)
         return found
 
-    async def test_s3_listing_returns_every_key_once_despite_server_quirks(self) -> None:
+    async def test_s3_client_lists_every_key_once_even_if_the_server_paginates_incorrectly(self) -> None:
         keys = self.store_keys()
         ways = (
             *(set(), {Quirk.START_INCLUDED}, {Quirk.START_IGNORED}, {Quirk.NO_TOKENS}, {Quirk.FIRST_VERSION}),
@@ -289,7 +289,7 @@ class ReadingTests(StoreCase):
             self.assertEqual(await store.read_size("empty"), 0, quirks)
             self.assertIsNone(await store.read_size("absent"))
 
-    async def test_s3_client_copes_with_an_ignored_range_header(self) -> None:
+    async def test_s3_client_returns_the_requested_range_even_if_the_server_ignores_the_range_header(self) -> None:
         self.s3.objects = {"a": (b"0123456789", 0.0)}
         self.s3.peculiarities = {Quirk.NO_RANGES}
         store = self.store()

@@ -102,7 +102,7 @@ class TlsTests(unittest.TestCase):
         self.assertIn("certificate is for another name", str(caught.exception))
         self.assertEqual(server.s3.requests, [])
 
-    async def test_s3_client_uses_path_style_after_a_certificate_mismatch(self) -> None:
+    async def test_s3_client_uses_path_style_urls_if_the_certificate_does_not_cover_the_bucket_host(self) -> None:
         server = self.serve("s3.store.test")
         self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(FakeResolver(".store.test")))
         endpoint = server.endpoint.replace("localhost", "s3.store.test")

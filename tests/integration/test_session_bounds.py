@@ -32,7 +32,7 @@ OPEN = "SELECT count(*) FROM pg_stat_activity WHERE datname = current_database()
 class CommandTimeTests(ServiceTests):
     """A command over PostgreSQL that has to wait for a lock."""
 
-    async def test_timed_out_command_is_rolled_back_and_session_continues(self) -> None:
+    async def test_imap_command_that_times_out_is_rolled_back_and_the_session_continues(self) -> None:
         _, answers = await self.serve(LIMITED_SERVER)
         await in_thread(answers.deliver, message("hello"))
         client = await in_thread(imaplib.IMAP4, HOST, answers.ports["hasty"], TIMEOUT)
@@ -59,7 +59,7 @@ class CommandTimeTests(ServiceTests):
 class ConnectionsTests(ServiceTests):
     """Many connections of one account."""
 
-    async def test_short_imap_sessions_do_not_disturb_the_idle_connections_of_an_account(self) -> None:
+    async def test_client_in_imap_idle_is_still_told_of_new_mail_after_many_other_sessions_end(self) -> None:
         sora, answers = await self.serve()
         idlers: list[Idler] = [await self.idle(answers) for _ in range(WATCHED)]
         for _ in range(VISITS):

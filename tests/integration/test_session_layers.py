@@ -70,7 +70,7 @@ class StartTlsTests(ServiceTests):
         text = self.text(*tables).replace("[process]\n", f'[process]\ntransport = "{self.transport}"\n')
         return (await self.start(text))[1]
 
-    async def test_session_continues_after_starttls_and_compress(self) -> None:
+    async def test_imap_client_can_fetch_mail_after_enabling_both_starttls_and_compression(self) -> None:
         answers = await self.start_server(CLEAR)
 
         def talk() -> None:
@@ -172,7 +172,7 @@ class FilterTests(ServiceTests):
 
         await in_thread(talk)
 
-    async def test_imap_hides_capabilities_based_on_a_forwarded_ja4_fingerprint(self) -> None:
+    async def test_imap_hides_capabilities_from_a_client_by_the_ja4_fingerprint_that_a_proxy_forwards(self) -> None:
         # imaplib permanently remembers the state in which an extension command was first used.
         self.patch(imaplib, "Commands", {name: states for name, states in imaplib.Commands.items() if name != "ID"})
         _, answers = await self.serve(BEHIND)

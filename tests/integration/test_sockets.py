@@ -71,7 +71,7 @@ class SharedTests(unittest.TestCase):
         self.assertEqual(await waiting, b"second")
         await defer.maybeDeferred(second.stopListening)
 
-    async def test_listening_socket_is_passed_to_a_new_process_without_refusing_clients(self) -> None:
+    async def test_no_client_is_refused_while_a_listening_socket_is_passed_to_a_new_process(self) -> None:
         await self._hand_over(ANY_LOCAL_PORT)
 
     async def test_unix_socket_keeps_its_path_and_permissions_when_it_is_handed_to_a_new_process(self) -> None:

@@ -60,7 +60,7 @@ class PackJobCase(test_text_packs.TextPackCase):
 
 
 class SecondNodeTests(PackJobCase):
-    async def test_archiving_the_search_text_of_a_message_twice_stores_it_once(self) -> None:
+    async def test_search_text_that_is_queued_twice_is_kept_in_only_one_text_pack(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.sql("INSERT INTO waiting_texts SELECT min(body_id), 0, now() FROM packed_texts")
@@ -85,7 +85,7 @@ class SecondNodeTests(PackJobCase):
         subjects = await self.store.messages.read_search_column(self.inbox, "subject", after=0, uid_max=2, limit=9)
         self.assertEqual([text.strip() for text in subjects.texts], ["number 0", "number 1"])
 
-    async def test_search_text_is_not_archived_if_a_newer_release_parsed_the_message(self) -> None:
+    async def test_message_that_a_newer_sora_version_parsed_is_left_out_of_the_text_pack(self) -> None:
         await self.add_uploaded(3)
         self.sql("UPDATE bodies SET description = description + 1 WHERE id = (SELECT min(id) FROM bodies)")
         job = self.make_job()
@@ -93,7 +93,7 @@ class SecondNodeTests(PackJobCase):
         self.assertEqual(await self.list_packed_texts(), [b"secret word1.", b"secret word2."])
         self.assertEqual(await self.search_word("secret"), ([1, 2, 3], []))
 
-    async def test_two_nodes_can_archive_search_texts_concurrently_without_loss(self) -> None:
+    async def test_no_search_text_is_lost_when_two_nodes_write_text_packs_concurrently(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         await self.add_uploaded(2, 2)
@@ -110,7 +110,7 @@ class SecondNodeTests(PackJobCase):
 
 
 class RaceTests(PackJobCase):
-    async def test_deleting_a_message_during_archiving_leaves_no_search_text_behind(self) -> None:
+    async def test_text_pack_keeps_no_text_of_a_message_that_is_deleted_while_the_pack_is_built(self) -> None:
         await self.add_uploaded(2)
 
         async def delete_first() -> None:
@@ -122,7 +122,7 @@ class RaceTests(PackJobCase):
         await self.settle()
         self.assertEqual(await self.list_packed_texts(), [b"secret word1."])
 
-    async def test_reparsing_a_message_during_archiving_keeps_its_new_text_searchable(self) -> None:
+    async def test_message_that_is_reparsed_while_its_text_pack_is_written_is_found_by_its_new_text(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=False)
         self.sql("UPDATE bodies SET description = 0; UPDATE body_texts SET body_text = 'outdated'")
         [(body,)] = self.sql("SELECT min(id) FROM bodies")
@@ -135,7 +135,7 @@ class RaceTests(PackJobCase):
         await self.settle(converts=True)
         self.assertEqual([await self.search_word(word) for word in ("secret", "outdated")], [([1], []), ([2], [])])
 
-    async def test_archiving_job_abandons_an_upload_that_garbage_collection_may_delete(self) -> None:
+    async def test_new_text_pack_is_not_recorded_if_garbage_collection_may_already_have_deleted_it(self) -> None:
         await self.add_uploaded(2)
 
         async def expire_announcement() -> None:
@@ -145,7 +145,7 @@ class RaceTests(PackJobCase):
         await self.make_job().step()
         self.assertEqual(self.sql("SELECT count(*) FROM text_packs"), [(0,)])
 
-    async def test_s3_outage_does_not_mark_the_archiving_of_search_texts_as_failed(self) -> None:
+    async def test_search_texts_are_not_marked_as_failed_if_s3_is_down_while_they_are_packed(self) -> None:
         await self.add_uploaded(2)
         self.empty_caches()
         self.stop_object_store()
@@ -155,12 +155,12 @@ class RaceTests(PackJobCase):
 
 
 class CheckTests(PackJobCase):
-    async def test_search_text_is_not_archived_before_its_message_body_is_uploaded(self) -> None:
+    async def test_search_text_is_not_written_to_a_text_pack_before_the_body_is_uploaded(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         job = self.make_job()
         self.assertEqual([await job.step() for _ in range(2)], [False, False])
 
-    async def test_integrity_check_does_not_rewrite_an_intact_archive_of_search_texts(self) -> None:
+    async def test_integrity_check_does_not_rewrite_an_intact_text_pack(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         [key] = await self.list_packs()
@@ -180,7 +180,7 @@ class CheckTests(PackJobCase):
 
 
 class UnreadableTests(PackJobCase):
-    async def test_server_does_not_discard_an_archive_of_search_texts_that_it_cannot_decrypt(self) -> None:
+    async def test_server_keeps_a_text_pack_that_it_cannot_decrypt(self) -> None:
         unsealed = self.objects
         self.objects = SealedObjectStore(unsealed, KeyRing([bytes(32)]), reactor=reactor)
         self.open_reader()
@@ -193,7 +193,7 @@ class UnreadableTests(PackJobCase):
             await self.settle()
             self.assertEqual(self.sql("SELECT object_key FROM text_packs"), packs)
 
-    async def test_archiving_of_search_texts_continues_after_a_parser_crash(self) -> None:
+    async def test_parser_crash_on_one_message_does_not_keep_the_others_out_of_the_text_pack(self) -> None:
         await self.add_uploaded(3)
         self.empty_caches()
         self.reader.run_parsing = lambda parse, raw: (
@@ -204,7 +204,7 @@ class UnreadableTests(PackJobCase):
 
 
 class LoadTests(PackJobCase):
-    async def test_new_archive_of_search_texts_is_started_when_the_current_one_is_full(self) -> None:
+    async def test_new_text_pack_is_started_when_the_current_one_is_full(self) -> None:
         await self.add_uploaded(4)
         self.patch(text_packing, "_READ_OCTETS", 1)
         self.patch(text_packing, "PACK_OCTETS_MAX", 100)
@@ -230,7 +230,7 @@ class LoadTests(PackJobCase):
         self.patch(self.directory, "get_range", lambda *call: requests.append(call) or fail(ObjectStoreUnavailable("")))
         self.assertEqual((await self.search_word("secret"), len(requests)), (([], [1, 2, 3]), 1))
 
-    async def test_archiving_old_search_texts_keeps_new_mail_searchable_without_s3(self) -> None:
+    async def test_new_mail_stays_searchable_without_s3_while_old_mail_is_moved_to_text_packs(self) -> None:
         self.patch(text_packing, "PACK_BODIES_MAX", 1)
         await self.add(self.work, make_numbered_mail(5), packed=False)
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
@@ -242,7 +242,7 @@ class LoadTests(PackJobCase):
         self.stop_object_store()
         self.assertEqual(await self.search_word("secret"), ([1, 2], []))
 
-    async def test_slow_text_search_releases_its_thread_between_search_terms(self) -> None:
+    async def test_slow_search_in_a_text_pack_frees_the_thread_after_each_search_term(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.patch(text_reader, "_SLICE_SECONDS", -1.0)
@@ -252,7 +252,7 @@ class LoadTests(PackJobCase):
         self.assertEqual(await self.search(self.inbox, *steps, keys.OrOperator(10)), ([2], []))
         self.assertGreater(len(calls), 2 * len(steps))
 
-    async def test_search_in_archived_message_texts_stops_at_its_time_limit(self) -> None:
+    async def test_search_in_text_packs_stops_at_its_time_limit(self) -> None:
         await self.add_uploaded(2)
         self.patch(limits, "PACKED_SEARCH_TIME_MAX", -1.0)
         with self.assertRaises(LimitReached):

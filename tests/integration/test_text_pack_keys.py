@@ -30,7 +30,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         await self.settle(converts=True)
         self.restart_with_keys(FIRST_KEY)
 
-    async def test_removing_an_encryption_key_blanks_only_the_previews_that_need_it(self) -> None:
+    async def test_previews_are_empty_only_for_messages_whose_encryption_key_was_removed(self) -> None:
         await self.convert_with_key_that_is_then_removed()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
         with capturedLogs() as events:
@@ -45,7 +45,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         self.assertFalse(rows[0].preview)
         self.assertIn(b"number 0", rows[0].envelope)
 
-    async def test_archive_of_search_texts_is_rebuilt_if_its_encryption_key_is_gone(self) -> None:
+    async def test_text_pack_is_rebuilt_if_its_encryption_key_is_gone(self) -> None:
         await self.convert_with_key_that_is_then_removed()
         self.assertEqual(await self.search_word("word1"), ([2], []))
         former = self.sql("SELECT object_key FROM text_packs")
@@ -53,7 +53,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         self.assertNotEqual(self.sql("SELECT object_key FROM text_packs"), former)
         self.assertEqual(self.sql("SELECT bodies FROM text_packs"), [(2,)])
 
-    async def test_archiving_of_search_texts_continues_after_an_encryption_key_is_removed(self) -> None:
+    async def test_text_packs_are_still_written_after_an_old_encryption_key_is_removed(self) -> None:
         await self.convert_with_key_that_is_then_removed()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
         await self.settle()

@@ -176,7 +176,7 @@ class TextPackCase(PostgresStoreSetup, unittest.TestCase):
 
 
 class AnswerTests(TextPackCase):
-    async def test_search_results_are_the_same_before_and_after_message_texts_are_archived_to_s3(self) -> None:
+    async def test_search_results_are_the_same_before_and_after_texts_are_moved_into_a_text_pack(self) -> None:
         await self.add(self.work, MAIL, packed=False)
         await self.add(self.inbox, MAIL, packed=True)
         expected = await self.read_everything(self.work)
@@ -189,7 +189,7 @@ class AnswerTests(TextPackCase):
         self.empty_caches()
         await self.assert_same_answers(expected)
 
-    async def test_mail_stays_searchable_after_its_text_is_archived_out_of_postgresql(self) -> None:
+    async def test_mail_stays_searchable_after_its_text_moves_from_postgresql_to_a_text_pack(self) -> None:
         await self.add(self.inbox, MAIL, packed=False)
         expected = await self.read_everything(self.inbox)
         await self.settle()
@@ -200,7 +200,7 @@ class AnswerTests(TextPackCase):
         self.empty_caches()
         await self.assert_same_answers(expected)
 
-    async def test_reparsing_a_message_replaces_its_archived_search_text(self) -> None:
+    async def test_search_finds_the_new_text_of_a_reparsed_message_instead_of_the_one_in_the_text_pack(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle()
         self.sql("UPDATE bodies SET description = 0")
@@ -214,7 +214,7 @@ class AnswerTests(TextPackCase):
         await self.settle()
         self.assertEqual([await self.search_word(word) for word in ("better", "secret")], [([], []), ([1, 2], [])])
 
-    async def test_archiving_the_search_text_keeps_the_envelope_for_the_list_of_expunged_mail(self) -> None:
+    async def test_expunged_message_is_listed_with_its_envelope_even_if_text_packs_are_used(self) -> None:
         await self.add(self.inbox, MAIL[:2], packed=True)
         await self.change([1], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -244,7 +244,7 @@ class OutageTests(TextPackCase):
         with self.assertRaises(BodyUnavailable):
             await self.store.text_indexes.read_texts(self.inbox, after=0, limit=9, octets_max=999)
 
-    async def test_damaged_archive_of_search_texts_is_rebuilt(self) -> None:
+    async def test_damaged_or_missing_text_pack_is_rebuilt(self) -> None:
         await self.add(self.inbox, make_numbered_mail(3), packed=True)
         await self.settle()
         for damage in (Path.unlink, lambda file: file.write_bytes(file.read_bytes()[:-1] + b"?")):
@@ -257,7 +257,7 @@ class OutageTests(TextPackCase):
             self.assertEqual([(key,) for key in await self.list_packs()], self.sql("SELECT object_key FROM text_packs"))
             self.assertNotIn(key, await self.list_packs())
 
-    async def test_job_that_archives_search_texts_continues_after_an_unreadable_body(self) -> None:
+    async def test_job_that_builds_text_packs_continues_after_an_unreadable_body(self) -> None:
         await self.add(self.inbox, make_numbered_mail(3), packed=True)
         await self.settle(delay=3_600)
         await self.objects.delete(self.sql("SELECT object_key FROM bodies ORDER BY id LIMIT 1")[0])
@@ -280,7 +280,7 @@ class OutageTests(TextPackCase):
         with self.assertRaises(BodyUnavailable):
             await self.store.text_indexes.read_texts(self.inbox, after=0, limit=9, octets_max=999)
 
-    async def test_search_still_finds_a_message_if_its_cached_text_has_a_corrupt_size(self) -> None:
+    async def test_search_still_finds_messages_if_the_cached_text_pack_is_corrupt(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle(delay=3_600)
         for size, file in zip((1 << 60, (1 << 63) - 1), (self.folder / "cache").iterdir(), strict=True):
@@ -288,7 +288,7 @@ class OutageTests(TextPackCase):
             file.write_bytes(len(frame).to_bytes(4, "little") + frame)
         self.assertEqual(await self.search_word("secret"), ([1, 2], []))
 
-    async def test_search_archive_that_a_crash_orphaned_in_s3_is_scheduled_for_deletion(self) -> None:
+    async def test_text_pack_is_scheduled_for_deletion_if_recording_it_in_the_database_fails(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         self.patch(self.store.texts, "record_pack", lambda *_, **__: fail(ConnectionError()))
         with self.assertRaises(ConnectionError):
@@ -297,7 +297,7 @@ class OutageTests(TextPackCase):
 
 
 class PackingTests(TextPackCase):
-    async def test_small_archive_of_search_texts_is_extended_with_new_mail(self) -> None:
+    async def test_text_of_new_mail_is_added_to_an_existing_small_text_pack(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
@@ -307,7 +307,7 @@ class PackingTests(TextPackCase):
         await self.settle()
         self.assertEqual(self.sql("SELECT bodies, account_id FROM text_packs"), [(4, self.account)])
 
-    async def test_large_backlog_of_search_texts_is_archived_without_delay(self) -> None:
+    async def test_large_backlog_of_search_texts_is_written_to_text_packs_without_delay(self) -> None:
         self.patch(text_packing, "ENOUGH_BODIES", 4)
         self.patch(text_packing, "PACK_BODIES_MAX", 5)
         await self.add(self.inbox, make_numbered_mail(12), packed=True)
@@ -317,7 +317,7 @@ class PackingTests(TextPackCase):
         await self.settle(delay=3_600)
         self.assertEqual(self.sql("SELECT bodies FROM text_packs ORDER BY id"), [(5,), (5,), (5,), (2,)])
 
-    async def test_purging_a_message_removes_its_search_text_from_the_archive(self) -> None:
+    async def test_permanently_deleting_a_message_removes_its_text_from_the_text_pack(self) -> None:
         await self.add(self.inbox, make_numbered_mail(3), packed=True)
         await self.settle()
         for uids, remaining in (([2], [b"secret word0.", b"secret word2."]), ([1, 3], [])):

@@ -50,7 +50,7 @@ class TransportContract(SteppedReactorCase):
                 self.server.transport.write(wrong)
                 self.fail("it was taken")
 
-    def test_transport_sends_writes_made_in_protocol_callbacks(self) -> None:
+    def test_transport_sends_data_that_is_written_inside_a_protocol_callback(self) -> None:
         self.server.on_made = lambda server: server.transport.write(b"hello ")
         self.server.on_data = lambda server, data: server.transport.write(data.upper())
         client = self.connect()
@@ -172,7 +172,7 @@ class TransportContract(SteppedReactorCase):
         with contextlib.suppress(OSError):
             self.assertTrue(len(self.read_to_end(client)) < LARGE_SIZE)
 
-    def test_abort_inside_data_received_does_not_report_the_disconnect_reentrantly(self) -> None:
+    def test_aborted_transport_calls_connectionlost_only_after_datareceived_has_returned(self) -> None:
         seen: list[list[str]] = []
 
         def abort(server: Recorder, data: bytes) -> None:
@@ -353,7 +353,7 @@ class PlainContract(TransportContract):
         secured.close()
         self.wait_for_close()
 
-    def test_transport_never_delivers_plain_text_that_arrives_after_starttls(self) -> None:
+    def test_transport_closes_the_connection_if_plain_text_arrives_after_starttls(self) -> None:
         client = self.connect()
 
         def secure(server: Recorder, data: bytes) -> None:
@@ -480,7 +480,7 @@ class TlsContract(TransportContract):
 
         self.until(refused)
 
-    def test_tls_transport_closed_before_the_handshake_still_sends_its_pending_output(self) -> None:
+    def test_client_gets_the_bye_even_if_the_server_starts_closing_before_the_tls_handshake(self) -> None:
         def refuse(server: Recorder) -> None:
             server.transport.write(b"* BYE too many\r\n")
             server.transport.loseConnection()

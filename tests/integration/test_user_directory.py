@@ -337,7 +337,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).changed, 1)
         self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
 
-    async def test_ldap_sync_creates_accounts_for_members_of_a_group_that_receives_mail(self) -> None:
+    async def test_ldap_sync_creates_accounts_for_members_of_a_group_that_mail_is_forwarded_to(self) -> None:
         for name, uid in (("sales", "ben"), ("other", "cy")):
             self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
         await self.attach(self.make_text(group_base=self.base))
@@ -439,7 +439,7 @@ class SqlDirectoryTests(DirectoryCase):
 class OtherCellDirectoryTests(CellTests):
     """Postfix and verifying proxies sign in the accounts of all cells."""
 
-    async def test_oauth_login_checks_the_user_directory_for_an_account_in_another_cluster(self) -> None:
+    async def test_user_directory_confirms_who_owns_an_address_even_if_the_account_is_in_another_cell(self) -> None:
         name = self.databases["directory"]
         self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
         query = "SELECT *, NULL::text[] AS aliases, '' AS password_hash FROM people"

@@ -299,7 +299,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_late_401_for_an_old_session_does_not_sign_the_webmail_user_out(self) -> None:
+    async def test_webmail_stays_signed_in_if_a_request_of_the_previous_session_gets_a_late_401(self) -> None:
         def visit(user: WebmailUser) -> None:
             jmap = write_import("jmap/connection.js")
             user.sign_in()

@@ -158,7 +158,7 @@ class WebmailContactTests(WebmailTests):
         user.browser.run(CHOOSE_FILE % json.dumps(["club.csv", text]))
         user.wait_for_text(preview)
 
-    async def test_webmail_reads_and_writes_contact_files_of_other_programs(self) -> None:
+    async def test_webmail_imports_and_exports_contacts_as_vcard_and_as_google_or_outlook_csv(self) -> None:
         def visit(user: WebmailUser) -> None:
             def run(function: str, data: bytes, more: str = "") -> Any:
                 return user.browser.run(f"{function}({list(data)}{more})")
@@ -214,7 +214,7 @@ class WebmailContactTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_shows_remote_pictures_only_in_genuine_mail_from_allowed_senders(self) -> None:
+    async def test_webmail_shows_remote_pictures_only_if_the_sender_is_allowed_and_dmarc_did_not_fail(self) -> None:
         sender = PictureServer()
         self.addCleanup(sender.close)
 

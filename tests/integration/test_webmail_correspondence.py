@@ -322,7 +322,7 @@ class CorrespondenceTests(WebmailTests):
                 self.call(user, "views/sender-warnings.js", f"failsDmarc({json.dumps(email)})"), fails, fields
             )
 
-    async def test_webmail_handles_unusual_attachments_and_invitations(self) -> None:
+    async def test_webmail_opens_winmail_dat_and_smime_mail_and_can_answer_an_invitation(self) -> None:
         files = write_parts(
             ("application/ms-tnef; name=winmail.dat", WINMAIL),
             ('text/plain; name="a:.txt"', b"1"),

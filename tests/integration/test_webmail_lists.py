@@ -264,7 +264,7 @@ class ListTests(WebmailTests):
         members = (ForwardTarget(ANNA, self.account),)
         await self.store.accounts.set_forward(team, ForwardRow(targets=members, keep_copy=True, members_may_send=True))
 
-    async def test_webmail_answers_an_invitation_in_a_shared_folder_as_the_folder_owner(self) -> None:
+    async def test_webmail_accepts_a_calendar_invitation_in_a_shared_folder_on_behalf_of_the_owner(self) -> None:
         def visit(user: WebmailUser) -> None:
             invitation = make_message("Fair", INVITATION, more="Content-Type: multipart/mixed; boundary=x\r\n")
             self.append("Sales", invitation, address=TEAM)

@@ -116,7 +116,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_conversation_hides_junk_and_expands_the_messages_that_match_a_search(self) -> None:
+    async def test_webmail_hides_a_junk_message_when_it_shows_a_conversation(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             self.append("Sent", make_message("Party", f"{'Well. ' * 60}marmalade", more=ONE))

@@ -195,7 +195,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_forwarding_in_webmail_keeps_all_text_and_images_in_plain_and_html_mode(self) -> None:
+    async def test_webmail_keeps_all_text_and_images_when_it_forwards_a_message(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(
                 make_message("Leak", PHOTOS, more=f"Content-Type: multipart/mixed; boundary=x\r\n{ONE}")
@@ -311,7 +311,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_waits_for_attachments_before_sending(self) -> None:
+    async def test_webmail_sends_a_message_only_after_its_attachments_are_uploaded(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.browser.run(HOLD_UPLOADS)
@@ -338,7 +338,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_does_not_send_an_outdated_draft(self) -> None:
+    async def test_webmail_does_not_send_a_draft_that_another_client_has_already_sent(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             begin_message(user, "zoe@example.net")
@@ -408,7 +408,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_back_button_closes_the_mobile_editor_and_keeps_the_draft(self) -> None:
+    async def test_back_button_on_a_phone_closes_the_webmail_editor_and_keeps_the_draft(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Thursday?", more=ONE))
             user.sign_in()

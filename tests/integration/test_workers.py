@@ -221,7 +221,7 @@ class ServingTests(WorkerTests):
                 one.store("1", "-+"[number % 2] + "FLAGS.SILENT", r"(\Seen)")
                 self.assertEqual(is_seen(), bool(number % 2), (name, number))
 
-    def test_workers_drop_cached_imap_fetch_responses_when_the_message_data_changes(self) -> None:
+    def test_imap_fetch_returns_no_stale_cached_data_after_another_worker_changes_the_mailbox(self) -> None:
         process = self.serve()
         one, other = self.client_in(process, "0"), self.client_in(process, "1")
 
@@ -370,7 +370,7 @@ class TemplateTests(WorkerTests):
         os.kill(worker, signal.SIGKILL)
         self.wait_for_log("child 0 serves again")
 
-    def test_child_processes_have_only_one_socket_in_common(self) -> None:
+    def test_fork_server_and_child_processes_share_exactly_one_socket(self) -> None:
         process = self.serve()
         [template] = templates(process.pid)
         found = [sockets_of(pid) for pid in (template, *children(process.pid).values())]
@@ -671,7 +671,7 @@ class ApiTests(WorkerTests):
             self.assertTrue(client.recv(100).startswith(b"HTTP/1.1 200 OK\r\n"))
             self.assertEqual(server_of(client, process.pid), "jobs")
 
-    def test_admin_commands_run_inside_the_server_even_if_no_http_api_is_configured(self) -> None:
+    def test_cli_reaches_the_running_server_even_if_no_http_api_is_configured(self) -> None:
         self.configure()
         self.serve()
         caller = connect_to_server(self.config, None, is_recorded=True)

@@ -83,7 +83,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertEqual(error.type, "invalidArguments")
 
     @given(JSON, JSON)
-    def test_arbitrary_jmap_filter_and_sort_are_parsed_or_refused_with_a_method_error(
+    def test_jmap_accepts_a_random_filter_and_sort_order_or_refuses_them_with_a_method_error(
         self, filter: Any, sort: Any
     ) -> None:
         try:
@@ -113,7 +113,7 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(json.dumps(value), before)
 
     @given(JSON, some.lists(NAMES | some.text(max_size=5), max_size=4).map(lambda words: "/" + "/".join(words)))
-    def test_fuzzed_jmap_reference_path_causes_no_error_except_invalidresultreference(
+    def test_random_path_in_a_jmap_back_reference_is_resolved_or_gives_invalidresultreference(
         self, value: Any, path: str
     ) -> None:
         try:
@@ -152,7 +152,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertLessEqual(read_keywords(value), {name.lower() for name in value})
 
     @given(JSON, OBJECTS)
-    def test_arbitrary_jmap_submission_envelope_is_parsed_or_refused(
+    def test_jmap_parses_any_submission_envelope_or_refuses_it_with_a_standard_error(
         self, value: Any, parameters: dict[str, Any]
     ) -> None:
         sender = {"mailFrom": {"email": "a@b", "parameters": parameters}, "rcptTo": [value]}
@@ -168,7 +168,7 @@ class JmapTests(unittest.SynchronousTestCase):
 
     @settings(max_examples=200)
     @given(some.lists(some.sampled_from(MAIL_LINES.split(b"\n")) | some.binary(max_size=10), max_size=25))
-    def test_jmap_submission_removes_bcc_from_any_message_header(self, lines: list[bytes]) -> None:
+    def test_jmap_submission_removes_the_bcc_field_whatever_else_the_header_contains(self, lines: list[bytes]) -> None:
         header = b"\r\n".join([b"From: a@b", *lines, b"Bcc: hidden@x", b" hidden@y", b"", b""])
         try:
             found = read_sent_header(header, "today", "1@x")

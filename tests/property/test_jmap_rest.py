@@ -59,7 +59,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
         self.assertLessEqual(len(preview.encode()), PREVIEW_SIZE_MAX)
 
     @given(JSON | PARTS | some.lists(PARTS, max_size=3).map(lambda parts: {"data": parts}))
-    def test_fuzzed_jmap_blob_upload_causes_no_error_except_invalidproperties(self, value: Any) -> None:
+    def test_jmap_parser_accepts_random_blob_upload_arguments_or_answers_invalidproperties(self, value: Any) -> None:
         assume(isinstance(value, dict))
         try:
             read_new_blob(value)
@@ -77,7 +77,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
         self.assertEqual("isTruncated" in shown, offset + (length or 0) > len(data))
 
     @given(some.lists(some.sampled_from(REPORT_LINES) | some.binary(max_size=10), max_size=20))
-    def test_mdn_parser_survives_arbitrary_reports(self, lines: list[bytes]) -> None:
+    def test_mdn_parser_raises_no_exception_on_random_input(self, lines: list[bytes]) -> None:
         found = read_disposition_notification(b"\r\n".join([*REPORT_START, *lines]))
         if found is not None:
             self.assertTrue(found[0].final_recipient is not None and found[0].type)

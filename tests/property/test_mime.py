@@ -166,7 +166,7 @@ class FastPathTests(unittest.SynchronousTestCase):
             self.assertEqual(AddressList(found.addresses, value).find_unwritten(), [])
 
     @given(st.lists(st.tuples(st.sampled_from([b"subject", b"x" * 80, b"\xdc", b"to"]), st.sampled_from(FIELD_VALUES))))
-    def test_searchable_text_of_a_header_is_the_concatenation_of_its_fields(
+    def test_search_text_of_a_header_consists_of_the_texts_of_its_fields_joined_by_newlines(
         self, fields: list[tuple[bytes, bytes]]
     ) -> None:
         values, text = make_header_texts(fields, {}, None)
@@ -200,7 +200,7 @@ class NamedFieldTests(unittest.SynchronousTestCase):
 class WellFormedMailTests(unittest.SynchronousTestCase):
     @settings(deadline=None, max_examples=60)
     @given(shape=st.lists(st.lists(BODY, min_size=1, max_size=3), min_size=1, max_size=3))
-    def test_mime_parts_agree_with_the_standard_library(self, shape: list[list[str]]) -> None:
+    def test_mime_parser_finds_the_same_parts_as_pythons_email_package(self, shape: list[list[str]]) -> None:
         raw = _build_multipart(shape)
         parsed = parse_message(raw)
         ours = [

@@ -136,7 +136,7 @@ def run(script: bytes, message: bytes) -> ScriptResult:
 class SieveTests(SynchronousTestCase):
     @settings(deadline=None, max_examples=150)
     @given(st.lists(_COMMAND, min_size=1, max_size=3), st.sampled_from([MESSAGE, MIXED, b"", b"\r\n", b"x"]))
-    def test_any_valid_sieve_script_ends_by_storing_discarding_redirecting_or_rejecting_mail(
+    def test_every_valid_sieve_script_stores_discards_redirects_or_rejects_the_message(
         self, commands: list[str], message: bytes
     ) -> None:
         # Each command is compiled alone, so that an invalid one does not hide the others.

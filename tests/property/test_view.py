@@ -179,7 +179,7 @@ class ViewModelTests(unittest.SynchronousTestCase):
 
     @settings(deadline=None, max_examples=50)
     @given(st.integers(0, 6), ACTIONS, MANY)
-    def test_incrementally_updated_mailbox_snapshot_equals_a_fresh_one(self, count, actions, many):
+    def test_incrementally_updated_mailbox_version_equals_one_built_from_scratch(self, count, actions, many):
         self.patch(version, "_MANY", many)
         server = Server(count)
         first = server.version

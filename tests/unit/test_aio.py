@@ -81,7 +81,7 @@ class StartTests(unittest.SynchronousTestCase):
         self.assertEqual(marker.get(), "here")
         return result
 
-    def test_starting_a_coroutine_gives_it_a_separate_context(self) -> None:
+    def test_context_variable_set_in_a_started_coroutine_is_not_visible_to_the_caller(self) -> None:
         async def more() -> int:
             return 1 + await start(self.double())
 

@@ -50,7 +50,7 @@ class ClusterFileTests(unittest.SynchronousTestCase):
                 generate_files(self.values | {"hosts": self.values["hosts"] | changed}, self.output)
         self.assertEqual(list(self.output.iterdir()), [])
 
-    def test_cluster_generator_says_how_to_install_a_missing_program(self) -> None:
+    def test_cluster_setup_script_shows_the_apt_command_if_etcd_is_missing(self) -> None:
         self.patch(shutil, "which", lambda name: None if name == "etcd" else f"/usr/bin/{name}")
         self.assertEqual(list_missing_programs(), ["etcd is missing: apt-get install etcd-server"])
 

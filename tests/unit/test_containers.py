@@ -94,7 +94,7 @@ class KubernetesTests(unittest.SynchronousTestCase):
             key = "" if secret == "sora-tls" else f"--from-file={path.name}"
             self.assertRegex(made, rf"create secret \w+ {secret} .*{re.escape(key)}")
 
-    def test_manifests_pass_kubernetes_validation(self) -> None:
+    def test_kubernetes_manifests_pass_strict_schema_validation(self) -> None:
         try:
             validation: Any = importlib.import_module("kubernetes_validate")
         except ImportError:

@@ -69,7 +69,7 @@ class PostinstTests(unittest.SynchronousTestCase):
             self.assertIn("sora was not restarted", calls)
             self.assertNotIn(RESTART, calls)
 
-    def test_package_upgrade_does_not_restart_a_disabled_or_foreign_service(self) -> None:
+    def test_package_upgrade_does_not_restart_a_disabled_service_or_that_of_another_installation(self) -> None:
         for variables, text in (
             ({"IS_OFF": "1"}, "is-enabled sora.service"),
             ({"EXEC_START": ""}, "is masked"),
@@ -80,7 +80,7 @@ class PostinstTests(unittest.SynchronousTestCase):
             self.assertIn(text, calls)
             self.assertNotIn(RESTART, calls)
 
-    def test_aborted_package_upgrade_recompiles_the_python_modules(self) -> None:
+    def test_debian_postinst_recompiles_the_python_modules_after_an_aborted_upgrade(self) -> None:
         _, calls = self.run_postinst("abort-upgrade")
         self.assertIn("compileall", calls)
         self.assertNotIn(RESTART, calls)

@@ -81,7 +81,7 @@ def expressions(panels: list[dict[str, Any]]) -> list[str]:
 
 
 class MonitoringTests(unittest.SynchronousTestCase):
-    def test_alerts_use_only_existing_metrics_and_labels(self) -> None:
+    def test_prometheus_alert_rules_refer_only_to_existing_metrics_and_labels(self) -> None:
         text = ALERTS.read_text()
         self.assertGreater(len(SELECTED.findall(text)), 15)
         self.assertEqual(list(find_unknown_selectors(text, collect_metric_labels())), [])

@@ -121,7 +121,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
     def make_tls_context(self) -> ssl.SSLContext:
         return ssl.create_default_context(cafile=str(self.lab.certificate))
 
-    def test_proxy_v1_header_works_with_starttls(self) -> None:
+    def test_imap_client_can_use_starttls_behind_haproxy_with_proxy_protocol_v1(self) -> None:
         client = imaplib.IMAP4("localhost", self.front.first, timeout=60)
         self.assertIn("STARTTLS", client.capabilities)
         client.starttls(self.make_tls_context())
@@ -138,7 +138,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
         self.assertNotIn("STARTTLS", client.capabilities)
         self.sign_in(client)
 
-    def test_missing_or_doubled_proxy_header_closes_the_connection(self) -> None:
+    def test_server_closes_a_connection_that_sends_zero_or_two_proxy_protocol_headers(self) -> None:
         for port, why in (
             (self.front.behind, "it needs a PROXY header, and trusted_networks names no proxy there"),
             # The second header may arrive together with the first, or after it.
@@ -147,7 +147,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
             self.assertRaises((imaplib.IMAP4.abort, OSError), imaplib.IMAP4, "localhost", port, 20)
             self.wait_for_log(f"connection from 127[0-9.]+( to port {self.front.behind})? is closed: {why}")
 
-    def test_fetchmail_fetches_through_haproxy(self) -> None:
+    def test_fetchmail_can_download_mail_over_imap_through_haproxy(self) -> None:
         require_programs(("fetchmail",))
         sent = corpus.messages(3)
         oracle.append(self.lab, self.account, sent)

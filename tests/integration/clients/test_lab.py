@@ -25,7 +25,7 @@ class RestartTests(unittest.SynchronousTestCase):
         oracle.expunge(lab, account, [2, 3])
         lab.admin("check", "--config", str(lab.config))
 
-    def test_mail_flags_and_uids_survive_a_restart(self) -> None:
+    def test_messages_keep_their_content_flags_and_uids_across_a_server_restart(self) -> None:
         sent = corpus.messages(7)
         with Lab() as lab:
             account = lab.account()

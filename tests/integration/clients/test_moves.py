@@ -116,7 +116,7 @@ class ProgramTests(MovingTests):
         return int(found[1])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_clients_download_no_message_again_after_a_migration(self) -> None:
+    async def test_mail_clients_do_not_download_old_mail_again_after_a_migration_from_or_to_dovecot(self) -> None:
         await in_thread(self.deliver, "one", "two", "three")
         self.assertEqual(await in_thread(self.run_fetchers), (3, 3))
         for number, options in enumerate((TO_SORA, TO_DOVECOT, TO_SORA)):

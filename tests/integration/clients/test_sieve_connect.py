@@ -24,7 +24,7 @@ class SieveConnectTests(ClientTestCase):
         )
         return done.stdout + done.stderr
 
-    def test_sieve_connect_client_can_install_a_working_sieve_script(self) -> None:
+    def test_script_uploaded_with_the_sieve_connect_program_filters_new_mail(self) -> None:
         script = self.directory / "mine.sieve"
         script.write_text(SCRIPT)
         upload = ("--upload", "--localsieve", str(script), "--remotesieve", "mine")

@@ -106,7 +106,7 @@ class CliTestCase(unittest.SynchronousTestCase):
 class UsageTests(CliTestCase):
     """Usage errors."""
 
-    def test_cli_suggests_the_email_option_for_a_positional_address(self) -> None:
+    def test_cli_suggests_the_email_option_if_an_address_is_given_as_a_bare_argument(self) -> None:
         for words, hint in (
             (("accounts", "show", USER), f"; write the account as --email {USER}"),
             (("accounts", "delete", USER, "--json"), f"; write the account as --email {USER}"),
@@ -125,7 +125,7 @@ class UsageTests(CliTestCase):
 class HelpTests(CliTestCase):
     """The list of commands."""
 
-    def test_cli_command_list_matches_the_help_of_each_command(self) -> None:
+    def test_cli_help_shows_the_same_summaries_whether_or_not_the_commands_are_loaded(self) -> None:
         context = click.Context(main)
         listed, loaded = context.make_formatter(), context.make_formatter()
         main.format_commands(context, listed)
@@ -145,7 +145,7 @@ class AccountsTests(CliTestCase):
         self.assertEqual(self.successResultOf(self.storage.store.accounts.read_account(USER)).mailboxes, 6)
         self.assertEqual((len(self.opened), self.storage.closed), (1, 1))
 
-    def test_config_option_works_before_or_after_the_subcommand(self) -> None:
+    def test_cli_accepts_the_config_option_before_or_after_the_subcommand(self) -> None:
         file = str(self.config)
         for arguments in (
             ("--config", file, "accounts", "list"),
@@ -155,7 +155,7 @@ class AccountsTests(CliTestCase):
             self.run_ok(*arguments)
             self.assertEqual(self.opened[-1].auth.bcrypt_cost, 10, arguments)
 
-    def test_config_option_overrides_the_environment_variable(self) -> None:
+    def test_config_file_given_on_the_command_line_overrides_the_variable_sora_config(self) -> None:
         other = self.folder / "other.toml"
         other.write_text("[auth]\nbcrypt_cost = 11\n")
         self.patch(os, "environ", {**os.environ, "SORA_CONFIG": str(other)})
@@ -178,7 +178,7 @@ class AccountsTests(CliTestCase):
             self.assertEqual(result.exit_code, 2)
             self.assertIn(wrong, result.stderr)
 
-    def test_creating_an_existing_account_is_refused_with_advice(self) -> None:
+    def test_cli_refuses_to_create_an_existing_account_and_suggests_the_update_command(self) -> None:
         self.create()
         result = self.admin("accounts", "create", "--email", USER, "--password-stdin", stdin="x\n")
         self.assertEqual(result.exit_code, 1)
@@ -205,7 +205,7 @@ class AccountsTests(CliTestCase):
         self.assertEqual(shown, ["a@example.com", "b@example.com", "c@example.net"])
         self.assertEqual(len(self.run_ok("accounts", "list", "--domain", "EXAMPLE.net").splitlines()), 1)
 
-    def test_accounts_update_changes_password_aliases_and_status(self) -> None:
+    def test_cli_can_change_the_password_aliases_and_status_of_an_account(self) -> None:
         self.create()
         self.run_ok("accounts", "update", "--config", str(self.config), "--email", USER, "--password", "newpass")
         self.assertTrue(verify_password(b"newpass", self.hash_of()))
@@ -232,7 +232,7 @@ class AccountsTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--status", "active")
         self.assertIn("active", self.run_ok("accounts", "show", "--email", USER))
 
-    def test_account_commands_fail_for_an_unknown_account(self) -> None:
+    def test_cli_exits_with_1_when_asked_to_show_update_or_delete_an_unknown_account(self) -> None:
         for command in (("show",), ("delete", "--yes"), ("update", "--status", "active")):
             result = self.admin("accounts", command[0], "--email", "none@example.com", *command[1:])
             self.assertEqual(result.exit_code, 1, result.output)
@@ -292,7 +292,7 @@ class CheckTests(CliTestCase):
         self.settled, self.discarded = settled, discarded
         self.storage.store.checks = FakeChecks()  # type: ignore[assignment]
 
-    def test_storage_check_finds_nothing_in_an_empty_or_consistent_store(self) -> None:
+    def test_storage_check_reports_no_problems_for_an_empty_or_consistent_store(self) -> None:
         self.assertIn("nothing is wrong", self.run_ok("check"))
         self.put("a")
         self.put("b")
@@ -328,7 +328,7 @@ class CheckTests(CliTestCase):
         self.assertEqual({one["repaired"] for one in found}, {False})
 
     # Covers D14 of docs/develop/promises.md.
-    def test_storage_check_compares_content_hashes_on_request(self) -> None:
+    def test_storage_check_detects_a_wrong_hash_only_with_the_contents_option(self) -> None:
         self.put("right")
         self.put("wrong", b"bodY")
         self.put("short", b"bod")

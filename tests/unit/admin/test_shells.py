@@ -59,7 +59,7 @@ class JsonTests(CliTestCase):
             if not isinstance(command, click.Group) and command.name not in TEXT_COMMANDS:
                 self.assertIn("--json", [name for one in command.params for name in one.opts], typed)
 
-    def test_cli_wraps_its_confirmation_in_json_if_the_json_option_is_given(self) -> None:
+    def test_cli_prints_its_success_message_as_json_if_the_json_option_is_given(self) -> None:
         self.create()
         said = self.run_ok("mailboxes", "create", "--email", USER, "--mailbox", "Work", "--json")
         self.assertEqual(json.loads(said), {"message": "created Work"})

@@ -70,7 +70,7 @@ class SignInTests(unittest.SynchronousTestCase):
         here.record_success("ann@example.org", PEER)
         self.assertEqual(there.find_delay("ann@example.org", PEER, there.make_digest(b"four")), 0.0)
 
-    def test_workers_share_login_failures_without_the_password(self) -> None:
+    def test_worker_reports_a_failed_login_to_other_workers_without_revealing_the_password(self) -> None:
         here = self.throttle(self.here)
         here.record_failure("ann@example.org", PEER, here.make_digest(b"sesame"))
         [content] = self.messages

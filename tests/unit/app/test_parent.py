@@ -89,7 +89,7 @@ class OrphanTests(unittest.SynchronousTestCase):
     def end(self, bond: EmbeddedPostgresBond) -> "Deferred[bool]":
         return Deferred.fromCoroutine(bond.stop_postgres_if_last(self.clock))
 
-    def test_last_orphaned_worker_shuts_down_embedded_postgres(self) -> None:
+    def test_last_worker_stops_embedded_postgres_after_the_parent_process_has_died(self) -> None:
         one, two = EmbeddedPostgresBond(self.state), EmbeddedPostgresBond(self.state)
         self.assertFalse(self.successResultOf(self.end(one)))
         self.assertEqual(self.sent, [])

@@ -22,7 +22,7 @@ class PortsTests(unittest.SynchronousTestCase):
         self.assertEqual((addresses["imap"], addresses["lmtp"]), ("127.0.0.1:1144", "127.0.0.1:2004"))
         self.assertEqual(addresses["imaps"], "127.0.0.1:1993")
 
-    def test_ports_option_keeps_the_host_of_the_listen_address(self) -> None:
+    def test_overriding_a_port_on_the_command_line_keeps_the_host_of_the_listen_address(self) -> None:
         text = '[servers.a]\ntype = "imap"\naddr = "[::1]:143"\n[servers.b]\ntype = "lmtp"\naddr = "unix:/run/b"\n'
         self.assertEqual(apply_ports(parse_configuration(text), {"a": 5}).servers["a"].addr, "[::1]:5")
         for name in ("b", "c"):

@@ -12,7 +12,7 @@ from sora.core.errors import ConfigurationInvalid
 class ServiceForTests(unittest.SynchronousTestCase):
     """A configuration file that is named by the command line."""
 
-    def test_service_reads_the_given_configuration_file(self) -> None:
+    def test_server_reads_its_configuration_file_from_an_absolute_or_a_relative_path(self) -> None:
         folder = Path(self.mktemp()).absolute()
         folder.mkdir()
         (folder / "mail.toml").write_text('[servers.imap]\naddr = "nowhere"\n')

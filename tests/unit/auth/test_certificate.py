@@ -57,7 +57,7 @@ class FieldTests(SynchronousTestCase):
         both = read_names(shown, ["subject_email", "email"])
         self.assertEqual(both, CertificateNames(("old@example.org", "ann@example.org"), END.timestamp()))
 
-    def test_client_certificate_without_name_fields_gives_no_login(self) -> None:
+    def test_client_certificate_yields_no_login_name_if_it_lacks_the_configured_fields(self) -> None:
         self.assertIsNone(read_names(certificate(COMMON_NAME="x"), ["email", "subject_email"]))
         many = certificate(*(x509.RFC822Name(f"{number}@example.org") for number in range(NAMES_MAX + 5)))
         found = read_names(many, ["email"])

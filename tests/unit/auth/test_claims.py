@@ -16,7 +16,7 @@ class ClaimTests(unittest.SynchronousTestCase):
             for acting_for in ("", ANN, "ANN@example.org"):
                 self.assertEqual(parse_claim(login, acting_for), SignInClaim(ANN))
 
-    def test_master_user_is_parsed_from_the_login_suffix_or_the_sasl_identities(self) -> None:
+    def test_master_user_can_be_named_after_a_star_in_the_login_or_as_the_sasl_authcid(self) -> None:
         forms = (
             (f"{ANN}*admin", ""),
             (f"{ANN}@ADMIN", ""),

@@ -68,7 +68,7 @@ class PoolTests(unittest.TestCase):
         await defer.gatherResults(waits)
         self.assertEqual(done, ["home", "a0", "b0", "a1", "b1", "a2"])
 
-    async def test_password_hashing_serves_a_new_network_before_busy_ones(self) -> None:
+    async def test_password_hashing_job_from_a_new_network_overtakes_the_backlog_of_other_networks(self) -> None:
         pool, gate, done = await self.make_busy_pool(100, ANY_REQUESTER)
         waits = [pool.run(HashingRequester(f"n{number % 10}"), done.append, "old") for number in range(50)]
         waits[10].addCallback(lambda _: pool.run(HashingRequester("new"), done.append, "new"))

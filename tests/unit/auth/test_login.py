@@ -254,7 +254,7 @@ class CacheTests(LoginTestCase):
         ]
         self.assertEqual(len({self.cache.make_digest(*variant) for variant in variants}), len(variants))
 
-    def test_separate_login_caches_compute_different_digests_for_the_same_password(self) -> None:
+    def test_two_login_caches_hash_the_same_password_differently(self) -> None:
         other = VerifiedCache(clock=self.clock.seconds)
         keys = [
             cache.make_digest(self.account, [StoredCredentialHash(1, "x")], b"x", "PLAIN")
@@ -290,7 +290,7 @@ class CacheTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 3)
 
-    def test_logout_renews_the_entry_in_the_login_cache(self) -> None:
+    def test_logout_restarts_the_ttl_of_the_users_entry_in_the_login_cache(self) -> None:
         user = self.successResultOf(self.sign_in())
         self.clock.advance(86_400)
         self.authenticator.remember_sign_out(user)
@@ -355,7 +355,7 @@ class AppPasswordTests(LoginTestCase):
         self.assertEqual(self.refusal(), REFUSAL_TEXT)
         self.successResultOf(self.sign_in(password="app"))
 
-    def test_refusing_an_app_password_for_the_wrong_protocol_still_costs_one_hash(self) -> None:
+    def test_app_password_used_for_the_wrong_protocol_is_hashed_before_it_is_refused(self) -> None:
         self.add(protocols=("smtp",))
         self.successResultOf(self.store.accounts.set_password(self.account, None))
         self.refusal(password="app")
@@ -426,7 +426,7 @@ class SharingTests(LoginTestCase):
         self.hashing.release()
         self.successResultOf(second)
 
-    def test_next_login_checks_the_password_again_after_an_error_in_the_check(self) -> None:
+    def test_login_works_again_after_password_hashing_failed_with_a_busy_error(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(), self.sign_in()
         done, _ = self.hashing.waiting.pop()
@@ -463,7 +463,7 @@ class CachedAccountTests(LoginTestCase):
         self.clock.advance(CACHE_TTL)
         self.assertIsNone(self.known.find_cached(USER))
 
-    def test_login_to_a_cached_account_is_still_delayed_after_failures(self) -> None:
+    def test_throttle_delays_a_login_after_wrong_passwords_even_if_the_account_is_cached(self) -> None:
         self.successResultOf(self.sign_in())
         self.refusal(password="wrong")
         self.refusal(password="wrong too")
@@ -507,7 +507,7 @@ class PasswordInUseTests(LoginTestCase):
             self.clock.advance(interval)
             self.successResultOf(self.sign_in(password=password))
 
-    def test_regularly_used_password_is_hashed_only_once(self) -> None:
+    def test_repeated_logins_over_several_days_hash_the_password_only_once(self) -> None:
         for interval in (600, 1_800, 22 * 3_600):
             self.sign_in_repeatedly(interval=interval, days=3)
         self.assertEqual(self.hashing.verified, 1)
@@ -612,7 +612,7 @@ class ProcessesTests(LoginTestCase):
         self.successResultOf(second)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_failed_password_check_is_not_shared_between_processes(self) -> None:
+    def test_two_processes_that_get_the_same_wrong_password_each_check_it_themselves(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(password="wrong"), self.sign_in_there("wrong")
         self.hashing.release()
@@ -631,7 +631,7 @@ class ProcessesTests(LoginTestCase):
         self.hashing.release()
         self.successResultOf(second)
 
-    def test_login_that_waits_for_another_process_gets_a_temporary_error_at_shutdown(self) -> None:
+    def test_login_gets_a_temporary_error_if_its_worker_stops_while_another_checks_the_password(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(), self.sign_in_there()
         self.successResultOf(start(self.there.stop()))
@@ -687,7 +687,7 @@ class DelayTests(LoginTestCase):
         super().setUp()
         self.authenticator = self.make(self.throttle)
 
-    def test_device_that_repeats_an_old_password_does_not_delay_a_correct_login(self) -> None:
+    def test_repeated_logins_with_the_same_wrong_password_do_not_delay_a_correct_login(self) -> None:
         for seconds in (0.0, 0.0, 1.0, 2.0, 4.0):
             trying = self.sign_in(password="old")
             self.clock.advance(seconds)
@@ -768,7 +768,7 @@ class DelayTests(LoginTestCase):
             [HashingPriority.NEXT, HashingPriority.NEXT, HashingPriority.LAST, HashingPriority.FIRST],
         )
 
-    def test_client_with_failed_logins_is_refused_early_if_password_hashing_is_overloaded(self) -> None:
+    def test_client_with_failed_logins_is_refused_without_a_query_while_hashing_is_overloaded(self) -> None:
         self.refusal(password="wrong")
         self.patch(self.store.accounts, "find_login_account", None)
         self.hashing.busy = True
@@ -803,20 +803,20 @@ class UnfinishedGuessTests(LoginTestCase):
         self.abandon_guesses([self.OTHER] * 20)
         self.assert_needs_hash(self.OTHER)
 
-    def test_abandoned_password_guesses_from_many_networks_disable_the_login_cache(self) -> None:
+    def test_login_cache_is_bypassed_after_attackers_on_many_networks_hang_up_during_login(self) -> None:
         self.abandon_guesses([f"203.0.113.{number}" for number in range(20)])
         self.assert_needs_hash(self.OTHER)
 
-    def test_abandoned_password_guesses_from_a_known_network_disable_the_login_cache(self) -> None:
+    def test_login_cache_is_bypassed_after_a_client_on_a_known_network_hangs_up_during_many_logins(self) -> None:
         self.abandon_guesses([PEER] * 20)
         self.assert_needs_hash(PEER)
 
-    def test_password_guesses_during_overload_cannot_probe_the_login_cache(self) -> None:
+    def test_login_is_refused_as_busy_after_many_guesses_even_if_the_right_password_is_cached(self) -> None:
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "secret"):
             self.failureResultOf(self.sign_in(password=password, peer=self.OTHER), Busy)
 
-    def test_abandoned_password_guesses_force_a_full_password_check_for_a_cached_account(self) -> None:
+    def test_login_cache_is_bypassed_for_an_account_after_many_guesses_that_were_abandoned(self) -> None:
         login = self.successResultOf(self.store.accounts.find_login_account(USER))
         self.patch(self.authenticator, "_find_cached_login", lambda _: login)
         self.abandon_guesses([self.OTHER] * 20)
@@ -836,14 +836,14 @@ class UnfinishedGuessTests(LoginTestCase):
         for attempt in attempts:
             self.failureResultOf(attempt, AuthenticationFailed)
 
-    def test_client_that_abandons_many_password_guesses_cannot_use_the_login_cache(self) -> None:
+    def test_login_cache_is_bypassed_for_a_client_that_cancelled_many_login_attempts(self) -> None:
         for guess in self.guess_many_names():
             guess.cancel()
             self.failureResultOf(guess)
         self.hashing.drop_all()
         self.assert_needs_hash(self.OTHER)
 
-    def test_password_guessing_by_one_client_keeps_the_login_cache_on_for_others(self) -> None:
+    def test_other_clients_still_use_the_login_cache_while_one_client_guesses_passwords(self) -> None:
         self.successResultOf(self.sign_in(peer=self.OTHER))
         self.guess_many_names()
         self.successResultOf(self.sign_in(peer=self.OTHER))
@@ -888,7 +888,7 @@ class SimultaneousGuessTests(LoginTestCase):
         right = self.sign_in_behind([self.sign_in(password=f"guess {number}") for number in range(20)])
         self.failureResultOf(right, AuthenticationFailed)
 
-    def test_correct_password_is_refused_when_queued_behind_100_guesses_from_its_network(self) -> None:
+    def test_correct_password_is_refused_if_100_guesses_from_the_same_network_are_queued_first(self) -> None:
         right = self.sign_in_behind([self.sign_in(f"user{number}@example.org") for number in range(100)])
         self.failureResultOf(right, AuthenticationFailed)
 
@@ -905,11 +905,11 @@ class SimultaneousGuessTests(LoginTestCase):
         for guess in guesses:
             self.failureResultOf(guess, AuthenticationFailed)
 
-    def test_blocking_a_known_network_skips_its_queued_password_checks(self) -> None:
+    def test_queued_passwords_are_not_hashed_after_a_previously_trusted_network_is_blocked(self) -> None:
         self.successResultOf(self.sign_in_behind([]))
         self.test_queued_password_guesses_are_not_hashed_once_the_client_is_blocked()
 
-    def test_login_succeeds_while_a_blocked_client_tries_the_same_password(self) -> None:
+    def test_user_can_log_in_while_a_blocked_attacker_sends_the_same_correct_password(self) -> None:
         guesses = [*(self.sign_in(password=f"guess {number}") for number in range(20)), self.sign_in()]
         owner = self.sign_in(peer="198.51.100.9")
         self.hashing.release_wanted()
@@ -966,12 +966,12 @@ class SimultaneousGuessTests(LoginTestCase):
         self.hashing.drop_all()
         self.assertGreater(self.throttle.find_delay(USER, PEER), 0.0)
 
-    def test_unblocking_a_user_ends_the_delay_from_abandoned_password_guesses(self) -> None:
+    def test_user_can_log_in_without_delay_after_an_admin_clears_the_login_throttle(self) -> None:
         self.abandon_guesses_from_many_networks()
         self.throttle.clear_entries(USER)
         self.successResultOf(self.sign_in_behind([]))
 
-    def test_clearing_the_login_throttle_also_forgets_abandoned_attempts(self) -> None:
+    def test_clearing_the_throttle_also_forgets_logins_that_clients_left_unfinished(self) -> None:
         self.abandon_guesses_from_many_networks()
         self.throttle.clear_entries()
         self.successResultOf(self.sign_in_behind([]))

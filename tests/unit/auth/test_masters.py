@@ -62,14 +62,14 @@ class MasterTests(LoginTestCase):
             self.clock.advance(15 * 3_600)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_cached_master_password_cannot_be_guessed_while_the_hashing_queue_is_full(self) -> None:
+    def test_master_login_is_refused_as_busy_after_many_guesses_even_if_its_password_is_cached(self) -> None:
         self.authenticator = self.make(self.throttle)
         self.successResultOf(self.open())
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "sesame"):
             self.failureResultOf(self.open(password=password), Busy)
 
-    def test_network_restriction_of_a_master_user_applies_to_the_proxy_address(self) -> None:
+    def test_allowed_networks_of_a_master_user_are_checked_against_the_proxy_not_the_client(self) -> None:
         self.add_master("proxy", networks=(ip_network("198.51.100.0/24"),))
         name = f"{USER}*proxy"
         self.successResultOf(self.open(name, hop="198.51.100.1"))

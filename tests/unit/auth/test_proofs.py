@@ -133,14 +133,14 @@ class GuessingTests(LoginTestCase):
         for attempt in attempts:
             self.failureResultOf(attempt, AuthenticationFailed)
 
-    def test_correct_scram_proof_is_not_answered_before_the_database_replies(self) -> None:
+    def test_scram_login_with_a_correct_proof_still_waits_for_its_database_query(self) -> None:
         queries = self.hold_queries()
         right = self.send_proof("first")
         self.assertNoResult(right)
         queries[0].callback([])
         self.successResultOf(right)
 
-    def test_scram_reveals_nothing_about_the_password_while_the_database_is_busy(self) -> None:
+    def test_scram_gives_the_same_error_for_right_and_wrong_passwords_if_the_database_is_busy(self) -> None:
         queries = self.hold_queries()
         for password in ("guess", "first"):
             attempt = self.send_proof(password)

@@ -188,7 +188,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.throttle.release_wait(taken[0])
         self.assertTrue(self.throttle.reserve_wait(USER, PEER))
 
-    def test_number_of_delayed_logins_from_unfamiliar_ip_addresses_is_limited(self) -> None:
+    def test_throttle_limits_how_many_logins_from_unknown_networks_may_wait_at_the_same_time(self) -> None:
         self.throttle.record_success(USER, PEER)
         self.throttle.record_success(USER, "192.0.2.200")
         everywhere = [
@@ -302,7 +302,7 @@ class BlockTests(unittest.SynchronousTestCase):
         self.clock.advance(SIGN_IN_MEMORY)
         self.assertFalse(self.throttle.has_signed_in_from(USER, "2001:db8::2"))
 
-    def test_login_throttle_limit_of_zero_disables_that_limit(self) -> None:
+    def test_setting_one_limit_of_the_login_throttle_to_zero_disables_that_limit(self) -> None:
         self.throttle = self.make(max_attempts_per_ip_username=0, max_attempts_per_username=0, delay_start_threshold=0)
         self.assertEqual([block.name for block in self.guess(60)], [""])
         self.throttle = self.make(max_attempts_per_ip=0, max_attempts_per_username=0, delay_start_threshold=0)
@@ -356,7 +356,7 @@ class BlockTests(unittest.SynchronousTestCase):
             [len(table) for table in (self.throttle._failed_passwords, self.throttle._failed_attempts)], [0, 0]
         )
 
-    def test_login_throttle_remembers_a_limited_number_of_blocks_and_recent_logins(self) -> None:
+    def test_login_throttle_stores_a_limited_number_of_blocks_and_of_successful_logins(self) -> None:
         throttle = SignInThrottle(
             clock=self.clock.seconds, rules=ThrottleRules(max_attempts_per_ip_username=1), entries_max=10
         )
@@ -370,7 +370,7 @@ class PrivacyTests(unittest.SynchronousTestCase):
     """Where a password may be sent (A5)."""
 
     # Covers A5 of docs/develop/promises.md.
-    def test_plaintext_password_needs_tls_localhost_or_a_trusted_network(self) -> None:
+    def test_login_without_tls_is_allowed_only_from_localhost_or_a_trusted_network(self) -> None:
         trusted = [ip_network("10.0.0.0/8"), ip_network("2001:db8::/32")]
         permitted = {
             peer: permits_plaintext(False, peer, trusted_networks=trusted)
@@ -417,7 +417,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.told.append(fact.what)
         self.other.apply_fact(ThrottleFact.from_list(json.loads(json.dumps(fact.to_list()))))
 
-    def test_failed_and_successful_logins_replicate_to_other_processes(self) -> None:
+    def test_login_throttle_shares_failures_and_successes_with_other_processes(self) -> None:
         for _ in range(3):
             self.here.record_failure("anna@example.org", "192.0.2.1")
         self.assertGreater(self.other.find_delay("anna@example.org", "192.0.2.1"), 0)
@@ -434,7 +434,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "new"), 0)
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "old"), 1)
 
-    def test_login_lockout_and_its_removal_reach_other_processes(self) -> None:
+    def test_blocking_and_unblocking_a_login_take_effect_in_other_processes(self) -> None:
         for number in range(ThrottleRules().max_attempts_per_ip_username):
             self.here.record_failure("anna@example.org", "192.0.2.1", str(number))
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1"), math.inf)

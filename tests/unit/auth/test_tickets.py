@@ -18,12 +18,12 @@ class TicketTests(UserApiTestCase):
     def redeem(self, ticket: str) -> TokenHolder:
         return self.successResultOf(self.tickets.redeem_ticket(ticket, path="/x", peer=""))
 
-    def test_login_ticket_for_an_http_connection_can_be_used_only_once(self) -> None:
+    def test_http_login_ticket_is_refused_when_it_is_used_a_second_time(self) -> None:
         ticket = self.successResultOf(self.tickets.issue_ticket(self.holder))
         self.assertEqual(self.redeem(ticket), self.holder)
         self.failureResultOf(self.tickets.redeem_ticket(ticket, path="/x", peer=""), AuthenticationFailed)
 
-    def test_login_ticket_expires_after_a_minute_or_when_the_session_token_does(self) -> None:
+    def test_login_ticket_expires_after_a_minute_or_earlier_if_its_session_ends(self) -> None:
         late = self.successResultOf(self.tickets.issue_ticket(self.holder))
         short = TokenHolder(self.ids[ANN], ANN, REQUEST_SESSION, self.clock.seconds() + 1, is_owner=False)
         ended = self.successResultOf(self.tickets.issue_ticket(short))

@@ -83,7 +83,7 @@ class SignedTokensTests(TokensCase):
             self.assertIn(words, self.refused(self.issuer.token(**flaw)), flaw)
         self.assertEqual(self.good(self.issuer.token(exp=now - 10, nbf=now + 10)).name, NAME)
 
-    def test_entra_id_token_is_refused_unless_its_email_domain_is_verified(self) -> None:
+    def test_token_from_microsoft_entra_is_refused_unless_its_email_domain_is_verified(self) -> None:
         tenant = {"tid": "72f988bf-86f1-41af-91ab-2d7cd011db47"}
         self.assertIn("xms_edov", self.refused(self.issuer.token(**tenant)))
         for unverified in (False, "false", 0, "0"):
@@ -136,7 +136,7 @@ class SignedTokensTests(TokensCase):
         for written in ({"scope": "openid mail"}, {"scp": ["mail"]}):
             self.assertEqual(self.good(self.issuer.token("x", upn=NAME, **written)).name, NAME)
 
-    def test_oauth_claim_without_a_domain_gets_the_configured_account_domain(self) -> None:
+    def test_oauth_login_appends_the_configured_domain_to_a_user_name_that_has_none(self) -> None:
         self.tokens = self.make_verifier(account_claim="preferred_username", account_domain="example.org")
         for name in ("user", NAME):
             self.assertEqual(self.good(self.issuer.token(None, preferred_username=name)).name, NAME)

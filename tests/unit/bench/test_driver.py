@@ -54,12 +54,12 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         connection = self.connect((envelope.request, [b"250 a\r\n550 no such user\r\n503 no\r\n"]))
         self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[envelope, content]])], seconds=5)
 
-    def test_tagged_no_response_fails_the_benchmark(self) -> None:
+    def test_benchmark_fails_if_the_imap_server_refuses_a_command(self) -> None:
         noop = make_command("NOOP")
         connection = self.connect((noop.request, [noop.final_prefix + b"NO\r\n"]))
         self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[noop]])], seconds=5)
 
-    def test_closed_connection_fails_the_benchmark(self) -> None:
+    def test_benchmark_fails_if_the_server_closes_the_connection(self) -> None:
         noop = make_command("NOOP")
         connection = self.connect((noop.request, [b"* BYE\r\n"]))
         self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[noop]])], seconds=5)

@@ -19,10 +19,10 @@ class ComputePercentileTests(unittest.SynchronousTestCase):
     def test_median_of_three_values_is_the_middle_one(self) -> None:
         self.assertEqual(compute_percentile([3.0, 1.0, 2.0], 0.5), 2.0)
 
-    def test_percentile_99_of_a_hundred_values_is_the_second_largest_value(self) -> None:
+    def test_benchmark_computes_99_as_the_99th_percentile_of_the_numbers_1_to_100(self) -> None:
         self.assertEqual(compute_percentile([float(n) for n in range(1, 101)], 0.99), 99.0)
 
-    def test_percentile_99_of_a_small_sample_is_its_maximum(self) -> None:
+    def test_benchmark_takes_the_largest_of_three_values_as_their_99th_percentile(self) -> None:
         self.assertEqual(compute_percentile([1.0, 5.0, 2.0], 0.99), 5.0)
 
     def test_zeroth_percentile_is_the_smallest_value(self) -> None:
@@ -44,10 +44,10 @@ class RoundFiguresTests(unittest.SynchronousTestCase):
         self.assertAlmostEqual(figures.compute_cpu_per_item("postgres"), 0.5)
         self.assertAlmostEqual(figures.compute_cpu_per_item(), 2.5)
 
-    def test_benchmark_round_without_operations_reports_zero_rate_and_cpu(self) -> None:
+    def test_benchmark_reports_zero_throughput_and_cpu_cost_if_no_operation_was_completed(self) -> None:
         self.assertEqual((RoundFigures().rate, RoundFigures(cpu={"server": 1.0}).total_cpu_per_item), (0.0, 0.0))
 
-    def test_benchmark_cpu_total_includes_background_work(self) -> None:
+    def test_benchmark_includes_background_work_in_the_total_cpu_time(self) -> None:
         figures = RoundFigures(items=10, cpu={"a": 0.01}, background_cpu={"a": 0.02, "b": 0.01})
         self.assertAlmostEqual(figures.total_cpu_per_item, 4.0)
 
@@ -83,12 +83,12 @@ class CompareRoundsTests(unittest.SynchronousTestCase):
 class FitSlopeTests(unittest.SynchronousTestCase):
     """The slope per hour and its standard error."""
 
-    def test_linear_regression_of_values_on_a_line_has_zero_error(self) -> None:
+    def test_linear_regression_reports_zero_error_for_points_on_a_straight_line(self) -> None:
         slope = fit_slope([0.0, 10.0, 20.0, 30.0], [5.0, 6.0, 7.0, 8.0])
         self.assertAlmostEqual(slope.per_hour, 360.0)
         self.assertAlmostEqual(slope.error, 0.0)
 
-    def test_linear_regression_of_a_rise_and_fall_has_zero_slope_and_a_large_error(self) -> None:
+    def test_linear_regression_gives_zero_slope_and_a_large_error_for_values_that_rise_then_fall(self) -> None:
         slope = fit_slope([0.0, 1.0, 2.0, 3.0], [1.0, 2.0, 2.0, 1.0])
         self.assertAlmostEqual(slope.per_hour, 0.0)
         self.assertGreater(slope.error, 100.0)

@@ -11,7 +11,7 @@ class MakeMessageTests(unittest.SynchronousTestCase):
         for octets in (2048, 30720):
             self.assertLess(abs(len(make_message(7, octets)) - octets), octets // 10)
 
-    def test_benchmark_generates_the_same_message_for_the_same_number(self) -> None:
+    def test_benchmark_generates_identical_messages_from_the_same_message_number(self) -> None:
         self.assertEqual(make_message(3, 2048), make_message(3, 2048))
         self.assertNotEqual(make_message(3, 2048), make_message(4, 2048))
 

@@ -22,6 +22,6 @@ class PageCacheTests(unittest.SynchronousTestCase):
         # A file system in memory, as /tmp may be, keeps all pages.
         self.assertIn(remaining, (0, 25))
 
-    def test_benchmark_counts_no_cached_pages_for_an_empty_file(self) -> None:
+    def test_benchmark_reports_that_an_empty_file_has_no_pages_in_the_page_cache(self) -> None:
         with tempfile.TemporaryFile() as file:
             self.assertEqual(count_cached_pages(file.fileno()), (0, 0))

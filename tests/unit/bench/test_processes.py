@@ -26,7 +26,7 @@ class ParserTests(unittest.SynchronousTestCase):
     def test_benchmark_converts_memory_sizes_from_proc_to_octets(self) -> None:
         self.assertEqual(parse_size("Rss:   99 kB\nPss:   12 kB\nPss_Dirty:   3 kB\n", "Pss"), 12 * 1024)
 
-    def test_benchmark_reads_a_memory_size_missing_from_proc_as_zero(self) -> None:
+    def test_benchmark_assumes_zero_memory_if_the_proc_file_has_no_pss_line(self) -> None:
         self.assertEqual(parse_size("", "Pss"), 0)
 
     def test_benchmark_finds_the_inode_of_a_socket_by_its_local_and_remote_port(self) -> None:

@@ -21,7 +21,7 @@ class CompareRunsTests(unittest.SynchronousTestCase):
         self.assertEqual(differing, ["append on sora: rate of 2 runs, 50 % apart"])
         self.assertIn("1.00 1.50", table)
 
-    def test_workload_missing_from_a_benchmark_run_is_reported_as_a_difference(self) -> None:
+    def test_comparing_two_benchmark_runs_reports_a_workload_that_one_of_them_lacks(self) -> None:
         self.assertEqual(len(compare_runs([self.make_run(100), {}], 0.1)[1]), 2)
 
 
@@ -73,7 +73,7 @@ class ReportTests(unittest.SynchronousTestCase):
         self.assertEqual(ratios, [("dovecot-mdbox", 0.25), ("dovecot", 2.0)])
         self.assertIsNone(workloads["store"]["dovecot"]["rate_ratio"])
 
-    def test_benchmark_summary_has_a_separate_row_for_repeated_queries(self) -> None:
+    def test_benchmark_summary_shows_workloads_that_repeat_a_query_in_a_separate_row(self) -> None:
         rates = {"store": 50, "append": 90, "copy": 300, "sort": 20_000}
         results = {name: self.make_rounds(sora=rate, dovecot=100) for name, rate in rates.items()}
         table = format_overview({**results, "size": self.make_rounds(sora=0, dovecot=0)}, ["sort"])

@@ -58,7 +58,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual([self.two.ledger.apply_batch(round_trip(part)) for _ in range(2)], [True, False])
         self.assertEqual(self.two.reported, [ClusterFact("kick", "a", {"name": "ann@example.org"}, 2.0, "one")])
 
-    def test_cluster_node_recovers_from_out_of_order_gossip_by_a_resync(self) -> None:
+    def test_node_resynchronizes_after_it_receives_cluster_facts_out_of_order(self) -> None:
         parts = []
         for key in "ab":
             self.one.ledger.add_fact(KICK, key, 1)
@@ -68,7 +68,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         sync_ledger(self.two, self.one)
         self.assertEqual(self.two.keys(), ["a", "b"])
 
-    def test_node_applies_a_gossip_entry_once_even_if_two_peers_send_it(self) -> None:
+    def test_node_applies_a_cluster_fact_only_once_even_if_two_peers_send_it(self) -> None:
         self.one.ledger.add_fact(KICK, "a", 1)
         sync_ledger(self.two, self.one)
         sync_ledger(self.three, self.two)
@@ -76,13 +76,13 @@ class LedgerTests(unittest.SynchronousTestCase):
         sync_ledger(self.one, self.three)
         self.assertEqual((self.three.keys(), self.one.keys()), (["a"], []))
 
-    def test_latest_value_of_a_gossip_entry_wins(self) -> None:
+    def test_other_node_receives_only_the_latest_value_of_a_cluster_fact(self) -> None:
         for value in (1, 2, 3):
             self.one.ledger.add_fact(CONNECTIONS, "ann", value)
         sync_ledger(self.two, self.one)
         self.assertEqual([fact.value for fact in self.two.reported], [3])
 
-    def test_many_gossip_entries_are_sent_in_several_batches(self) -> None:
+    def test_all_cluster_facts_reach_the_other_node_even_if_they_need_several_batches(self) -> None:
         for number in range(3 * FACTS_PER_MESSAGE):
             self.one.ledger.add_fact(SIGN_IN, str(number), 1)
         sync_ledger(self.two, self.one)
@@ -98,7 +98,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual([len(one.ledger) for one in (self.one, self.two, self.three)], [0, 0, 0])
         self.assertEqual(self.three.reported, [])
 
-    def test_cluster_resync_drops_an_entry_that_was_revoked_during_an_outage(self) -> None:
+    def test_node_drops_a_cluster_fact_that_was_revoked_while_it_was_disconnected(self) -> None:
         for number in range(2 * FACTS_PER_MESSAGE):
             self.one.ledger.add_fact(CONNECTIONS, str(number), 1)
         self.one.ledger.add_fact(KICK, "kick", 1, life=9_999.0)
@@ -126,7 +126,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.two.ledger.expire_facts(self.runs[1:])
         self.assertEqual(len(self.two.ledger), 0)
 
-    def test_number_and_size_of_gossip_entries_are_limited(self) -> None:
+    def test_node_limits_the_number_and_size_of_its_cluster_facts(self) -> None:
         few = FactKind(name="kick", count_max=3)
         for number in range(10):
             self.one.ledger.add_fact(few, str(number), 1)
@@ -145,7 +145,7 @@ class LedgerTests(unittest.SynchronousTestCase):
             with self.assertRaises(ValueError, msg=str(wrong)):
                 FactBatch.from_json(wrong)
 
-    def test_gossip_state_converges_after_random_operations(self) -> None:
+    def test_all_nodes_agree_on_the_cluster_facts_after_random_updates_and_a_final_sync(self) -> None:
         for seed in range(30):
             self.setUp()
             random, nodes = Random(seed), [self.one, self.two, self.three]  # noqa: S311  a game

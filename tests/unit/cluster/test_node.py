@@ -14,7 +14,7 @@ class OutsidePeerTests(unittest.SynchronousTestCase):
         self.assertEqual(choose_outside_peer([OURSELVES, OTHER], unknown=False), OTHER)
         self.assertEqual(choose_outside_peer(["[::1]:7946", IPV6_PEER], unknown=True), IPV6_PEER)
 
-    def test_node_uses_a_loopback_peer_for_address_discovery_only_as_a_last_resort(self) -> None:
+    def test_node_asks_a_loopback_peer_for_its_own_ip_address_only_as_a_last_resort(self) -> None:
         self.assertEqual(choose_outside_peer([OURSELVES], unknown=False), OURSELVES)
         self.assertEqual(choose_outside_peer([OURSELVES], unknown=True), "")
         self.assertEqual(choose_outside_peer([], unknown=False), "")

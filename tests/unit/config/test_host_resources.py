@@ -33,7 +33,7 @@ class ProcessorsTests(unittest.SynchronousTestCase):
             path.write_text(text + "\n")
         return host_resources.count_usable_processors()
 
-    def test_processor_count_defaults_to_cpu_affinity(self) -> None:
+    def test_all_available_processors_count_as_usable_if_no_cgroup_limits_the_cpu(self) -> None:
         self.assertEqual(host_resources.count_usable_processors(), 16)
         self.assertEqual(self.count_processors("0::/", "22 1 8:1 / / rw - ext4 /dev/sda1 rw"), 16)
 

@@ -116,7 +116,7 @@ class OwnersExamplesTests(unittest.SynchronousTestCase):
         self.assertEqual(configuration.server.client_filters[0].disable_caps, ("IDLE",))
         self.assertEqual(configuration.relay_queue.worker_interval, 60.0)
 
-    def test_socket_mode_must_be_an_octal_string(self) -> None:
+    def test_config_accepts_socket_mode_only_as_a_string_of_octal_digits(self) -> None:
         text = '[servers.lmtp]\naddr = "unix:/run/sora/lmtp"\nsocket_mode = {}\n'
         for written in ('"0660"', '"660"'):
             self.assertEqual(parse_configuration(text.format(written), None, {}).servers["lmtp"].socket_mode, 0o660)
@@ -186,7 +186,7 @@ class MistakesTests(unittest.SynchronousTestCase):
     def test_enabled_server_without_an_address_is_a_config_error(self) -> None:
         self.assertIn("needs an addr", list_complaints("[servers.imap]\n")[0])
 
-    def test_proxy_protocol_and_tls_options_require_their_companion_settings(self) -> None:
+    def test_config_requires_trusted_networks_for_proxy_protocol_and_a_ca_file_for_tls_verify(self) -> None:
         imap = '[servers.imap]\naddr = ":143"\n'
         (proxies,) = list_complaints(imap + "proxy_protocol = true\n")
         self.assertIn("servers.imap.proxy_protocol: needs the addresses of the proxies in trusted_networks", proxies)
@@ -249,7 +249,7 @@ class MistakesTests(unittest.SynchronousTestCase):
             told, "sora.toml:2: servers.lmtp.addr: has a path of 108 octets; a unix socket's has at most 107"
         )
 
-    def test_conflicting_settings_are_reported_along_with_other_config_errors(self) -> None:
+    def test_config_loader_reports_conflicting_settings_and_invalid_values_together(self) -> None:
         told = list_complaints('[s3]\nendpoint = "http://store"\n[tls]\ncert_file = "a"\n[auth]\nbcrypt_cost = 1\n')
         self.assertEqual(
             [line.split(": ")[1] for line in told],
@@ -324,7 +324,7 @@ class WrongTypesTests(unittest.SynchronousTestCase):
             if isinstance(description, NestedTable) and not description.many:
                 yield from self.paths(description.section, f"{prefix}{name}.")
 
-    def test_no_value_of_any_type_crashes_the_config_parser(self) -> None:
+    def test_config_parser_does_not_crash_on_a_value_of_the_wrong_type(self) -> None:
         keys = [
             *self.paths(Configuration, ""),
             *self.paths(ServerSection, "servers.imap."),
@@ -377,7 +377,7 @@ class ValuesTests(unittest.SynchronousTestCase):
         self.assertEqual((server.type, server.listen_address.path), ("lmtp", "/run/sora/lmtp"))
         self.assertEqual(configuration.max_message_size(server), 10 * 1_048_576)
 
-    def test_maximum_mail_age_setting_must_be_empty_or_at_least_one_day(self) -> None:
+    def test_config_refuses_a_max_age_restriction_of_less_than_one_day(self) -> None:
         text = '[cleanup]\nmax_age_restriction = "{}"\nmailbox_max_age = {{ Trash = "30d", "Old mail" = "1w" }}\n'
         section = parse_configuration(text.format(""), None, {}).cleanup
         self.assertEqual(section.max_age_restriction, None)
@@ -397,7 +397,7 @@ class ValuesTests(unittest.SynchronousTestCase):
         self.assertEqual(sorted(configuration.servers), ["a", "b"])
         self.assertEqual(configuration.servers["a"].client_filters[0].client_name, "X")
 
-    def test_server_timeouts_can_be_set_in_their_own_toml_table(self) -> None:
+    def test_config_accepts_the_timeouts_of_a_server_in_a_nested_timeouts_table(self) -> None:
         text = '[servers.imap]\naddr = ":143"\nidle_timeout = "1h"\n[servers.imap.timeouts]\n%s'
         server = parse_configuration(text % 'command_timeout = "5m"\nmin_bytes_per_minute = 0', None, {}).servers[
             "imap"
@@ -543,7 +543,7 @@ class SecretsTests(unittest.SynchronousTestCase):
         [told] = list_complaints('[backup]\nkey = "hunter2"\n')
         self.assertIn("backup.key: is not a key of 32 octets", told)
 
-    def test_config_secrets_compare_by_value_and_cannot_be_pickled(self) -> None:
+    def test_secret_from_the_config_can_be_compared_but_not_pickled_or_printed(self) -> None:
         import pickle
 
         self.assertEqual(Secret("a"), Secret("a"))

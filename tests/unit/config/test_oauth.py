@@ -22,11 +22,11 @@ class OAuthTests(SynchronousTestCase):
             return error.complaints
         return []
 
-    def test_oauth_config_accepts_an_issuer_with_an_audience_or_an_introspection_url(self) -> None:
+    def test_valid_oauth_settings_are_accepted_without_complaints(self) -> None:
         for settings in (VALID, INTROSPECTION, {}, {**VALID, "issuer": '"http://127.0.0.1:8080/realm"'}):
             self.assertEqual(self.read(settings), [])
 
-    def test_insecure_oauth_settings_are_refused(self) -> None:
+    def test_config_refuses_oauth_with_plain_http_urls_no_audience_or_unsafe_algorithms(self) -> None:
         for settings, name in (
             ({**VALID, "issuer": '"http://login.example.org/"'}, "issuer"),
             ({**VALID, "issuer": '"login.example.org"'}, "issuer"),

@@ -72,7 +72,7 @@ class RecipientTests(SynchronousTestCase):
     def test_recipient_lookup_tries_the_exact_address_before_the_catch_all(self) -> None:
         self.assertEqual(parse_recipient("Ann+x@Example.org").account_candidates, ("ann@example.org", "*@example.org"))
 
-    def test_recipient_with_an_invalid_local_part_matches_only_the_catch_all(self) -> None:
+    def test_recipient_with_an_invalid_local_part_can_match_only_the_catch_all_address(self) -> None:
         for text in ('"(shared)"@example.org', '"two words"@example.org', "a..b@example.org", "+x@example.org"):
             self.assertEqual(parse_recipient(text).account_candidates, ("*@example.org",), text)
 

@@ -23,7 +23,7 @@ class RunForEachTests(unittest.SynchronousTestCase):
             self.under_way[item].callback(item)
         self.assertEqual(self.successResultOf(doing), [10, 2, 3, 0])
 
-    def test_concurrent_loop_cancels_the_remaining_work_after_the_first_failure(self) -> None:
+    def test_async_for_each_helper_cancels_the_remaining_tasks_after_the_first_failure(self) -> None:
         doing = aio.start(aio.run_for_each(range(4), self.work, concurrency=2))
         self.under_way[0].errback(ZeroDivisionError())
         self.failureResultOf(doing, ZeroDivisionError)

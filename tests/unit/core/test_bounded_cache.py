@@ -16,7 +16,7 @@ class BoundedCacheTests(SynchronousTestCase):
         self.cache.put("c", "123")
         self.assertEqual((list(self.cache), self.cache.weight), (["a", "c"], 8))
 
-    def test_replacing_a_cache_value_frees_the_size_of_the_old_one(self) -> None:
+    def test_cache_counts_only_the_size_of_the_new_value_after_a_value_is_replaced(self) -> None:
         for value in ("1234567", "12345678", "1"):
             self.cache.put("a", value)
         self.assertEqual((self.cache.get("a"), self.cache.weight, len(self.cache)), ("1", 1, 1))

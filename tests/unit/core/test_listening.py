@@ -6,7 +6,7 @@ from sora.core.listening import UNIX_PATH_MAX, TcpAddress, UnixAddress, do_addre
 
 
 class AddressTests(SynchronousTestCase):
-    def test_listen_addresses_round_trip_through_parsing(self) -> None:
+    def test_listen_address_is_parsed_and_formatted_back_to_the_same_text(self) -> None:
         for text, address in (
             (":143", TcpAddress("", 143)),
             ("127.0.0.1:1143", TcpAddress("127.0.0.1", 1143)),

@@ -28,7 +28,7 @@ def find_candidates(bits: bytes, count: int, needle: str) -> list[int]:
 class SignatureTests(unittest.SynchronousTestCase):
     """core/signatures.py"""
 
-    def test_search_index_never_misses_a_message_that_contains_the_text(self) -> None:
+    def test_text_index_never_rules_out_a_message_that_contains_the_search_string(self) -> None:
         chance = random.Random(20261121)  # noqa: S311  the same each time
         texts = [fold_text("".join(chance.choices(LETTERS, k=chance.randrange(400)))) for _ in range(100)]
         bits = build_bits(list(texts))
@@ -60,18 +60,18 @@ class SignatureTests(unittest.SynchronousTestCase):
         texts = ["東京", "京都", "日本"]
         self.assertEqual(find_candidates(build_bits([*texts, *["x" * 40] * 5]), 8, "京"), [0, 1])
 
-    def test_search_index_does_not_match_a_word_by_its_scattered_trigrams(self) -> None:
+    def test_text_index_rules_out_a_message_that_has_only_fragments_of_the_search_word(self) -> None:
         bits = build_bits(["the station", "sta tat ati tio ion"])
         self.assertEqual(find_candidates(bits, 2, "station"), [0])
 
-    def test_search_index_treats_a_message_with_unknown_text_as_a_possible_match(self) -> None:
+    def test_text_index_treats_a_message_with_unknown_text_as_a_possible_match(self) -> None:
         bits = build_bits(["some words", None, "other words", None])
         self.assertEqual(find_candidates(bits, 4, "nothing of it"), [1, 3])
 
-    def test_search_index_excludes_a_message_with_empty_text(self) -> None:
+    def test_text_index_rules_out_a_message_without_text_when_searching_for_a_word(self) -> None:
         self.assertEqual(find_candidates(build_bits(["", "word"]), 2, "word"), [1])
 
-    def test_search_index_size_grows_with_the_text_up_to_a_limit(self) -> None:
+    def test_text_index_grows_with_the_length_of_the_messages_up_to_a_limit(self) -> None:
         chance = random.Random(1)  # noqa: S311  the same each time
 
         def text(words: int) -> str:
@@ -90,7 +90,7 @@ class SignatureTests(unittest.SynchronousTestCase):
             for word in text.split()[::500]:
                 self.assertIn(at, find_candidates(bits, 8, word))
 
-    def test_search_index_cannot_rule_out_a_large_message_of_random_data(self) -> None:
+    def test_text_index_treats_a_large_message_of_random_data_as_a_possible_match(self) -> None:
         noise = random.Random(4).randbytes(60_000).hex()  # noqa: S311  the same each time
         self.assertEqual(find_candidates(build_bits([noise, "word"]), 2, "nothing of it"), [0])
 
@@ -98,5 +98,5 @@ class SignatureTests(unittest.SynchronousTestCase):
         self.assertEqual(find_needle_places("ab\0cd"), find_needle_places("abcd"))
         self.assertEqual(find_needle_places("ab\ud800cd"), find_needle_places("ab?cd"))
 
-    def test_search_index_lookups_for_a_long_query_are_limited(self) -> None:
+    def test_long_search_string_causes_a_limited_number_of_lookups_in_the_text_index(self) -> None:
         self.assertLessEqual(len(find_needle_places("abcdefghijklmnopqrstuvwxyz" * 30)), limits.TEXT_GRAMS_MAX)

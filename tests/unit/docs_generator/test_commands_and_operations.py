@@ -12,5 +12,5 @@ class ReferencePagesTests(unittest.SynchronousTestCase):
     def test_api_reference_summarizes_each_operation(self) -> None:
         self.assertIn("| `PATCH /accounts/{email}` | Change an account. Other fields", make_operations_page())
 
-    def test_every_command_and_api_operation_has_a_documented_purpose(self) -> None:
+    def test_reference_docs_describe_every_admin_command_and_api_operation(self) -> None:
         self.assertNotRegex(make_command_line_page() + make_operations_page(), r"(?m)^\| `[^`]+` \|  \|")

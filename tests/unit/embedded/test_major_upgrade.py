@@ -36,7 +36,7 @@ class DumpTests(unittest.TestCase):
                 statement = f"ALTER TABLE ONLY public.notes ALTER COLUMN {column} SET (pg_attver=22228488);\n"
                 self.assertEqual(filtered(f"BEGIN;\n{statement}COMMIT;\n"), "BEGIN;\nCOMMIT;\n")
 
-    def test_postgres_upgrade_removes_only_pg_attver_from_the_column_options(self) -> None:
+    def test_postgres_upgrade_removes_the_column_option_pg_attver_and_keeps_the_other_options(self) -> None:
         for given, kept in (
             ("n_distinct=3, pg_attver=7", "n_distinct=3"),
             ("pg_attver=7, n_distinct=3", "n_distinct=3"),
@@ -47,7 +47,7 @@ class DumpTests(unittest.TestCase):
                 start = "ALTER TABLE ONLY public.notes ALTER COLUMN id SET"
                 self.assertEqual(filtered(f"{start} ({given});\n"), f"{start} ({kept});\n")
 
-    def test_postgres_upgrade_does_not_mistake_data_rows_for_statements(self) -> None:
+    def test_postgres_upgrade_does_not_rewrite_rows_of_the_dump_that_look_like_sql_statements(self) -> None:
         self.assertEqual(filtered(ROWS * 2), ROWS * 2)
 
     def test_downgrade_to_postgres_16_removes_builtin_locales_from_the_dump(self) -> None:

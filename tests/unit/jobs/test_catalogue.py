@@ -46,7 +46,7 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         row = self.successResultOf(self.store.mailboxes.find(self.account, name))
         return row.id, catalogue.make_parts_prefix(self.name, self.account, row.uid_validity)
 
-    def test_metadata_backup_to_s3_rewrites_only_the_parts_that_changed(self) -> None:
+    def test_catalogue_job_rewrites_only_the_objects_whose_content_has_changed(self) -> None:
         inbox, there = self.box("INBOX")
         self.successResultOf(self.store.messages.insert([new_message(inbox) for _ in range(3)]))
         self.store.state.mailboxes[inbox].uid_next = 2 * catalogue.UIDS_PER_PART

@@ -82,7 +82,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.reader.calls), 3)
         self.assertFalse(self.step())
 
-    def test_reparse_job_pauses_in_proportion_to_its_work(self) -> None:
+    def test_reparsing_job_pauses_three_times_as_long_as_it_worked_if_limited_to_25_percent(self) -> None:
         self.store_outdated(2)
         self.reader.holding = {"read_bodies"}
         ended = start(self.make_describer(share=25).step())
@@ -94,7 +94,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.clock.advance(0.2)
         self.assertTrue(self.successResultOf(ended))
 
-    def test_reparse_job_finds_outdated_messages_that_arrive_after_its_first_pass(self) -> None:
+    def test_reparsing_job_also_finds_messages_that_an_older_release_stores_after_the_first_pass(self) -> None:
         self.store_outdated(1)
         self.assertEqual([self.step(), self.step()], [True, False])
         self.fixture.get_result(

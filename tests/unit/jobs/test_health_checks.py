@@ -47,7 +47,7 @@ class WatchTests(unittest.SynchronousTestCase):
         self.successResultOf(aio.start(self.watch.step()))
         return read_value(storage_metrics.HEALTH.labels("it", "mx"))
 
-    def test_health_is_degraded_after_one_failure_and_unhealthy_after_three(self) -> None:
+    def test_health_status_is_degraded_after_one_failed_check_and_unhealthy_after_three(self) -> None:
         self.assertEqual(self.check_health(), 3)
         self.part.away = True
         self.assertEqual([self.check_health() for _ in range(3)], [2, 2, 1])

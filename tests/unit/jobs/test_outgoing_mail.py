@@ -112,7 +112,7 @@ class RelayTests(RelayTestCase):
         )
         self.assertEqual((letter.wishes.notify, self.queue()), ("NEVER", []))
 
-    def test_relay_queue_operations_are_counted_in_metrics(self) -> None:
+    def test_metrics_count_sent_postponed_and_refused_messages_of_the_outgoing_queue(self) -> None:
         name = "sora_relay_queue_operations_total"
         for answer, done in (
             (lambda _: succeed(CarrierAccepted("smtp.example.net")), "mark_success"),
@@ -231,13 +231,13 @@ class RelayTests(RelayTestCase):
             self.clock.advance(1.0)
         self.assertEqual(self.sent_to(), ["5@dead.example", "6@dead.example"])
 
-    def test_relay_queue_does_not_pause_a_domain_for_the_failure_of_one_recipient(self) -> None:
+    def test_outgoing_queue_does_not_pause_a_domain_because_a_recipients_mailbox_is_full(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("452 4.2.2 mailbox full", "4.2.2"))
         for number in range(9):
             self.add(recipient=f"{number}@example.com")
         self.assertEqual(len(self.sent_to()), 9)
 
-    def test_relay_queue_keeps_sending_to_other_domains_while_one_domain_hangs(self) -> None:
+    def test_outgoing_queue_keeps_sending_to_other_domains_while_one_domain_hangs(self) -> None:
         hanging: list[Deferred[CarrierAccepted]] = []
 
         def answer(letter: OutgoingLetter) -> "Deferred[CarrierAccepted]":
@@ -300,7 +300,7 @@ class RelayTests(RelayTestCase):
                 tried.append(int(self.clock.seconds() - began))
         self.assertEqual(tried, [0, 5, 15, 35, 65])
 
-    def test_relay_is_not_marked_as_down_for_refusing_a_second_connection(self) -> None:
+    def test_relay_that_refuses_a_second_parallel_connection_is_not_marked_as_down(self) -> None:
         taken: Deferred[CarrierAccepted] = Deferred()
         turned_away: Deferred[CarrierAccepted] = Deferred()
         answers = [taken, turned_away]
@@ -313,7 +313,7 @@ class RelayTests(RelayTestCase):
         self.assertEqual(self.sent_to()[2:], ["c@example.com"])
         self.assertEqual([row.attempts for row in self.queue()], [0])
 
-    def test_queued_mail_does_not_age_until_the_relay_first_answers(self) -> None:
+    def test_outgoing_mail_does_not_use_up_its_retries_while_the_relay_is_unreachable(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierUnreachable("away"))
         self.add()
         for _ in range(200):
@@ -331,7 +331,7 @@ class RelayTests(RelayTestCase):
             self.clock.advance(10_000.0)
         self.assertEqual([(row.attempts, row.state) for row in self.queue()], [(0, OutboxState.PENDING)])
 
-    def test_relay_queue_retries_a_message_as_soon_as_it_is_due(self) -> None:
+    def test_outgoing_queue_retries_a_message_as_soon_as_the_retry_delay_ends(self) -> None:
         self.successResultOf(self.relay.stopService())
         self.make(retry_backoff=(7.0,))
         answers = [fail(CarrierPostponed("later")), succeed(CarrierAccepted("smtp.example.net"))]
@@ -383,7 +383,7 @@ class RelayTests(RelayTestCase):
 
     # ------------------------------------------------------------ time limits
 
-    def test_deliverby_time_passed_to_the_relay_decreases_with_each_delivery_attempt(self) -> None:
+    def test_retry_of_outgoing_mail_subtracts_the_elapsed_time_from_the_deliverby_deadline(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
         for mode in "RN":
             self.add(wishes=DeliveryWishes(by=f"100;{mode}"))

@@ -60,7 +60,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.indexes.calls, ["claim_mailbox", "read_texts", "read_texts", "add_segment"])
         self.assertEqual(self.segments(), [[1, 2, 3, 4]])
 
-    def test_search_indexer_postpones_a_batch_that_an_expunge_made_incomplete(self) -> None:
+    def test_text_indexer_waits_for_more_mail_if_an_expunge_leaves_its_batch_incomplete(self) -> None:
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         self.indexes.holding.add("claim_mailbox")

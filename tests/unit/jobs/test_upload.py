@@ -148,7 +148,7 @@ class UploaderTests(unittest.SynchronousTestCase):
     def settle(self) -> None:
         self.clock.pump([0] * 5)
 
-    def test_s3_recovery_triggers_a_retry_of_failed_uploads_at_most_once_a_minute(self) -> None:
+    def test_uploader_retries_failed_uploads_when_s3_is_back_but_at_most_once_a_minute(self) -> None:
         self.uploader.startService()
         releases = []
         for number, error in enumerate((None, ObjectStoreUnavailable("away"), None) * 2):
@@ -162,7 +162,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.pump([30] * 4)
         self.assertEqual(self.bodies.releases, 2)
 
-    def test_uploader_waits_only_briefly_for_search_text_extraction(self) -> None:
+    def test_upload_starts_after_two_seconds_even_if_extracting_the_search_text_hangs(self) -> None:
         async def parse_for_ever(_: object) -> None:
             await Deferred()
 
@@ -255,7 +255,7 @@ class UploaderTests(unittest.SynchronousTestCase):
             self.settle()
         self.assertEqual(len(self.bodies.log), 12)
 
-    def test_body_larger_than_the_memory_limit_is_uploaded_alone(self) -> None:
+    def test_uploader_starts_no_other_upload_while_one_body_exceeds_the_memory_limit(self) -> None:
         self.bodies.stage(1, b"x" * 5000)
         self.bodies.stage(2, b"y")
         self.uploader.startService()
@@ -284,7 +284,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.settle()
         self.assertEqual(len(self.objects.in_flight), 4)
 
-    def test_uploader_limits_concurrent_uploads_and_fetches_its_work_in_batches(self) -> None:
+    def test_uploader_claims_bodies_in_batches_and_uploads_only_a_few_at_a_time(self) -> None:
         for number in range(40):
             self.bodies.stage(number, b"%d" % number)
         self.uploader.startService()
@@ -408,11 +408,11 @@ class PackedTests(unittest.SynchronousTestCase):
         self.objects.finish("key/1")
         self.assertEqual(list(self.objects.in_flight), ["key/2", "key/3"])
 
-    def test_bodies_are_uploaded_separately_after_their_combined_upload_keeps_failing(self) -> None:
+    def test_bodies_are_uploaded_separately_if_uploading_them_as_a_pack_keeps_failing(self) -> None:
         self.run_with(10, 10, 10, 10, attempts=PACK_ATTEMPTS)
         self.assertEqual((self.packer.in_flight, list(self.objects.in_flight)), ([], ["key/1", "key/2"]))
 
-    def test_uploader_omits_a_damaged_body_from_a_combined_object(self) -> None:
+    def test_uploader_leaves_a_damaged_body_out_of_the_pack(self) -> None:
         self.bodies.stage(9, b"changed", hash=b"h" * 32)
         self.run_with(10, 10, 10, 10)
         self.assertEqual(self.packer.in_flight[0][0], [1, 2, 3, 4])
@@ -420,7 +420,7 @@ class PackedTests(unittest.SynchronousTestCase):
         self.packer.in_flight[0][1].errback(ObjectStoreUnavailable("slow down"))
         self.assertEqual(self.bodies.log[1:], [("failed", body, "slow down", 1.0) for body in (1, 2, 3, 4)])
 
-    def test_uploader_sends_several_combined_objects_concurrently(self) -> None:
+    def test_uploader_uploads_several_packs_concurrently(self) -> None:
         self.run_with(*[10] * (PACK_BODIES * 2 + 5))
         self.assertEqual([len(members) for members, _ in self.packer.in_flight], [PACK_BODIES, PACK_BODIES])
         self.packer.in_flight[0][1].callback(PACK_BODIES)

@@ -142,7 +142,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         told = [message["changed"][f"A{self.account}"].get("EmailDelivery") for message in self.client.sent]
         self.assertEqual(told, [None, "d11"])
 
-    def test_web_push_fits_the_states_of_many_shared_accounts_into_one_payload(self) -> None:
+    def test_changes_in_60_shared_accounts_fit_into_one_web_push_message(self) -> None:
         self.subscribe()
         self.states |= {f"A9{number}/{type}": "d1" for number in range(60) for type in ("Email", "EmailDelivery")}
         self.change("s2")

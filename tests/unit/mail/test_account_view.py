@@ -45,7 +45,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
     def insert(self, name: str) -> None:
         self.successResultOf(self.store.messages.insert([new_message(self.ids[name])]))
 
-    def test_account_cache_does_not_open_empty_mailboxes(self) -> None:
+    def test_building_an_account_view_does_not_open_empty_mailboxes(self) -> None:
         self.patch(account_view_cache, "_OPENED_MAX", 2)
         for name in "ab":
             self.insert(name)
@@ -69,7 +69,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
             self.read_uids_and_flags(), {"INBOX": ([], []), "a": ([1], [SEEN]), "b": ([1, 2], [0, 0]), "c": ([], [])}
         )
 
-    def test_forced_refresh_of_the_account_cache_finds_unannounced_changes(self) -> None:
+    def test_forced_refresh_of_an_account_view_finds_mail_that_the_change_feed_missed(self) -> None:
         self.insert("a")
         # The feed is silent, and so says that nothing has changed.
         self.patch(self.store.mailboxes, "make_unchanged_check", lambda *_: lambda modseq: True)
@@ -81,7 +81,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
         self.successResultOf(start(self.views.read_latest_view(self.account, self.account)))
         self.assertEqual(self.read_uids_and_flags()["a"], ([1, 2], [0, 0]))
 
-    def test_account_cache_stays_correct_if_one_account_is_larger_than_the_whole_cache(self) -> None:
+    def test_account_view_is_correct_even_if_it_is_larger_than_the_whole_cache(self) -> None:
         self.insert("a")
         self.insert("b")
         self.views._views.weight_max = 1

@@ -129,7 +129,7 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.read(ref(1, b"staged again")), {1: b"staged again"})
 
     # Covers D9 of docs/develop/promises.md.
-    def test_body_reader_follows_a_body_that_was_moved_to_another_s3_object(self) -> None:
+    def test_body_can_still_be_read_after_it_was_moved_into_a_pack(self) -> None:
         self.bodies.moved[1] = "pack/1"
         self.objects.held["pack/1"] = b"packed"
         for staged in (True, False):
@@ -147,7 +147,7 @@ class BodyLocationTests(ReaderCase):
         self.objects.held["key/1"] = b""
         self.assertEqual(self.read(ref(1, b"")), {1: b""})
 
-    def test_message_bodies_are_cached_in_memory_and_on_disk_when_read_or_written(self) -> None:
+    def test_reading_or_writing_a_body_puts_it_into_the_memory_cache_and_the_disk_cache(self) -> None:
         self.objects.held["key/1"] = b"one"
         self.reader.offer_to_caches(ref(2, b"two"), b"two")
         for _ in range(2):
@@ -303,7 +303,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.held["key/1"] = b"one"
 
     # Covers U8 of docs/develop/promises.md.
-    def test_callback_of_a_body_read_can_read_the_same_body_again(self) -> None:
+    def test_body_can_be_read_again_from_inside_the_callback_of_the_first_read(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)
         one = ref(1, b"large")

@@ -24,13 +24,13 @@ def make_location(**changed: Any) -> CatalogueLocation:
 class LabelTests(unittest.SynchronousTestCase):
     """Labels."""
 
-    def test_mailbox_uid_and_flags_of_a_message_round_trip_through_s3_metadata(self) -> None:
+    def test_object_label_preserves_the_mailbox_name_the_uid_and_the_flags_of_a_message(self) -> None:
         places = [make_location(), make_location(mailbox="INBOX", special_use=None, keywords=(), flags=0, uid=8)]
         text = catalogue.encode_label(places)
         self.assertTrue(text.isascii() and text.isprintable() and " " not in text)
         self.assertEqual(catalogue.decode_label(text), (places, []))
 
-    def test_list_of_message_locations_is_truncated_to_fit_the_s3_metadata(self) -> None:
+    def test_object_label_that_names_too_many_messages_is_truncated_to_the_size_limit(self) -> None:
         text = catalogue.encode_label([make_location(uid=uid) for uid in range(1, 50)])
         self.assertLessEqual(len(text), LABEL_MAX)
         self.assertEqual(
@@ -45,7 +45,7 @@ class LabelTests(unittest.SynchronousTestCase):
         self.assertEqual(catalogue.encode_label([make_location(mailbox="ü" * 500)]), "")
         self.assertEqual(catalogue.encode_label([]), "")
 
-    def test_owner_addresses_round_trip_through_s3_metadata(self) -> None:
+    def test_object_label_preserves_the_addresses_of_the_accounts_that_own_the_body(self) -> None:
         self.assertEqual(
             catalogue.decode_label(catalogue.encode_owners(["a@b.example", "ü@b.example"])),
             ([], ["a@b.example", "ü@b.example"]),
@@ -53,6 +53,6 @@ class LabelTests(unittest.SynchronousTestCase):
         self.assertLessEqual(len(catalogue.encode_owners(["someone@example.org"] * 5_000)), LABEL_MAX)
         self.assertEqual(catalogue.encode_owners([]), "")
 
-    def test_foreign_or_malformed_s3_metadata_is_ignored(self) -> None:
+    def test_malformed_object_label_is_decoded_as_empty(self) -> None:
         for text in ("", "[", "7", "{}", '["a"]', '[{"id":1}]', '[{"account":1,"mailbox":"a"}]', "[" * 100_000):
             self.assertEqual(catalogue.decode_label(text), ([], []), text)

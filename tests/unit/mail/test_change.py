@@ -87,14 +87,14 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.failureResultOf(moving, CommitUnknown)
         self.assertEqual(list(self.mailbox.version.uids), [2, 3])
 
-    def test_failed_mailbox_reload_does_not_mask_the_unknown_outcome_of_a_move(self):
+    def test_moving_a_message_raises_commit_unknown_even_if_reloading_the_mailbox_also_fails(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
 
-    def test_move_succeeds_if_the_mailbox_reload_after_the_commit_fails(self):
+    def test_moving_a_message_succeeds_even_if_the_mailbox_cannot_be_refreshed_afterwards(self):
         self.disconnect_feed()
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
         moved = self.fixture.get_result(

@@ -168,7 +168,7 @@ class RetryTests(DeliverCase):
         self.deliver("a@example.org")
         self.assertEqual(len(self.inbox("a@example.org")), 2)
 
-    def test_separate_deliveries_to_an_account_and_its_alias_are_both_stored(self) -> None:
+    def test_message_delivered_to_an_account_and_then_to_its_alias_is_stored_twice(self) -> None:
         self.deliver("a@example.org")
         self.deliver("alias@example.org")
         self.assertEqual(len(self.inbox("a@example.org")), 2)

@@ -27,7 +27,7 @@ class QueueIdTests(unittest.SynchronousTestCase):
             raw = b"Return-Path: <b@y>\r\n" + RECEIVED % written + b"Received: by other id 7;\r\n\r\n"
             self.assertEqual(find_queue_id(raw).encode(), written.rpartition(b" ")[2])
 
-    def test_queue_id_is_empty_if_no_received_header_names_one(self) -> None:
+    def test_queue_id_of_a_message_is_empty_if_no_received_header_has_an_id_clause(self) -> None:
         for raw in (b"", MAIL, b"X-Received: by x id 7; now\r\n\r\n", b"Received: by x; id 7\r\n\r\n"):
             self.assertEqual(find_queue_id(raw), "")
 
@@ -60,7 +60,7 @@ class JournalTests(DeliverCase):
         self.assertEqual((one.delivery.fate, one.mailbox), (DeliveryFate.REFUSED, None))
         self.assertIn("10000", one.delivery.error)
 
-    def test_delivery_log_writes_its_pending_records_at_shutdown(self) -> None:
+    def test_delivery_log_writes_its_buffered_entries_to_the_database_at_shutdown(self) -> None:
         self.deliver("a@example.org")
         self.run_now(self.journal.stop())
         self.assertEqual(len(self.traced()), 1)
@@ -86,7 +86,7 @@ class LedgerTests(unittest.SynchronousTestCase):
     def stop(self) -> None:
         self.successResultOf(Deferred.fromCoroutine(self.ledger.stop()))
 
-    def test_delivery_records_are_written_in_batches(self) -> None:
+    def test_entries_of_the_delivery_log_are_written_in_batches(self) -> None:
         for number in range(BATCH_MAX + 1):
             self.ledger.record(number)
         self.assertEqual(self.written, [])
@@ -94,7 +94,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual([len(some) for some in self.written], [BATCH_MAX, 1])
         self.assertEqual(self.clock.getDelayedCalls(), [])
 
-    def test_delivery_records_are_kept_during_a_database_outage(self) -> None:
+    def test_delivery_log_buffers_its_entries_until_the_database_is_back(self) -> None:
         self.away = True
         self.ledger.record(1)
         self.clock.pump([1, 1])
@@ -137,7 +137,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
         self.assertEqual((self.lost() - before, self.clock.getDelayedCalls()), (1, []))
 
-    def test_delivery_log_stops_after_a_timeout_if_the_database_hangs(self) -> None:
+    def test_stopping_the_delivery_log_waits_only_a_limited_time_for_a_hanging_database(self) -> None:
         asked: Deferred[None] = Deferred()
 
         async def hanging(some: Sequence[int]) -> None:

@@ -29,7 +29,7 @@ class FetchItemCacheTests(unittest.SynchronousTestCase):
     def boxes(self, count):
         return [attrs.evolve(self.box, id=MailboxId(number)) for number in range(100, 100 + count)]
 
-    def test_envelope_cache_returns_entries_up_to_the_first_missing_uid(self):
+    def test_lookup_in_the_envelope_cache_stops_at_the_first_uid_that_is_not_cached(self):
         self.assertEqual(self.get_texts(), [])
         self.keep(uids=[1, 2, 4])
         self.assertEqual(self.get_texts([1, 2, 4]), TEXTS)

@@ -211,7 +211,7 @@ class FilingTests(FilingCase):
         self.assertIsInstance(self.send(), DatabaseUnavailable)
         self.assertEqual(self.counts(), {})
 
-    def test_global_sieve_script_runs_afterwards_only_if_the_user_script_took_no_action(self) -> None:
+    def test_global_sieve_script_that_follows_the_users_script_runs_only_on_implicit_keep(self) -> None:
         spam = 'require ["fileinto", "mailbox", "special-use"]; if header "x-spam" "yes" { fileinto :create "Junk"; }'
         self.build(after=spam)
         marked = b"X-Spam: Yes\r\nSubject: %b\r\n\r\n"
@@ -221,7 +221,7 @@ class FilingTests(FilingCase):
         self.send(marked % b"three")
         self.assertEqual(self.counts(), {"Junk": 2, "INBOX": 1})
 
-    def test_sieve_detects_existing_mailboxes_and_duplicate_messages_at_delivery(self) -> None:
+    def test_sieve_tests_mailboxexists_and_duplicate_are_evaluated_during_delivery(self) -> None:
         self.make_mailbox("News")
         self.script(
             'require ["mailbox", "fileinto", "subaddress", "envelope", "variables", "duplicate"];'
@@ -233,7 +233,7 @@ class FilingTests(FilingCase):
         self.assertIsInstance(self.send(raw=MAIL.replace(b"text", b"again")), HandledWithoutFiling)
         self.assertEqual(self.counts(), {"INBOX": 1, "News": 1})
 
-    def test_sieve_matches_a_quoted_subaddress_without_its_quotes(self) -> None:
+    def test_sieve_ignores_the_quotes_of_an_address_when_it_matches_the_subaddress(self) -> None:
         self.make_mailbox("Two words")
         self.script(
             'require ["fileinto", "subaddress", "envelope"];'
@@ -258,7 +258,7 @@ class FilingTests(FilingCase):
         self.assertEqual(lines[-3:], [b"Delivered-To: a@example.org", b"X-Sora-Loop: 1", b""])
         self.assertEqual(self.counts(), {})
 
-    def test_sieve_redirects_duplicates_if_duplicate_detection_is_off(self) -> None:
+    def test_message_delivered_twice_is_redirected_twice_if_duplicate_detection_is_off(self) -> None:
         self.build(duplicate_window=0.0)
         for script in ('redirect "c@example.com";', 'redirect "c@example.com"; keep;'):
             self.script(script)
@@ -268,7 +268,7 @@ class FilingTests(FilingCase):
             ([one.recipient for one in self.queue()], self.counts()), (["c@example.com"] * 4, {"INBOX": 2})
         )
 
-    def test_sieve_redirects_once_per_recipient_address(self) -> None:
+    def test_sieve_redirects_a_repeated_message_once_for_each_address_that_it_was_delivered_to(self) -> None:
         self.script('redirect "c@example.com";')
         for recipient in (ANN, "alias@example.org", "a+list@example.org", ANN):
             self.send(to=recipient)
@@ -324,7 +324,7 @@ class FilingTests(FilingCase):
         self.send(MAIL + b"no relay")
         self.assertEqual((len(self.queue()), self.counts()), (3, {"INBOX": 3}))
 
-    def test_vacation_replies_once_per_sender_and_period(self) -> None:
+    def test_sieve_vacation_answers_each_sender_only_once_within_the_given_days(self) -> None:
         self.script('require "vacation"; vacation :days 3 :subject "Aw\u00e4y" "Back on Monday";')
         self.send()
         self.send(MAIL + b"again")

@@ -45,12 +45,12 @@ class FlagAnswerCacheTests(SynchronousTestCase):
             self.assertEqual(self.get_answer("inbox", version(**change), b"again"), text, change)
         self.assertEqual(self.get_answer("inbox", version(), b"back"), b"back")
 
-    def test_cached_fetch_flags_response_survives_a_change_to_other_messages(self):
+    def test_cached_response_to_fetch_flags_stays_valid_if_only_other_messages_change(self):
         part = slice(0, 2)
         self.get_answer("inbox", version(), b"first", part)
         self.assertEqual(self.get_answer("inbox", version(flags=(0, 0, 9)), b"second", part), b"first")
 
-    def test_fetch_flags_cache_evicts_the_least_recently_used_response(self):
+    def test_cache_of_fetch_flags_responses_evicts_the_least_recently_used_one(self):
         self.kept = FlagAnswerCache(10_000)
         for which in ("first", "second", "first", "third"):
             self.get_answer(which, version(), which.encode() * 700)
@@ -58,7 +58,7 @@ class FlagAnswerCacheTests(SynchronousTestCase):
         found = [self.get_answer(which, version(), b"") != b"" for which in ("first", "third", "second")]
         self.assertEqual(found, [True, True, False])
 
-    def test_replacing_a_cached_fetch_flags_response_does_not_grow_the_cache(self):
+    def test_cache_of_fetch_flags_responses_does_not_grow_when_an_entry_is_replaced(self):
         self.get_answer("inbox", version(), b"text")
         before = self.kept.octets
         self.get_answer("inbox", version(flags=(1, 1, 1)), b"text")

@@ -54,7 +54,7 @@ class ForwardingTests(FilingCase):
         self.assertEqual(self.count(ANN, BOB, INFO, TEAM), [1, 1, 0, 0])
         self.assertEqual([(one.sender, one.recipient) for one in self.list_queued()], [("sender@example.net", EVE)])
 
-    def test_large_list_mail_is_queued_for_a_member_who_is_over_quota(self) -> None:
+    def test_large_message_to_a_mailing_list_is_queued_for_a_member_who_is_over_quota(self) -> None:
         self.forward(INFO, BOB)
         self.limit(BOB)
         self.assertIsInstance(self.send(MAIL + b"x" * 2000, to=INFO), HandledWithoutFiling)
@@ -78,7 +78,7 @@ class ForwardingTests(FilingCase):
         self.send(copy + b"other text\r\n", to=BOB)
         self.assertEqual(self.count(BOB), [2])
 
-    def test_member_of_two_mailing_lists_gets_a_queued_cross_post_only_once(self) -> None:
+    def test_message_sent_to_two_mailing_lists_reaches_a_member_of_both_only_once(self) -> None:
         for copy in [self.queue_copy(address, BOB) for address in (INFO, TEAM)]:
             self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
@@ -95,7 +95,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [4])
 
-    def test_forged_copy_of_list_mail_does_not_suppress_the_real_message(self) -> None:
+    def test_mail_of_a_mailing_list_is_not_dropped_as_a_duplicate_of_a_forged_copy(self) -> None:
         copy = self.queue_copy(INFO, ANN)
         self.script('require "imap4flags"; if exists "x-a" { discard; } if exists "x-b" { addflag "\\\\Seen"; }')
         for fields in (b"X-A: 1\r\n", b"X-B: 1\r\n"):
@@ -103,7 +103,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=ANN)
         self.assertEqual(self.count(ANN), [2])
 
-    def test_forged_duplicate_cannot_suppress_a_mailing_list_message(self) -> None:
+    def test_mailing_list_does_not_drop_a_message_as_a_duplicate_of_an_earlier_forged_copy(self) -> None:
         self.forward(TEAM, EVE)
         for fields in (b"Subject: other\r\n", b"X-Sora-Loop: 9\r\n", b"X-Spam-Flag: YES\r\n"):
             self.forge_copy(TEAM, fields)
@@ -115,7 +115,7 @@ class ForwardingTests(FilingCase):
         self.deliver(INFO, BOB, raw=b"X-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL))
         self.assertEqual(self.count(ANN, BOB), [1, 1])
 
-    def test_forged_mailing_list_header_cannot_suppress_a_redirected_message(self) -> None:
+    def test_redirected_message_is_delivered_despite_a_forged_x_sora_member_header(self) -> None:
         self.script(f'redirect "{BOB}";')
         raw = b"Received: by mx\r\nX-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL)
         self.send(raw, to=ANN)
@@ -128,7 +128,7 @@ class ForwardingTests(FilingCase):
         self.send(b"X-Sora-Member: %d %b\r\n" % (self.ids[TEAM], TEAM.encode()) + MAIL, to=TEAM)
         self.assertEqual((self.count(ANN, TEAM), len(self.list_queued())), ([1, 0], 1))
 
-    def test_queued_list_mail_does_not_reach_the_new_owner_of_a_reassigned_address(self) -> None:
+    def test_queued_mail_of_a_mailing_list_is_rejected_if_the_member_address_has_a_new_owner(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         self.assertIsInstance(self.send(copy, to=BOB), Rejected)
@@ -146,13 +146,13 @@ class ForwardingTests(FilingCase):
         self.patch(accounts, "find_cached_recipient", lambda _: None)
         self.patch(accounts, "find_recipients", lambda names: fail(error) if address in names else find(names))
 
-    def test_list_mail_for_a_deleted_member_is_refused_despite_a_fake_loop_header(self) -> None:
+    def test_list_mail_to_a_deleted_member_is_refused_even_with_a_forged_x_sora_loop_header(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         for field in (b'Received: for <"info+X-Sora-Loop: 1"@example.org>', b"X-Note: a\r\n X-Sora-Loop: 1"):
             self.assertIsInstance(self.send(field + b"\r\n" + copy, to=BOB), Rejected)
 
-    def test_queued_list_mail_is_deferred_if_the_lookup_of_the_member_fails(self) -> None:
+    def test_delivery_to_a_mailing_list_member_is_deferred_if_the_user_directory_is_down(self) -> None:
         copy = b"X-Sora-Member: 999 alias@example.org\r\n" + MAIL
         self.fail_lookups("alias@example.org", DirectoryUnavailable("away"))
         self.assertIsInstance(self.send(copy, to=BOB), DirectoryUnavailable)
@@ -160,7 +160,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
 
-    def test_list_mail_is_queued_once_for_a_moved_member_with_a_reused_address(self) -> None:
+    def test_mailing_list_queues_one_copy_for_a_member_in_another_cell_who_is_listed_twice(self) -> None:
         deleted = self.ids[BOB]
         self.replace_account(BOB)
         row = ForwardRow(targets=(ForwardTarget(BOB, deleted), ForwardTarget(BOB, self.ids[BOB])))
@@ -171,7 +171,7 @@ class ForwardingTests(FilingCase):
         field = b"X-Sora-Member: %d " % self.ids[BOB]
         self.assertEqual(sum(field in bytes(one.head) for one in self.list_queued()), 1)
 
-    def test_list_mail_reaches_the_other_members_if_one_is_over_quota(self) -> None:
+    def test_mailing_list_gives_each_member_one_copy_after_a_retry_for_a_member_over_quota(self) -> None:
         self.rules = ForwardRules(has_relay=False)
         self.build(sends=False)
         self.forward(INFO, BOB, ANN)
@@ -190,7 +190,7 @@ class ForwardingTests(FilingCase):
         self.send(MAIL, to=BOB)
         self.assertEqual((self.count(ANN, BOB), len(self.list_queued())), ([1, 1], 1))
 
-    def test_forwarding_account_keeps_spam_instead_of_sending_it_to_an_external_address(self) -> None:
+    def test_spam_is_stored_locally_instead_of_being_forwarded_to_an_external_address(self) -> None:
         self.forward(INFO, ANN, EVE)
         self.send(b"X-Spam-Flag: YES\r\n" + MAIL, to=INFO)
         self.assertEqual((self.count(ANN, INFO), self.list_queued()), ([1, 1], []))
@@ -209,13 +209,13 @@ class ForwardingTests(FilingCase):
         self.deliver(INFO, TEAM, raw=MAIL)
         self.assertEqual(self.count(INFO, TEAM), [0, 1])
 
-    def test_new_account_with_the_address_of_a_deleted_member_gets_no_list_mail(self) -> None:
+    def test_mailing_list_does_not_deliver_to_a_new_account_that_reuses_a_members_address(self) -> None:
         self.forward(INFO, BOB)
         self.replace_account(BOB)
         self.send(MAIL, to=INFO)
         self.assertEqual((self.count(BOB, INFO), self.list_queued()), ([0, 1], []))
 
-    def test_list_member_whose_sieve_script_rejects_a_message_does_not_block_other_members(self) -> None:
+    def test_mailing_list_still_delivers_to_other_members_if_one_member_rejects_the_mail(self) -> None:
         self.script('require "reject"; reject "no";')
         self.forward(INFO, ANN, BOB)
         self.assertIsInstance(self.send(MAIL, to=INFO), HandledWithoutFiling)
@@ -235,7 +235,7 @@ class ForwardingTests(FilingCase):
         directory = AddressDirectory(self.deliverer.resolve, self.accounts)
         self.assertEqual([self.run_now(directory.find_senders(one)) for one in (INFO, TEAM)], [f"{INFO},{ANN}", TEAM])
 
-    def test_members_may_not_send_from_the_address_of_a_suspended_list(self) -> None:
+    def test_member_may_not_use_the_address_of_a_suspended_mailing_list_as_sender(self) -> None:
         self.forward(INFO, ANN, members_may_send=True)
         self.successResultOf(self.store.accounts.set_status(self.ids[INFO], AccountStatus.SUSPENDED))
         self.assertEqual(self.run_now(find_own_addresses(self.accounts, self.ids[ANN], [INFO])), set())

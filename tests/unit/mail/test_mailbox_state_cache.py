@@ -33,7 +33,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         first, second = self.fixture.open(), self.fixture.open()
         self.assertIs(first.version, second.version)
 
-    def test_cached_mailbox_is_opened_with_one_query_for_its_changes(self):
+    def test_reopening_a_cached_mailbox_takes_one_database_query(self):
         self.fixture.deliver(None, None)
         self.fixture.open().close()
         self.fixture.mailboxes.calls.clear()
@@ -65,7 +65,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.assertEqual((stands, opened.state.sessions), ([], 0))
         self.assertEqual(fixture.mailboxes.calls, [])
 
-    def test_mail_delivered_to_a_closed_mailbox_is_recent_until_the_next_select(self):
+    def test_new_mail_keeps_the_recent_flag_after_examine_but_loses_it_after_select(self):
         self.fixture.deliver()
         self.fixture.open().close()
         self.fixture.deliver()
@@ -134,7 +134,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.assertEqual(list(opened.opened_version.uids), uids[2:])
         self.assertIsNone(self.successResultOf(self.opened_since(since + 9)).vanished_uids)
 
-    def test_concurrent_expunge_invalidates_the_vanished_list_of_a_qresync_select(self):
+    def test_select_with_qresync_discards_its_list_of_vanished_uids_after_a_concurrent_expunge(self):
         fixture = self.fixture
         uids = fixture.deliver(None, None, flags=DELETED)
         mailbox = fixture.open()
@@ -197,7 +197,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture.mailboxes.release()
         self.assertEqual(list(self.successResultOf(opening).version.uids), [1])
 
-    def test_uidvalidity_change_marks_the_mailbox_as_deleted_for_open_sessions(self):
+    def test_open_sessions_see_their_mailbox_as_deleted_when_its_uidvalidity_changes(self):
         fixture = self.fixture
         idle, held = fixture.open(), fixture.open()
         idle.close()
@@ -211,7 +211,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture.deliver(None)
         self.assertEqual(list(again.version.uids), [40, 41])
 
-    def test_deleting_an_open_mailbox_notifies_its_sessions_and_marks_it_as_deleted(self):
+    def test_sessions_are_notified_when_the_mailbox_that_they_have_open_is_deleted(self):
         fixture = self.fixture
         mailbox = fixture.open("Junk")
         heard = []
@@ -262,7 +262,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.failureResultOf(start(mailbox.refresh()), DatabaseUnavailable)
         fixture.get_result(mailbox.refresh())
 
-    def test_open_mailboxes_are_refreshed_after_an_outage_of_notifications(self):
+    def test_open_mailbox_is_refreshed_after_an_interruption_of_the_change_feed(self):
         fixture = self.fixture
         mailbox = fixture.open()
         listeners, fixture.store.state.listeners = fixture.store.state.listeners, {}
@@ -307,7 +307,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(fixture.mailboxes.calls, [])
         self.assertEqual((list(mailbox.version.flags), mailbox.version.keywords), ([SEEN, 0], {1: ("Work",)}))
 
-    def test_storing_flags_after_a_missed_notification_refreshes_the_mailbox_once(self):
+    def test_changing_a_flag_also_loads_new_mail_whose_notification_was_missed(self):
         fixture = self.fixture
         fixture.deliver(None, None)
         mailbox = fixture.open()
@@ -330,7 +330,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         )
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.flags)), ([], [SEEN, 0]))
 
-    def test_mail_delivered_during_imap_store_is_seen_afterwards(self):
+    def test_session_sees_a_message_that_was_delivered_while_its_store_command_was_running(self):
         fixture = self.fixture
         fixture.deliver(None)
         mailbox = fixture.open()
@@ -437,7 +437,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIs(self.owners.version, before)
         self.assertEqual((self.second.version.flags[0], self.owners.version.flags[0]), (SEEN, 0))
 
-    def test_owner_sees_a_deleted_flag_set_by_another_user(self):
+    def test_owner_of_a_shared_mailbox_sees_that_another_user_flagged_a_message_as_deleted(self):
         self.add_flags(self.first, SEEN | DELETED)
         self.assertEqual(self.fixture.mailboxes.calls, ["read_changes"])
         self.assertEqual((self.first.version.flags[0], self.owners.version.flags[0]), (SEEN | DELETED, DELETED))
@@ -448,7 +448,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertEqual(self.owners.version.flags[0], DELETED)
         self.assertEqual(self.first.version.flags[0], SEEN | DELETED)
 
-    def test_users_share_one_mailbox_cache_if_they_share_the_seen_flag(self):
+    def test_owner_and_reader_use_the_same_cached_mailbox_if_the_seen_flag_is_not_private(self):
         mailbox_states = MailboxStateCache(
             self.fixture.mailboxes,
             self.fixture.store.feed,
@@ -461,7 +461,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIs(owners.version, readers.version)
         self.assertIsNone(readers.reader)
 
-    def test_stopping_the_mailbox_cache_evicts_shared_mailboxes(self):
+    def test_shared_mailbox_is_read_from_the_database_again_after_the_mailbox_cache_stops(self):
         for one in (self.first, self.second, self.owners):
             one.close()
         self.successResultOf(start(self.mailbox_states.stop()))

@@ -47,7 +47,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.fixture.deliver(None, None)
         self.assertEqual([one.row.uid for one in self.read([1, 2, 3], FetchWant.SIZE)[0]], [1, 2])
 
-    def test_message_reader_separates_the_body_from_delivery_headers(self):
+    def test_message_reader_returns_the_trace_header_separately_from_the_body(self):
         raw = message("Hello")
         self.fixture.deliver(raw, trace=b"Received: here\r\n")
         ((one,),) = self.read([1], FetchWant.BODY_REF)
@@ -110,7 +110,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.fixture.messages.calls), 3)
 
     # Covers D9 of docs/develop/promises.md.
-    def test_one_unreadable_body_does_not_stop_the_message_reader(self):
+    def test_message_reader_returns_the_other_messages_if_one_body_is_unreadable(self):
         self.fixture.deliver(message("one"))
         self.fixture.deliver(body=new_body(message("two"), staged=False))
         ((one, two),) = self.read([1, 2], FetchWant.BODY_REF)
@@ -135,7 +135,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["fetch", "fetch"])
         self.fixture.get_result(pages.aclose())
 
-    def test_message_reader_reads_message_sizes_exactly_one_batch_ahead(self):
+    def test_message_reader_prefetches_exactly_one_batch_when_listing_the_sizes_of_messages(self):
         uids = self.fixture.deliver(*[None] * 8)
         self.fixture.messages.calls.clear()
         reader = MessageReader(self.fixture.messages, self.bodies, listing_page=2)

@@ -85,7 +85,7 @@ class QueuedMailTests(RelayTestCase):
         self.clock.pump([60.0] * 70)
         self.assertEqual((self.queue(), self.send(OutgoingReason.VACATION)), ([], [OWN]))
 
-    def test_delivery_report_is_sent_only_with_a_null_sender(self) -> None:
+    def test_outgoing_gate_lets_a_bounce_pass_only_with_a_null_sender(self) -> None:
         report = b"From: postmaster@mx.example.org\r\n\r\n"
         self.assertEqual(self.send(OutgoingReason.REPORT, report), [])
         self.assertEqual(self.send(OutgoingReason.REPORT, report, sender=""), [report])

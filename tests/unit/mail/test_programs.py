@@ -34,7 +34,7 @@ class ScriptTests(DeliverCase):
         )
         self.assertEqual(self.warnings('require "vacation"; vacation :from "Ann <Alias+x@example.org>" "x";'), ())
 
-    def test_sieve_validation_needs_the_account_to_warn_of_a_foreign_from_address(self) -> None:
+    def test_sieve_validation_warns_of_a_forged_vacation_sender_only_if_it_knows_the_account(self) -> None:
         text = b'require "vacation"; vacation :from "boss@example.org" "x";'
         self.assertEqual(self.run_now(self.scripts.check(text)).warnings, ())
         self.assertEqual(len(self.run_now(self.scripts.check(text, self.owner)).warnings), 1)

@@ -30,7 +30,7 @@ class FilledTests(unittest.SynchronousTestCase):
 class WatchTests(unittest.SynchronousTestCase):
     """The watch."""
 
-    def test_quota_warning_fires_once_per_threshold(self) -> None:
+    def test_quota_warning_is_given_only_when_usage_crosses_the_threshold(self) -> None:
         told: list[tuple[AccountId, int]] = []
         watch = QuotaWatch((50,), on_warning=lambda account, reached: told.append((account, reached)))
         for filled in (None, QuotaFillChange(0, 400), QuotaFillChange(400, 600), QuotaFillChange(600, 700)):

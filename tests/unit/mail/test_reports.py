@@ -56,11 +56,11 @@ class ReportTests(SynchronousTestCase):
         self.assertEqual(recipient["diagnostic-code"], r"smtp; 550 5.1.1 kein Ger\x{E4}t")
         self.assertEqual(recipient["remote-mta"], "x-http; https://relay.example.net/")
 
-    def test_bounce_shows_a_non_ascii_recipient_unescaped_in_its_text_part(self) -> None:
+    def test_bounce_text_shows_a_non_ascii_recipient_address_without_escaping_it(self) -> None:
         text, _, _ = self.parts(recipient="jürgen@example.net")
         self.assertIn("<jürgen@example.net>", text.get_content())
 
-    def test_bounce_attaches_the_original_with_the_right_content_type(self) -> None:
+    def test_bounce_attaches_the_original_as_message_global_only_if_its_header_is_utf8(self) -> None:
         umlaut = "Subject: ü\r\n\r\nbody".encode()
         for content, ret, kind, encoding in (
             (b"Subject: x\r\n\r\nbody", "HDRS", "text/rfc822-headers", None),

@@ -54,7 +54,7 @@ class SenderTests(ScriptMailCase):
         self.script(script)
         return [str(parse_queued_mail(one)["from"]) for one in self.deliver()]
 
-    def test_sieve_notify_sender_must_be_an_address_of_the_account(self) -> None:
+    def test_sieve_notify_ignores_a_from_address_that_does_not_belong_to_the_account(self) -> None:
         self.account("boss@example.org")
         notify = 'require "enotify"; notify :from "%s" "mailto:carl@example.net";'
         for own in (ANN, "alias@example.org", "A+news@example.org", "Ann <alias+x@example.org>"):
@@ -74,7 +74,7 @@ class SenderTests(ScriptMailCase):
         self.assertEqual(self.senders(answer % "boss@example.org"), [ANN])
         self.assertEqual(self.senders(answer % "alias@example.org, boss@example.org"), [ANN])
 
-    def test_sieve_lets_a_catch_all_account_send_from_unassigned_addresses(self) -> None:
+    def test_sieve_lets_a_catch_all_account_send_as_an_address_that_no_other_account_owns(self) -> None:
         self.account("boss@example.org")
         self.owner = self.account("rest@example.org", "*@example.org")
         for wanted, used in (("sales@example.org",) * 2, ("boss@example.org", "rest@example.org")):
@@ -144,7 +144,7 @@ class AnswerTests(ScriptMailCase):
     def is_answered(self, raw: bytes, **given: str) -> bool:
         return bool(self.deliver(raw, **given))
 
-    def test_vacation_replies_to_mail_for_any_address_of_the_account(self) -> None:
+    def test_vacation_reply_is_sent_if_the_mail_is_addressed_to_any_address_of_the_account(self) -> None:
         for line in (
             b"To: alias@example.org",
             b"Cc: x@example.net, A+news@example.org",
@@ -154,7 +154,7 @@ class AnswerTests(ScriptMailCase):
         self.account("colleague@example.org")
         self.assertFalse(self.is_answered(MAIL.replace(b"To: a@", b"To: colleague@")))
 
-    def test_vacation_reply_addresses_the_sender_by_name_if_the_from_header_matches(self) -> None:
+    def test_vacation_reply_uses_the_display_name_only_if_from_matches_the_envelope_sender(self) -> None:
         raw = b"From: =?utf-8?Q?M=C3=BCller=2C_Zoe?= <zoe@example.net>\r\nTo: a@example.org\r\n\r\n"
         for sender, name in (("zoe@example.net", "Müller, Zoe"), ("carl@example.net", "")):
             [reply] = self.deliver(raw, sender=sender)
@@ -274,7 +274,7 @@ class OperatorTests(FilingCase):
         self.build(before=self.before)
         self.make_mailbox("Work")
 
-    def test_user_script_still_runs_after_keep_in_the_global_sieve_script(self) -> None:
+    def test_sieve_script_of_the_user_still_runs_after_the_global_script_executes_keep(self) -> None:
         self.script('require "fileinto"; fileinto "Work";')
         self.send(b"X-Keep: yes\r\n" + MAIL)
         self.assertEqual(self.counts(), {"Work": 1})
@@ -389,7 +389,7 @@ class UnusualAddressTests(ScriptMailCase):
         self.assertEqual(mail.recipient, '"a, b"@example.net')
         self.assertEqual([address.username for address in parse_queued_mail(mail)["to"].addresses], ["a, b"])
 
-    def test_sieve_notify_method_with_a_bad_header_name_is_invalid(self) -> None:
+    def test_sieve_valid_notify_method_is_false_for_a_mailto_uri_with_a_bad_header_name(self) -> None:
         for query, is_valid in (("reply%20to=a", False), ("a%3Ab=c", False), ("%C3%A9=c", False), ("x_y=a%20b", True)):
             test = f'valid_notify_method "mailto:z@example.net?{query}"'
             self.script(f'require "enotify"; if {test} {{ redirect "z@example.net"; }}')

@@ -30,6 +30,6 @@ class ReadAheadTests(unittest.SynchronousTestCase):
         self.assertEqual(max(map(len, found)), limits.IMAP_READ_AHEAD)
         self.assertEqual(found[-1], [])
 
-    def test_prefetching_starts_over_when_the_client_skips_messages(self):
+    def test_prefetching_of_bodies_pauses_when_the_client_stops_reading_messages_in_sequence(self):
         self.assertEqual([len(beside) for beside in self.read(1, 2, 3, 9, 10, 11, 10, 9)], [0, 0, 2, 0, 0, 2, 0, 2])
         self.assertEqual([len(beside) for beside in self.read(4, 4, 4)], [0, 0, 0])

@@ -56,20 +56,20 @@ class ColumnTests(SlicedTestCase):
         values = [[100 + uid, 1 + uid % 3, uid % 2, uid] for uid in uids]
         return EmailColumns(array("I", uids), *(array("q", [row[at] for row in values]) for at in range(4)))
 
-    def test_jmap_message_cache_drops_all_values_of_expunged_messages(self) -> None:
+    def test_jmap_removes_expunged_messages_from_its_cached_columns(self) -> None:
         for staying_count in range(30):
             staying = sorted(self.random.sample(range(1, 30), staying_count))
             columns = self.make_columns(list(range(1, 30)))
             kept = self.finish(columns.without_departed(array("I", [*staying, 40]), self.pause))
             self.assertEqual((list(kept.uids), list(kept.sizes)), (staying, staying))
 
-    def test_jmap_message_cache_finds_messages_by_email_id_and_thread_id(self) -> None:
+    def test_cached_columns_of_a_mailbox_can_be_searched_by_email_id_and_by_thread_id(self) -> None:
         columns = self.make_columns(list(range(1, 12)))
         self.finish(columns.prepare_lookups(self.pause))
         self.assertGreater(self.pause_count, 0)
         self.assertEqual((columns.find_email(107), columns.find_thread(2)), ([6], [0, 3, 6, 9]))
 
-    def test_jmap_cache_omits_a_message_that_is_expunged_while_the_cache_is_loading(self) -> None:
+    def test_account_view_omits_a_message_that_is_expunged_while_the_view_is_loading(self) -> None:
         columns = self.finish(self.make_columns([1, 2, 4, 5, 6]).with_missing(array("I", range(1, 7)), self.pause))
         self.assertEqual(list(columns.emails), [101, 102, MISSING_ID, 104, 105, 106])
         self.assertEqual(self.finish(columns.list_newest(self.pause)), [105, 101, 106, 104, 102])

@@ -82,7 +82,7 @@ class FoldedDescriptionTests(unittest.SynchronousTestCase):
             b'"<c@example.org>" "<ab@example.org>")',
         )
 
-    def test_header_that_was_folded_at_the_998_octet_limit_unfolds_without_a_space(self) -> None:
+    def test_unfolding_a_header_adds_no_space_where_a_line_was_cut_at_998_octets(self) -> None:
         words = b"Subject: " + b"x" * 985 + b"abcd"
         self.assertTrue(make_description(words + b"\r\n efgh\r\n\r\n").subject.endswith("xabcdefgh"))
         self.assertTrue(make_description(words[-500:] + b"\r\n efgh\r\n\r\n").header_text.endswith("xabcd efgh"))

@@ -17,7 +17,7 @@ class FieldTests(unittest.TestCase):
         (value,) = message_from_bytes(field + b"\r\n", policy=policy.default).values()
         return str(value)
 
-    def test_composed_subject_survives_folding_and_encoding(self) -> None:
+    def test_folded_and_encoded_subject_header_decodes_to_the_original_text(self) -> None:
         self.assertEqual(compose.write_text_field("Subject", " Lunch  at\r\n\tnoon "), b"Subject: Lunch  at noon\r\n")
         for text in (
             "Grüße aus Köln",
@@ -36,7 +36,7 @@ class FieldTests(unittest.TestCase):
                 self.assertTrue(all(line.strip() for line in lines), (blanks, size))
         self.assertEqual(compose.write_text_field("Subject", "a" + " " * 5_000 + "b"), b"Subject: a b\r\n")
 
-    def test_composed_header_omits_control_characters(self) -> None:
+    def test_control_characters_are_removed_when_a_subject_header_is_written(self) -> None:
         self.assertEqual(compose.write_text_field("Subject", "a\0b\r\nBcc: c\x1b"), b"Subject: ab Bcc: c\r\n")
 
     def test_composed_address_field_encodes_display_names_but_not_addresses(self) -> None:
@@ -69,7 +69,7 @@ class TextTests(unittest.TestCase):
             read = message_from_bytes(written, policy=policy.default).get_content()
             self.assertEqual(read.replace("\r\n", "\n"), text)
 
-    def test_mime_composer_transfer_encodes_parts_with_overlong_lines(self) -> None:
+    def test_mime_composer_applies_a_transfer_encoding_to_parts_with_overlong_lines(self) -> None:
         entity = (
             b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\nContent-Type: text/html\r\n\r\n%b\r\n"
             b"--b\r\nContent-Type: text/plain\r\n\r\nshort\r\n--b--\r\n"

@@ -52,7 +52,7 @@ class UsualMessageTests(unittest.SynchronousTestCase):
         self.assertGreater(left, len(USUAL) // 4)
         self.assertLess(left, len(USUAL))
 
-    def test_c_mime_parser_never_contradicts_python_on_sample_mail(self) -> None:
+    def test_mime_parser_in_c_agrees_with_the_one_in_python_on_sample_mail(self) -> None:
         for raw in corpus(2_000):
             self.read(raw)
 

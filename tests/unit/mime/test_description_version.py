@@ -15,7 +15,7 @@ ENCODED_TYPES = (
 
 
 class DescriptionVersionTests(SynchronousTestCase):
-    def test_output_of_the_mime_parser_matches_the_checksum_for_its_version(self) -> None:
+    def test_output_of_the_mime_parser_does_not_change_without_a_new_version_number(self) -> None:
         digest = hashlib.sha256()
         for raw in (*ENCODED_TYPES, *corpus(300)):
             found = make_description(raw)

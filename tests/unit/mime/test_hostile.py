@@ -69,7 +69,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.assert_bounded_memory(MIXED + b"--b\r\n" * 1_000_000)
 
     # Covers L7 of docs/develop/promises.md.
-    def test_near_miss_mime_boundaries_are_parsed_in_bounded_time(self) -> None:
+    def test_mime_parser_stays_fast_on_many_lines_that_almost_match_a_boundary(self) -> None:
         self.describe(nested(90) + b"\r\n--b50x\r\n" * 500_000 + b"--b5" * 100_000)
 
     # Covers L7 of docs/develop/promises.md.

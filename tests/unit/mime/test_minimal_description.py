@@ -36,7 +36,7 @@ class OutlineTests(unittest.SynchronousTestCase):
         self.assertLessEqual(len(found.body_text), TEXT_READ_MAX)
         self.assertTrue(found.text_complete, "no search parses it again")
 
-    def test_fallback_mime_parser_keeps_the_bodystructure_that_it_is_given(self) -> None:
+    def test_fallback_mime_parser_reuses_a_bodystructure_that_was_already_computed(self) -> None:
         raw = HEADER + b"\r\n" + BODY
         self.assertEqual(make_minimal_description(raw, make_structures(raw)).structure, make_description(raw).structure)
 

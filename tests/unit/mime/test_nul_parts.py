@@ -23,7 +23,7 @@ class NulPartTests(unittest.SynchronousTestCase):
             self.assertEqual(decode_part(raw, parse_message(raw), (1,)), data)
             self.assertEqual(extract_section(raw, parse_message(raw), WHOLE_MESSAGE), raw)
 
-    def test_fetched_mime_header_of_a_part_with_nul_bytes_declares_base64(self) -> None:
+    def test_imap_fetch_returns_a_mime_part_as_base64_if_it_contains_nul_bytes(self) -> None:
         mixed = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n"
         for header, changed in (
             (PART, PART.replace(b"binary", b"base64")),

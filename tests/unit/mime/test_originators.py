@@ -18,7 +18,7 @@ ANN = "ann@example.org"
 
 
 class OriginatorTests(SynchronousTestCase):
-    def test_sender_check_accepts_the_common_forms_of_the_from_header(self) -> None:
+    def test_author_address_is_found_in_a_from_header_with_quotes_comments_or_encoded_words(self) -> None:
         for value in (
             ANN,
             f"<{ANN}>",
@@ -42,7 +42,7 @@ class OriginatorTests(SynchronousTestCase):
             found = read_originators(f"Subject: x\r\nFROM : {value}\r\n\r\nFrom: boss@example.org\r\n".encode())
             self.assertEqual(found.addresses, {ANN}, value)
 
-    def test_sender_check_refuses_a_from_header_that_is_not_a_plain_address(self) -> None:
+    def test_from_header_is_refused_if_its_address_is_malformed_or_ambiguous(self) -> None:
         for value in (
             "",
             "Ann",
@@ -64,7 +64,7 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(value), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: {value}\r\n\r\n".encode())
 
-    def test_sender_check_refuses_a_from_address_with_invisible_or_ambiguous_characters(self) -> None:
+    def test_from_address_with_invisible_or_ambiguous_characters_is_refused(self) -> None:
         for local in ("ann+\u00a0boss", "ann+\u2028boss", "ann+\ufeffboss", "\u202eann", '"ann+ boss"', '"ann+<boss"'):
             with self.subTest(local), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: <{local}@example.org>\r\n\r\n".encode())
@@ -89,7 +89,7 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(header[:60]), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"{header}\r\nText".encode())
 
-    def test_originator_addresses_are_read_from_all_four_sender_headers(self) -> None:
+    def test_originator_parser_reads_the_from_and_sender_headers_and_their_resent_variants(self) -> None:
         found = read_originators(b"Resent-From: a@x\r\nResent-Sender: b@x\r\nFrom: c@x, D <d@x>\r\nSender: e@x")
         self.assertEqual((found.authors, found.sender, found.resenders), (("c@x", "d@x"), "e@x", ("a@x", "b@x")))
 
@@ -120,7 +120,7 @@ class PlainFormTests(SynchronousTestCase):
         self.assertEqual([address for _, address in email.utils.getaddresses([written.replace("\r\n", "")])], [ANN])
         self.assertEqual(email.utils.parseaddr(written)[1], ANN, value)
 
-    def test_typical_from_fields_of_mail_clients_are_not_rewritten(self) -> None:
+    def test_from_header_with_a_typical_display_name_is_not_rewritten(self) -> None:
         for name in (
             "Ann O'Public",
             '"Public, Ann Q. (Sales)"',
@@ -133,7 +133,7 @@ class PlainFormTests(SynchronousTestCase):
         composed = write_group_field("From", [(None, [("山田 " * 60, ANN)])])
         self.assertEqual(rewrite_originators(composed), composed)
 
-    def test_unusual_from_fields_are_normalized_and_keep_the_display_name(self) -> None:
+    def test_normalizing_an_unusual_from_header_keeps_the_display_name(self) -> None:
         for value, expected in (
             (f"{ANN} (Cron\r\n Daemon)", f"Cron Daemon <{ANN}>"),
             (f"Ann Q. Public [Sales] <{ANN}> (home)", f'"Ann Q. Public [Sales] (home)" <{ANN}>'),
@@ -145,7 +145,7 @@ class PlainFormTests(SynchronousTestCase):
         ):
             self.assertEqual(self.rewrite(value), expected)
 
-    def test_display_name_that_spoofs_another_author_is_rewritten(self) -> None:
+    def test_display_name_that_contains_the_address_of_someone_else_is_rewritten(self) -> None:
         for name in (
             '=?utf-8?q?"?= <boss@example.org> =?utf-8?q?"?=',
             "=?utf-8?Q?a (?= <boss@example.org> )",
@@ -163,7 +163,7 @@ class PlainFormTests(SynchronousTestCase):
             self.assertNotEqual(self.rewrite(f"{name} <{ANN}>"), f"{name} <{ANN}>")
             self.assert_plain(f"{name} <{ANN}>")
 
-    def test_address_hidden_in_a_display_name_by_charset_tricks_is_removed(self) -> None:
+    def test_normalized_from_header_has_no_address_hidden_in_an_encoded_display_name(self) -> None:
         for name in (
             "=?iso-8859-1?q?=FF=FE_=3Cboss=40example=2Eorg=3E_?=",
             "=?UTF-8?B?/v8gPGJvc3NAZXhhbXBsZS5vcmc+IA==?=",
@@ -191,11 +191,11 @@ class PlainFormTests(SynchronousTestCase):
                 if read_originators(f"From: {value}\r\n\r\n".encode()).addresses == {ANN}:
                     self.assert_plain(value)
 
-    def test_only_the_originator_headers_of_outgoing_mail_are_normalized(self) -> None:
+    def test_normalizing_outgoing_mail_rewrites_the_from_and_sender_headers_but_not_the_to_header(self) -> None:
         header = b"From : a@b (A),c@d\r\nTo: a@b (A)\r\nSender:a@b (A)\r\nResent-From: a@b\r\n\r\n"
         expected = b"From: A <a@b>, c@d\r\nTo: a@b (A)\r\nSender: A <a@b>\r\nResent-From: a@b\r\n\r\n"
         self.assertEqual(rewrite_originators(header), expected)
 
-    def test_size_limit_for_sender_headers_includes_the_field_names(self) -> None:
+    def test_size_limit_for_from_and_resent_from_fields_also_counts_the_field_names(self) -> None:
         header = b"From: a@b\r\n" + b"Resent-From:%b@b\r\n" % (b"a" * (limits.ORIGINATOR_FIELDS_MAX // 80 - 8)) * 80
         self.assertIn("octets", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))

@@ -50,7 +50,7 @@ class DelimiterTests(unittest.SynchronousTestCase):
                 leaves(b"Content-Type: multipart/mixed" + named + b"\r\n\r\n" + body), [b"one", b"two"], named
             )
 
-    def test_mime_parser_does_not_mistake_a_line_of_dashes_for_a_missing_boundary(self) -> None:
+    def test_multipart_without_its_boundary_is_not_split_at_other_lines_of_dashes(self) -> None:
         text = b"yes\r\n-----Original Message-----\r\n\r\nSubject: x\r\n-- \r\n\r\nme\r\n"
         for named in (b"", b"; boundary=other"):
             self.assertEqual(leaves(b"Content-Type: multipart/mixed" + named + b"\r\n\r\n" + text), [text], named)

@@ -81,7 +81,7 @@ def list_parts(data: bytes) -> list[tuple[str, str | None, Any]]:
 class TnefTests(unittest.SynchronousTestCase):
     """MS-OXTNEF."""
 
-    def test_winmail_dat_yields_its_html_and_its_files_with_long_and_non_ascii_names(self) -> None:
+    def test_html_body_and_attachments_with_non_ascii_names_are_extracted_from_winmail_dat(self) -> None:
         for data in (WINMAIL, WINMAIL + b"\r\n", WINMAIL[:-2]):
             (type, _, markup), *files = list_parts(data)
             self.assertEqual((type, markup.decode().strip()), ("text/html", "<b>Привет</b>"))
@@ -89,7 +89,7 @@ class TnefTests(unittest.SynchronousTestCase):
                 files, [("application/pdf", "דוח 2027.pdf", b"%PDF-1"), ("text/plain", "счёт.txt", b"900")]
             )
 
-    def test_winmail_dat_yields_its_subject_and_its_sender(self) -> None:
+    def test_subject_and_sender_are_extracted_from_winmail_dat(self) -> None:
         values = {0x0037: "Offer", 0x0C1A: "Ann", 0x5D01: "ann@example.org"}
         data = write_tnef(write_properties(1, *(write_property(id, value) for id, value in values.items())))
         message = message_from_bytes(unwrap_message(data) or b"", policy=policy.default)
@@ -183,7 +183,7 @@ class SignedDataTests(unittest.SynchronousTestCase):
         ):
             self.assertIsNone(unwrap_message(data, size_max))
 
-    def test_detached_or_truncated_smime_signature_yields_no_message(self) -> None:
+    def test_no_message_is_extracted_from_a_detached_or_truncated_smime_signature(self) -> None:
         streamed = write_signed(ENTITY, is_streamed=True)
         for data in (
             write_signed(None),

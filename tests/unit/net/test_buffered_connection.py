@@ -120,11 +120,11 @@ class ConversationTests(SynchronousTestCase):
         self.assertTrue(self.transport.disconnecting)
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_connection_handles_an_internal_event_like_client_input(self) -> None:
+    def test_connection_passes_an_event_from_push_event_to_its_protocol_handler(self) -> None:
         self.echo.push_event(b"p")
         self.assertEqual(self.transport.value(), b"p")
 
-    def test_connection_times_out_unless_it_is_already_closed(self) -> None:
+    def test_timeout_closes_an_idle_connection_and_is_cancelled_if_the_peer_disconnects(self) -> None:
         self.echo.set_timeout(5)
         self.clock.pump([1.0] * 4)
         self.assertFalse(self.transport.disconnecting)
@@ -136,7 +136,7 @@ class ConversationTests(SynchronousTestCase):
         other.connectionLost(Failure(ConnectionDone()))
         self.assertIsNone(other.watched_at)
 
-    def test_shorter_connection_timeout_replaces_a_longer_one(self) -> None:
+    def test_setting_a_shorter_timeout_on_a_connection_overrides_the_earlier_longer_one(self) -> None:
         self.echo.set_timeout(1000)
         self.echo.set_timeout(2)
         self.clock.pump([1.0] * 4)
@@ -163,7 +163,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertEqual(self.echo.expires_at, math.inf)
 
     # Covers L10 of docs/develop/promises.md.
-    def test_idle_peer_is_not_treated_as_a_slow_reader(self) -> None:
+    def test_idle_client_with_no_pending_output_is_not_disconnected_for_reading_too_slowly(self) -> None:
         self.echo.dataReceived(b"a")
         self.clock.pump([60.0] * 100)
         self.assertFalse(self.transport.disconnecting)
@@ -178,7 +178,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertEqual(self.echo.seen, [b"a", b"b", b"c"])
 
     # Covers L10 of docs/develop/promises.md.
-    def test_large_response_is_written_in_pieces(self) -> None:
+    def test_large_response_is_sent_in_pieces_and_pauses_while_the_client_is_not_reading(self) -> None:
         piece = limits.WRITE_PIECE_MAX
         sent = Deferred.fromCoroutine(self.echo.send_paced(b"x" * (3 * piece + 1)))
         self.successResultOf(sent)
@@ -238,7 +238,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertLessEqual(max(after - before for before, after in pairwise(turns)), 2)
 
     # Covers L12 of docs/develop/promises.md.
-    def test_disconnect_ends_a_suspended_connection_handler(self) -> None:
+    def test_coroutine_of_a_connection_ends_if_the_client_disconnects_while_it_waits_for_its_turn(self) -> None:
         self.echo.dataReceived(b"w")
         self.clock.rightNow += 2 * limits.TURN_TIME_MAX
         self.echo.gate.callback(None)

@@ -188,7 +188,7 @@ class ClientConnectionTests(SynchronousTestCase):
 
     # ------------------------------------------------------------ admission
 
-    def test_connections_over_the_limits_are_refused_with_a_reason(self) -> None:
+    def test_connection_over_the_per_ip_or_the_total_limit_is_refused_with_the_reason(self) -> None:
         self.factory = self.server(max_connections_per_ip=2, max_connections=5)
         network = [IPv6Address("TCP", f"2001:db8::{n}", 1) for n in (1, 2, 3)]
         answers = [self.connect(peer)[1].value() for peer in (*network, IPv6Address("TCP", "2001:db8:0:1::1", 1))]
@@ -196,7 +196,7 @@ class ClientConnectionTests(SynchronousTestCase):
         answers = [self.connect(UNIXAddress(None))[1].value() for _ in range(3)]
         self.assertEqual(answers, [b"hello\n", b"hello\n", b"bye CROWDED\n"])
 
-    def test_peer_outside_allowed_networks_is_refused(self) -> None:
+    def test_client_is_refused_if_its_address_is_outside_the_allowed_networks(self) -> None:
         self.factory = self.server(allowed_networks=[ip_network("10.0.0.0/8")])
         for peer, answer in ((LOCAL, b"bye STRANGER\n"), (IPv4Address("TCP", "10.0.0.1", 1), b"hello\n")):
             self.assertEqual(self.connect(peer)[1].value(), answer)
@@ -220,7 +220,7 @@ class ClientConnectionTests(SynchronousTestCase):
 
     # ------------------------------------------------------------ behind a proxy
 
-    def test_proxied_client_is_counted_by_its_forwarded_address(self) -> None:
+    def test_connection_limit_per_ip_applies_to_the_client_address_that_a_proxy_forwards(self) -> None:
         self.factory = self.server(max_connections_per_ip=1, max_connections=9)
         origins = [
             ForwardedOrigin(address=address, tls=True) for address in ("192.0.2.1", "::ffff:192.0.2.2", "192.0.2.1")
@@ -233,7 +233,7 @@ class ClientConnectionTests(SynchronousTestCase):
         itself = self.connect(origin=ForwardedOrigin(session="health 1"))[0]
         self.assertEqual((itself.peer, itself.name), ("127.0.0.1", "health 1"))
 
-    def test_forwarded_client_address_replaces_the_proxy_address(self) -> None:
+    def test_server_uses_the_client_address_that_a_trusted_proxy_forwards(self) -> None:
         proxies = [ip_network("127.0.0.0/8")]
         self.factory = self.server(max_connections_per_ip=1, max_connections=9, trusted_networks=proxies)
         toys = []
@@ -260,7 +260,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.assertTrue(self.connect(origin=ForwardedOrigin())[0].is_trusted_proxy)
         self.assertFalse(self.connect(UNIXAddress(None))[0].is_trusted_proxy)
 
-    def test_tls_terminated_by_the_proxy_counts_as_tls(self) -> None:
+    def test_server_treats_a_connection_as_encrypted_if_the_proxy_terminated_its_tls(self) -> None:
         self.factory = self.server(certificates=object())
         for tls, answer in ((False, b"no PrivacyRequired"), (True, b"ok pass")):
             toy = self.connect(origin=ForwardedOrigin(address="192.0.2.1", tls=tls))
@@ -313,7 +313,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.pass_time(limits.UNAUTHENTICATED_TIME_MAX - limits.TLS_HANDSHAKE_TIME_MAX)
         self.assertTrue(ready[1].value().endswith(b"bye IDLE\n"))
 
-    def test_tls_greeting_waits_for_the_handshake_if_client_certificates_are_enabled(self) -> None:
+    def test_server_greets_only_after_the_tls_handshake_if_client_certificates_are_enabled(self) -> None:
         self.factory = self.server(certificate_fields=["email"])
         toy = self.connect(secure=True)
         self.assertEqual(toy[1].value(), b"")
@@ -398,7 +398,7 @@ class ClientConnectionTests(SynchronousTestCase):
             self.assertTrue(toy[1].value().endswith(b"bye IDLE\n"))
             self.assertTrue(toy[1].disconnecting)
 
-    def test_running_command_does_not_trigger_the_idle_timeout(self) -> None:
+    def test_idle_timeout_does_not_close_a_connection_while_a_command_is_running(self) -> None:
         toy = self.connect()
         self.exchange(toy, b"pass ann secret\nwait")
         self.pass_time(5_000)
@@ -416,7 +416,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.assertTrue(stuck[1].value().endswith(b"bye OVERLONG\n"))
         self.assertFalse(slow[1].disconnecting or silent[1].disconnecting)
 
-    def test_slow_reader_does_not_hit_the_idle_timeout(self) -> None:
+    def test_client_that_slowly_reads_a_long_response_is_not_disconnected_as_idle(self) -> None:
         toy = self.connect()
         self.exchange(toy, b"pass ann secret\nmuch")
         for _ in range(10):

@@ -50,7 +50,7 @@ class KeyPairTests(SynchronousTestCase):
                     continue
         return [x509.load_der_x509_certificate(client.getpeercert(True))]
 
-    def test_unordered_certificate_chain_is_served_in_order(self) -> None:
+    def test_server_sorts_a_certificate_chain_that_is_in_the_wrong_order_in_the_file(self) -> None:
         for parts in ((MIDDLE, LEAF), (ROOT, MIDDLE, LEAF), (LEAF, ROOT, MIDDLE), (UNRELATED, LEAF, MIDDLE)):
             cert = self.file("other.pem", b"\n".join(one.pem for one in parts))
             pair = key_pair.read_key_pair(cert, self.key)

@@ -122,7 +122,7 @@ class PortTests(SynchronousTestCase):
         port.doRead()
         self.assertEqual(len(self.made), 1)
 
-    def test_stopping_a_paused_listener_cancels_its_timer_for_resuming(self) -> None:
+    def test_listener_leaves_no_retry_timer_behind_if_it_is_stopped_while_paused(self) -> None:
         port = self.port(errno.ENFILE)
         port.doRead()
         self.reactor.readers.append(port)
@@ -145,7 +145,7 @@ class PortTests(SynchronousTestCase):
         self.assertEqual((bad.closed, good.closed, self.reactor.readers), (True, True, [port]))
         self.assertEqual(len(self.flushLoggedErrors(ValueError)), 2)
 
-    def test_listener_builds_no_protocol_for_a_peer_that_disconnects_before_tls(self) -> None:
+    def test_listener_closes_the_socket_of_a_client_that_disconnects_before_the_tls_handshake(self) -> None:
         class Certificates:
             def ssl_context(self) -> Any:
                 return self

@@ -102,7 +102,7 @@ class ReactorTests(SynchronousTestCase):
         self.turn(*[(7, select.EPOLLIN)] * 50, _7=talkative)
         self.assertEqual(len(talkative.calls), lean_reactor.CLOCK_CHECK_EVERY)
 
-    def test_optimized_event_loop_is_installed_only_on_the_standard_epoll_reactor(self) -> None:
+    def test_lean_event_loop_is_installed_only_on_the_standard_epoll_reactor(self) -> None:
         class Other(EPollReactor):  # type: ignore[misc]
             """A subclass, which may behave differently."""
 
@@ -121,7 +121,7 @@ class ReactorTests(SynchronousTestCase):
         self.patch(EPollReactor, "doIteration", lambda reactor, delay: None)
         self.assertFalse(lean_reactor.install(self.reactor))
 
-    def test_optimized_transport_is_used_only_if_enabled_and_supported_by_the_reactor(self) -> None:
+    def test_lean_transport_is_used_only_if_it_is_enabled_and_the_reactor_supports_it(self) -> None:
         self.assertFalse(lean_reactor.prepare_reactor(Clock(), lean=True))
         self.assertFalse(lean_reactor.prepare_reactor(self.reactor, lean=False))
         self.assertNotIn("doIteration", vars(self.reactor))
@@ -160,7 +160,7 @@ class ReactorTests(SynchronousTestCase):
         self.reactor.doIteration(None)
         self.assertEqual(poller.asked[-1], (-1, lean_reactor.EVENTS_PER_POLL))
 
-    def test_reactor_keeps_polling_until_it_has_other_work(self) -> None:
+    def test_reactor_polls_sockets_in_a_loop_until_a_timer_a_thread_or_shutdown_needs_it(self) -> None:
         self.reactor.running = True
         self.assertEqual([wait for wait, _ in self.turn((7, select.EPOLLIN), _7=Selectable()).asked], [0.5, -1])
         for does in (

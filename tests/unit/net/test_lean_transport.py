@@ -140,7 +140,7 @@ class LeanTests(SynchronousTestCase):
             connection.doWrite()
         self.assertEqual((len(self.socket.sent), self.socket.largest), (SEND_SIZE * 3, SEND_SIZE))
 
-    def test_paused_connection_stays_in_epoll_until_data_arrives(self) -> None:
+    def test_paused_connection_is_removed_from_epoll_only_when_data_arrives(self) -> None:
         connection = self.connect()
         connection.pauseProducing()
         self.assertEqual(self.reactor.registrations, ["+read"])
@@ -151,7 +151,7 @@ class LeanTests(SynchronousTestCase):
         connection.doRead()
         self.assertEqual((self.reactor.registrations[-1], self.protocol.received), ("+read", b"hello"))
 
-    def test_transport_refuses_a_second_or_non_streaming_producer(self) -> None:
+    def test_transport_accepts_only_one_producer_and_only_a_streaming_one(self) -> None:
         connection = self.connect()
         self.assertRaises(RuntimeError, connection.registerProducer, object(), False)
         connection.registerProducer(object(), True)

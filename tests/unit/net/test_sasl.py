@@ -47,7 +47,7 @@ class ChannelTests(SynchronousTestCase):
         self.assertNotEqual(found["tls-exporter"], find_bindings(Transport(other))["tls-exporter"])
         self.assertEqual(found["tls-server-end-point"], LEAF.certificate.fingerprint(hashes.SHA256()))
 
-    def test_transport_without_usable_tls_has_no_channel_bindings(self) -> None:
+    def test_connection_without_a_completed_tls_handshake_has_no_channel_bindings(self) -> None:
         plain = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).wrap_bio(ssl.MemoryBIO(), ssl.MemoryBIO(), server_side=True)
         for transport in (Transport(plain), Transport(None), object()):
             self.assertEqual((is_bindable(transport), find_bindings(transport)), (False, {}))

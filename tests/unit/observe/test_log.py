@@ -57,7 +57,7 @@ class LevelTests(LogTests):
             self.assertEqual(self.line("{log_text}", log_text=text, log_namespace="log_legacy"), "")
         self.assertIn("Unexpected", self.line("{log_text}", log_text="Unexpected answer", log_namespace="log_legacy"))
 
-    def test_debug_logging_flag_is_set_only_at_the_debug_log_level(self) -> None:
+    def test_shows_debug_is_true_only_if_the_log_level_is_debug(self) -> None:
         for name, wanted in (("debug", True), ("info", False), ("error", False)):
             log.configure_log(level=name, json_lines=False)
             self.assertEqual(log.log_settings.shows_debug, wanted)
@@ -69,7 +69,7 @@ class LevelTests(LogTests):
         self.observe({"log_format": "plain"})
         self.assertEqual(self.stream.getvalue(), "1970-01-01T00:00:00.000+00:00 info  plain\n")
 
-    def test_recent_warnings_are_remembered_even_at_log_level_error(self) -> None:
+    def test_warnings_are_kept_in_memory_even_if_the_log_level_is_error(self) -> None:
         log.configure_log(level="error", json_lines=False)
         log.recent_trouble.clear()
         for level in (LogLevel.info, LogLevel.warn, LogLevel.error):

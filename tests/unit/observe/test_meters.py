@@ -37,12 +37,12 @@ class MeterTests(unittest.SynchronousTestCase):
         ]
         self.assertEqual(self.lines(), [*buckets, "t_seconds_count 4.0", "t_seconds_sum 8.1"])
 
-    def test_gauge_with_the_suffix_total_is_exported_as_untyped(self) -> None:
+    def test_gauge_whose_name_ends_in_total_is_exported_as_an_untyped_metric(self) -> None:
         self.registry.add_gauge("t_things_total", "Things.").set(2)
         text = render_metrics(self.registry.take_snapshot(), self.registry)
         self.assertIn(b"# TYPE t_things_total untyped\nt_things_total 2.0\n", text)
 
-    def test_percentage_metric_is_computed_over_all_processes(self) -> None:
+    def test_percentage_metric_is_computed_from_the_summed_counters_of_all_processes(self) -> None:
         known, new = (
             self.registry.add_counter("t_known_total", "Known."),
             self.registry.add_counter("t_new_total", "New."),

@@ -36,7 +36,7 @@ class SumTests(unittest.SynchronousTestCase):
         self.assertIn("t_wait_seconds_count 3.0", lines)
         self.assertIn("t_wait_seconds_sum 3.0", lines)
 
-    def test_merging_age_gauges_across_processes_takes_the_maximum(self) -> None:
+    def test_metric_for_the_oldest_age_is_the_maximum_over_all_processes(self) -> None:
         for ages in ((5.0, 9.0), (9.0, 5.0)):
             self.assertIn("t_oldest_seconds 9.0", self.lines(*(self.make_snapshot(0, age) for age in ages)))
 
@@ -51,7 +51,7 @@ class SumTests(unittest.SynchronousTestCase):
         logins = Series("t_logins_total", "t_logins_total", (("outcome", "ok"),))
         self.assertEqual(decode_changes(encode_changes(first, second)), {logins: 4})
 
-    def test_metrics_of_an_exited_process_keep_only_counters_and_histograms(self) -> None:
+    def test_only_the_counters_and_histograms_of_a_process_are_kept_after_it_exits(self) -> None:
         self.assertEqual(
             {series.family for series in select_lasting(self.make_snapshot(3, 1.0), self.registry)},
             {"t_logins_total", "t_wait_seconds"},
@@ -62,7 +62,7 @@ class SumTests(unittest.SynchronousTestCase):
         self.assertEqual(lines.count("# TYPE t_logins_total counter"), 1)
         self.assertEqual(len(lines), len(set(lines)))
 
-    def test_metrics_merge_ignores_unknown_metrics_from_a_worker_of_another_version(self) -> None:
+    def test_unknown_metrics_are_ignored_when_the_metrics_of_the_workers_are_summed(self) -> None:
         mine = self.make_snapshot(1, 1.0, (0.5,))
         others: Snapshot = {**self.make_snapshot(2, 1.0), Series("t_news", "t_news"): 1.0}
         lines = self.lines(mine, others)

@@ -75,7 +75,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertEqual(self.count() - self.before, 1)
         self.assertEqual((self.lines, self.levels), (["the reactor was blocked for 1000 ms"], [LogLevel.warn]))
 
-    def test_moderate_reactor_stall_is_counted_and_logged_at_debug_level(self) -> None:
+    def test_reactor_stall_of_80_ms_is_counted_and_logged_at_debug_level(self) -> None:
         self.turn(0.08)
         self.assertEqual(self.count() - self.before, 1)
         self.assertEqual((self.lines, self.levels), (["the reactor was busy for 80 ms"], [LogLevel.debug]))
@@ -108,7 +108,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertIn("test_watchdog_logs_the_stack_of_a_reactor_stall", self.lines[0])
         self.assertNotIn(__file__, linecache.cache, "the program's own text would stay in memory")
 
-    def test_watchdog_does_not_log_a_stale_stack_trace_for_a_new_stall(self) -> None:
+    def test_watchdog_does_not_log_the_stack_trace_of_an_earlier_reactor_stall(self) -> None:
         self.reactor._poller.poll(0.0, 1)
         self.now += 0.2
         self.watchdog.record_stack(threading.get_ident(), self.now)
@@ -146,7 +146,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.watchdog.stopService()
         self.assertIs(self.reactor._poller, self.inner)
 
-    def test_watchdog_ignores_a_reactor_without_a_poller(self) -> None:
+    def test_watchdog_starts_and_stops_without_error_on_an_unsupported_reactor(self) -> None:
         watchdog = ReactorWatchdog(object())
         watchdog.startService()
         watchdog.stopService()

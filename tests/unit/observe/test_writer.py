@@ -81,7 +81,7 @@ class WriterTests(unittest.SynchronousTestCase):
         made.finish(LIMIT)
         self.assertEqual(sorted(gate.taken), [b"2 were lost", b"aa", b"bb"])
 
-    def test_log_writer_writes_the_remaining_records_after_a_partial_write(self) -> None:
+    def test_log_writer_loses_no_lines_if_the_output_accepts_only_some_of_them_at_once(self) -> None:
         self.patch(writer, "RETRY_DELAY", 0.0)
         gate, made = self.writer()
         gate.most = 2
@@ -113,7 +113,7 @@ class WriterTests(unittest.SynchronousTestCase):
         self.assertTrue(looked.wait(LIMIT))
         made.finish(LIMIT)
 
-    def test_log_records_are_still_written_after_the_writer_thread_stops(self) -> None:
+    def test_log_line_is_written_directly_once_the_logging_thread_has_stopped(self) -> None:
         gate, made = self.writer()
         gate.open.set()
         made.start_thread()
@@ -143,7 +143,7 @@ class OutletTests(unittest.SynchronousTestCase):
         file.write([b"a\n"])
         self.assertEqual((moved / "log").read_bytes(), b"a\n")
 
-    def test_log_writer_terminates_a_partial_line_before_retrying(self) -> None:
+    def test_log_writer_starts_a_new_line_before_it_repeats_a_half_written_record(self) -> None:
         path = Path(self.mktemp())
         file = FileOutlet(str(path))
         self.addCleanup(file.close)

@@ -81,7 +81,7 @@ class PostingTests(TestCase):
                 await self.trainer.send(OutgoingLetter("", "spam", MAIL))
             self.assertIs(type(caught.exception), kind)
 
-    async def test_http_relay_reports_a_refused_connection_as_unreachable(self) -> None:
+    async def test_http_relay_is_reported_as_unreachable_if_it_refuses_the_connection(self) -> None:
         port = IReactorTCP(reactor).listenTCP(0, Site(self.filter), interface="127.0.0.1")
         url = f"http://127.0.0.1:{port.getHost().port}/"
         await port.stopListening()

@@ -43,7 +43,7 @@ class UnsubscribingTests(unittest.SynchronousTestCase):
         self.assertEqual((url, headers), (URL, {"Content-Type": "application/x-www-form-urlencoded"}))
         self.assertEqual(body, {"data": b"List-Unsubscribe=One-Click", "allow_redirects": False})
 
-    def test_one_click_unsubscribe_fails_on_a_redirect_or_an_error_status(self) -> None:
+    def test_one_click_unsubscribe_fails_if_the_list_server_answers_302_404_or_500(self) -> None:
         for code in (302, 404, 500):
             self.patch(Poster, "answer", code)
             error = self.failureResultOf(self.unsubscribe(URL), UnsubscribingFailed)

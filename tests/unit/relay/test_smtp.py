@@ -72,7 +72,7 @@ class DialogTests(SynchronousTestCase):
         (found,) = self.result
         return getattr(found, "value", found)
 
-    def test_smtp_client_sends_a_message_with_mail_rcpt_and_data(self) -> None:
+    def test_smtp_client_sends_mail_from_then_rcpt_to_then_the_dot_stuffed_message(self) -> None:
         self.begin(OutgoingLetter("a@example.org", "b@example.net", b"Subject: x\r\n\r\n.dot\n..two\rlast"))
         self.assertEqual(self.sent_lines(), ["MAIL FROM:<a@example.org>"])
         self.answer("250 ok")
@@ -150,7 +150,7 @@ class DialogTests(SynchronousTestCase):
             self.assertEqual((type(self.outcome()), self.outcome().status), (_LacksExtension, status))
             self.assertEqual(self.sent_lines(), [])
 
-    def test_errors_in_7bit_conversion_map_to_the_right_delivery_status(self) -> None:
+    def test_failed_conversion_to_7bit_is_temporary_if_busy_and_permanent_if_too_costly(self) -> None:
         for error, kind, status in (
             (Busy("wait"), CarrierPostponed, "4.3.2"),
             (TooCostly("no"), _LacksExtension, "5.6.3"),
@@ -180,7 +180,7 @@ class DialogTests(SynchronousTestCase):
                 found = self.outcome()
                 self.assertEqual((type(found), found.status, str(found)), (kind, status, line), accepted)
 
-    def test_smtp_client_tells_temporary_domain_failures_from_recipient_failures(self) -> None:
+    def test_smtp_client_decides_whether_a_4xx_reply_affects_the_whole_domain_or_one_recipient(self) -> None:
         for accepted, line, wanted in (
             (0, "451 4.4.1 timed out", False),
             (1, "451 4.4.1 timed out", True),
@@ -293,7 +293,7 @@ class SeveralServersTests(SynchronousTestCase):
         self.assertEqual((self.send().host, self.asked), ("one", ["one"]))
         self.assertIs(self.send(one=away, two=CarrierUnreachable("too")), away)
 
-    def test_next_relay_is_tried_if_the_first_lacks_a_required_smtp_extension(self) -> None:
+    def test_smtp_client_tries_the_next_relay_if_the_first_lacks_a_required_extension(self) -> None:
         self.assertEqual((type(self.send(one=CarrierRefused("no"))), self.asked), (CarrierRefused, ["one"]))
         lacking = _LacksExtension("no SMTPUTF8", "5.6.7")
         self.assertEqual(self.send(one=lacking).host, "two")

@@ -173,7 +173,7 @@ class ProxyTests(Pop3Case):
         self.assertEqual(self.talk(b"XSIGNOUT second\r\n"), refusal)
         self.assertIsNotNone(self.protocol.user)
 
-    def test_pop3_session_stays_open_if_a_logout_by_the_proxy_fails(self) -> None:
+    def test_pop3_session_stays_open_if_xsignout_fails_on_a_database_error(self) -> None:
         self.protocol, self.transport = self.connect(address="198.51.100.1")
         self.talk(b"XCLIENT ADDR=192.0.2.9 SESSION=first\r\n" + SIGN_IN + b"DELE 1\r\n")
         self.patch(self.factory, "delete_detached", lambda *_: fail(DatabaseUnavailable("the database is away")))
@@ -331,7 +331,7 @@ class InboxTests(Pop3Case):
         self.assertEqual(self.messages.calls, ["locate_bodies"])
         self.assertEqual([call for call in self.bodies.calls if call != "at_hand"], ["read_bodies"])
 
-    def test_consecutive_pop3_retr_commands_locate_all_bodies_with_one_query(self) -> None:
+    def test_pop3_needs_one_database_query_for_several_consecutive_retr_commands(self) -> None:
         self.deliver(*MAIL)
         self.protocol, self.transport = self.connect()
         self.talk(SIGN_IN)

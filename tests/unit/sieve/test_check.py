@@ -43,31 +43,31 @@ class CheckTests(SynchronousTestCase):
         self.assertEqual(self.check(HEAD, WORK, NEWS), [HEAD, WORK, NEWS])
         self.assertEqual(self.check(HEAD, NEWS, "keep;\n", WORK), [HEAD, "keep;\n" + WORK])
 
-    def test_sieve_validation_rechecks_cached_rules_when_require_is_removed(self) -> None:
+    def test_sieve_rule_that_was_valid_is_refused_once_its_require_line_is_removed(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(WORK),
             ['line 2, column 5: fileinto needs require "fileinto" at the beginning of the script'],
         )
 
-    def test_sieve_error_position_is_relative_to_the_whole_script(self) -> None:
+    def test_sieve_check_counts_the_lines_of_cached_rules_in_the_line_number_of_an_error(self) -> None:
         self.check(HEAD, WORK, NEWS)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, "if true {\n  fly;\n}\n", NEWS), ["line 6, column 3: fly is not a command"]
         )
 
-    def test_sieve_validation_refuses_a_require_that_follows_a_cached_rule(self) -> None:
+    def test_sieve_check_refuses_a_require_command_after_a_rule_even_if_the_rule_is_cached(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, 'require "copy";\n'),
             ["line 5, column 1: require must come before all other commands"],
         )
 
-    def test_quick_sieve_validation_gives_up_on_a_long_script(self) -> None:
+    def test_sieve_syntax_check_raises_too_costly_for_a_script_of_1000_commands(self) -> None:
         with self.assertRaises(TooCostly):
             self.checker.check(("keep;" * 1_000 + "fly;").encode())
 
-    def test_limit_on_sieve_syntax_nodes_applies_to_all_rules_together(self) -> None:
+    def test_sieve_check_refuses_a_script_whose_rules_together_exceed_the_complexity_limit(self) -> None:
         with self.assertRaises(TooCostly):
             self.checker.check((STOP * (SIEVE_NODES_MAX // 2)).encode())
 
@@ -78,13 +78,13 @@ class CheckTests(SynchronousTestCase):
             self.assertEqual(report.senders, ((3, "a@example.org"),))
             self.assertEqual(len(report.warnings), 1)
 
-    def test_sieve_validation_cache_ignores_rules_inside_comments_and_strings(self) -> None:
+    def test_sieve_check_does_not_mistake_text_in_a_comment_or_string_for_a_cached_rule(self) -> None:
         self.check(HEAD, STOP)
         for before, after in (("/*\n", "*/\n"), ('if header "a" "\n', '" {\n}\n'), ("vacation text:\n", ".\n;\n")):
             self.check(HEAD, before, STOP, after)
             self.assertTrue(self.list_mistakes(HEAD, before, STOP))
 
-    def test_sieve_validation_rechecks_a_rule_if_an_earlier_rule_affects_it(self) -> None:
+    def test_sieve_rule_that_was_valid_is_refused_if_a_change_to_an_earlier_rule_breaks_it(self) -> None:
         head, share = 'require ["include", "variables"];\n', 'if true {\n    global "a";\n}\n'
         self.check(head, share)
         self.assertEqual(

@@ -85,7 +85,7 @@ class VariablesTests(ScriptTests):
         message = b"Subject: a-b-c\r\n\r\n"
         self.assertEqual(self.value("${1}|${2}", 'if header :matches "subject" "*-*" {}', message=message), "a|b-c")
 
-    def test_failed_sieve_match_keeps_the_previous_match_variables(self) -> None:
+    def test_sieve_keeps_the_previous_match_variables_if_a_later_pattern_does_not_match(self) -> None:
         before = 'if header :matches "subject" "I *" {} if header :matches "subject" "you *" {}'
         self.assertEqual(self.value("${1}", before), "have a present for you")
 
@@ -226,7 +226,7 @@ class BodyTests(ScriptTests):
             'body :content "text/plain" :contains "green"', 'body :contains "%PDF"', 'body :raw :contains "grüne"'
         )
 
-    def test_wildcards_in_the_sieve_body_test_set_no_match_variables(self) -> None:
+    def test_matching_a_body_with_wildcards_in_sieve_does_not_change_the_match_variables(self) -> None:
         script = 'if header :matches "subject" "*" {} if body :matches "*" {} if string "${1}" "parts" { discard; }'
         self.assertIsInstance(self.run_script(script).actions[0], DiscardAction)
 
@@ -459,7 +459,7 @@ class IncludeTests(ScriptTests):
         script = 'global "g"; set "v" "1"; set "g" "2"; include "a"; fileinto "${v}${g}";'
         self.assertEqual(self.including(script, a='set "v" "x"; set "global.g" "y${global.g}";'), ["1y2"])
 
-    def test_sieve_include_handles_missing_recursive_and_repeated_scripts(self) -> None:
+    def test_sieve_include_fails_if_the_script_is_missing_or_includes_itself(self) -> None:
         self.assertIn("there is no personal script 'a'", str(self.failure('include "a";')))
         self.assertEqual(self.including('include :optional "a"; fileinto "b";'), ["b"])
         self.assertEqual(self.including('include :once "a"; include :once "a";', a='fileinto "a";'), ["a"])
@@ -515,7 +515,7 @@ class ExternalFactTests(ScriptTests):
         self.assertEqual(action.mailbox, FilingPlace("Spam", "\\Junk", None, True))  # type: ignore[attr-defined]
         self.assertIn("cannot be combined with", self.mistake(r'fileinto :mailboxid "F" :specialuse "\\Junk" "S";'))
 
-    def test_sieve_mailboxexists_pauses_the_script_for_a_mailbox_lookup(self) -> None:
+    def test_sieve_script_pauses_at_a_mailboxexists_test_until_the_mailbox_is_looked_up(self) -> None:
         with self.assertRaises(FactsUnanswered) as caught:
             self.run_script('if mailboxexists "New" {}')
         self.assertEqual(caught.exception.questions, (actions.MailboxExistsFact("New"),))
@@ -530,7 +530,7 @@ class ExternalFactTests(ScriptTests):
         self.assertEqual(result.ids_to_remember, (RememberedId("h", "other", 60, True),))
         self.assertFalse(self.holds("duplicate :seconds 0"))
 
-    def test_sieve_duplicate_does_not_refresh_the_expiry_by_default(self) -> None:
+    def test_sieve_duplicate_test_does_not_extend_the_lifetime_of_a_known_id_by_default(self) -> None:
         result = self.run_script('if duplicate :handle "h" :uniqueid "other" :seconds 60 { discard; }')
         self.assertEqual(result.ids_to_remember, (RememberedId("h", "other", 60, False),))
 

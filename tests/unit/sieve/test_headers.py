@@ -48,7 +48,7 @@ class NewFieldTests(ScriptTests):
 
     requires = "editheader encoded-character variables"
 
-    def test_literal_control_character_in_sieve_addheader_is_a_compile_error(self) -> None:
+    def test_sieve_addheader_with_a_control_character_in_a_constant_value_does_not_compile(self) -> None:
         for code in ("00", "1b", "7f"):
             self.assertIn(
                 "must not contain control characters", self.mistake(f'addheader "X-Note" "a${{hex:{code}}}b";')

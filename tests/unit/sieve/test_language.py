@@ -141,7 +141,7 @@ class ActionTests(ScriptTests):
         self.assertEqual(action, FileAction(mailbox=action.mailbox, is_explicit=False))  # type: ignore[attr-defined]
         self.assertEqual(self.mailboxes("stop; discard;"), ["INBOX"])
 
-    def test_discard_redirect_and_fileinto_cancel_the_implicit_keep(self) -> None:
+    def test_sieve_cancels_the_implicit_keep_after_discard_redirect_or_fileinto(self) -> None:
         self.requires = "fileinto copy"
         self.assertEqual([type(one) for one in self.run_script("discard;").actions], [DiscardAction])
         (sent,) = self.run_script('redirect "Bart <bart@example.com>";').actions

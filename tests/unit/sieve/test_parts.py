@@ -47,7 +47,7 @@ class BodyTests(ScriptTests):
         for test in ('body :raw ""', 'body :contains ""', 'body :content "text" ""'):
             self.assertTrue(self.holds(test, b"Subject: x\r\n\r\n"), test)
 
-    def test_sieve_body_test_on_a_multipart_matches_its_preamble_and_epilogue(self) -> None:
+    def test_sieve_searches_only_the_preamble_and_epilogue_if_a_body_test_asks_for_multipart(self) -> None:
         self.assert_true(
             'body :content "multipart" :contains "Words before."',
             'body :content "multipart/mixed" :matches "*behind.*"',
@@ -61,7 +61,7 @@ class BodyTests(ScriptTests):
             'body :content "multipart/alternative" :contains "Words"',
         )
 
-    def test_sieve_body_test_finds_the_empty_string_in_a_multipart_without_preamble(self) -> None:
+    def test_empty_string_matches_a_multipart_without_preamble_in_the_sieve_body_test(self) -> None:
         bare = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\nx\r\n--b--\r\n"
         self.assertTrue(self.holds('body :content "multipart" :contains ""', bare))
         self.assertFalse(self.holds('body :content "multipart" :contains "b"', bare))

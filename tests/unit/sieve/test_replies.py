@@ -41,14 +41,14 @@ class SenderTests(ScriptTests):
 
     requires = "vacation enotify replace variables"
 
-    def test_compiled_sieve_script_lists_the_constant_sender_addresses_that_it_uses(self) -> None:
+    def test_sieve_compiler_collects_the_from_address_of_a_notify_action(self) -> None:
         program = self.compile(
             'set "x" "y";\nnotify :from "Ann <a@example.org>" "mailto:b@example.org";\n'
             'replace :from "c@example.org" "x";\nvacation :from "d@example.org, ${x}@example.org" "x";'
         )
         self.assertEqual(program.senders, ((2, "a@example.org"),))
 
-    def test_sieve_vacation_accepts_only_a_list_of_valid_addresses_as_sender(self) -> None:
+    def test_sieve_vacation_refuses_an_invalid_address_in_its_from_argument(self) -> None:
         self.assertEqual(len(self.compile('vacation :from "a@example.org, b@example.org" "x";').senders), 2)
         for text in ("", "Ann", "a@example.org, Bob"):
             self.assertIn("is not a valid address", self.mistake(f'vacation :from "{text}" "x";'))

@@ -100,7 +100,7 @@ class SealedObjectStoreTests(unittest.TestCase):
         await put
         self.assertEqual(await self.store.get("key"), data)
 
-    async def test_encrypting_store_reads_unencrypted_objects_only_if_configured_to(self) -> None:
+    async def test_sealed_object_store_reads_unencrypted_objects_only_if_they_are_allowed(self) -> None:
         await self.inner.put("key", b"From: clear")
         with self.assertRaises(Corrupt):
             await self.store.get("key")

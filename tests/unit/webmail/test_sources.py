@@ -84,7 +84,7 @@ class WebmailSourceTests(unittest.SynchronousTestCase):
             if path.parent.parent != TEXTS:
                 self.assertEqual([line for line in lines if len(line) > 130], [], name(path))
 
-    def test_webmail_has_no_missing_or_unused_english_texts(self) -> None:
+    def test_english_language_file_of_the_webmail_has_no_missing_or_unused_strings(self) -> None:
         english = set(read_language("en"))
         scripts = "\n".join(path.read_text() for path in list_modules() if path.parent.parent != TEXTS)
         rows = "\n".join(path.read_text() for path in (OWN_FOLDER / "actions").glob("*.js"))

@@ -179,12 +179,12 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             passwords = len(self.wait(self.live.credentials.list_credentials(account.id)))
             self.assertEqual((account.status, script.active, passwords), (AccountStatus.SUSPENDED, True, 2), step)
 
-    def test_second_restore_of_an_account_leaves_a_deleted_sieve_script_inactive(self) -> None:
+    def test_deleted_sieve_script_is_restored_as_inactive_even_if_the_account_was_restored_before(self) -> None:
         self.lose_everything()
         self.restore()
         self.test_deleted_sieve_script_is_restored_as_inactive()
 
-    def test_restore_skips_a_mailbox_that_has_been_shared_since_the_backup(self) -> None:
+    def test_restore_puts_no_mail_into_a_mailbox_that_was_private_in_the_backup_but_is_now_shared(self) -> None:
         self.wait(self.live.messages.remove(self.wait(self.find("Work"))[1].id, [1], ACTOR))
         self.share(self.live, "Work")
         result = self.restore()
@@ -193,7 +193,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.backup, "Work")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_does_not_duplicate_a_message_that_is_moved_while_it_runs(self) -> None:
+    def test_message_that_is_moved_during_a_restore_is_not_duplicated(self) -> None:
         inbox, work = (self.wait(self.find(name))[1].id for name in ("INBOX", "Work"))
         fetch = self.live.messages.fetch
 
@@ -250,7 +250,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         _, inbox = self.wait(self.find("INBOX"))
         self.assertGreater(inbox.uid_next, 100_000)
 
-    def test_suspended_or_deleted_account_is_restored_as_suspended(self) -> None:
+    def test_account_that_was_suspended_or_deleted_in_the_backup_is_restored_as_suspended(self) -> None:
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for status in (AccountStatus.SUSPENDED, AccountStatus.DELETED):
             self.wait(self.backup.accounts.set_status(former, status))
@@ -270,7 +270,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertEqual(self.wait(factors.read_key(account, b"another")), b"her key")
         self.assertTrue(self.wait(factors.is_required("example.org")))
 
-    def test_account_restore_keeps_the_legal_hold_and_the_expiry_of_app_passwords(self) -> None:
+    def test_restored_account_keeps_its_hold_and_the_expiry_dates_of_its_app_passwords(self) -> None:
         former, end = self.wait(self.backup.accounts.read_account(ANN)).id, datetime(2999, 1, 1, tzinfo=UTC)
         self.wait(self.backup.recoveries.set_hold(former, "case 7"))
         self.wait(self.backup.credentials.add(former, NewCredential(hash=HASH, name="a", expires_at=end), count_max=9))
@@ -328,7 +328,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         [script] = self.wait(self.live.scripts.list_script_rows(account))
         self.assertEqual((script.name, script.active), ("main (restored)", False))
 
-    def test_restore_puts_messages_into_their_mailbox_even_if_it_was_renamed(self) -> None:
+    def test_restore_puts_messages_back_into_a_mailbox_that_was_renamed_after_the_backup(self) -> None:
         account, work = self.wait(self.find("Work"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         self.wait(self.live.mailboxes.rename(account, "Work", "Done"))
@@ -336,7 +336,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         found = self.wait(self.read(self.live, self.live_bodies))
         self.assertEqual((sorted(found), found["Done"][2]), (["Done", "INBOX", "aliases"], [2]))
 
-    def test_mailbox_that_is_restored_twice_gets_a_new_uid_validity(self) -> None:
+    def test_mailbox_gets_a_greater_uidvalidity_when_it_is_restored_a_second_time(self) -> None:
         validities = []
         for _ in range(2):
             account, work = self.wait(self.find("Work"))
@@ -354,7 +354,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             uids.append(self.wait(self.find("INBOX"))[1].uid_next)
         self.assertEqual(uids[1] - uids[0], 3_540)
 
-    def test_backup_restore_suggests_undelete_for_a_soft_deleted_account(self) -> None:
+    def test_restoring_a_deleted_account_from_backup_fails_and_suggests_undeleting_it(self) -> None:
         async def delete() -> None:
             account = (await self.live.accounts.read_account(ANN)).id
             await self.live.accounts.set_status(account, AccountStatus.DELETED)
@@ -369,7 +369,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
         self.assertIn("is an alias of bob@example.org", str(error.value))
 
-    def test_restore_needs_an_explicit_target_if_the_address_now_belongs_to_another_account(self) -> None:
+    def test_restore_does_not_write_into_a_new_account_with_the_same_address_unless_told_to(self) -> None:
         self.lose_everything()
         self.wait(self.live.accounts.create(ANN, HASH, [NewMailbox("INBOX")], created_at=DATE))
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
@@ -382,7 +382,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.accounts.create("eve@example.org", HASH, [NewMailbox("INBOX")], created_at=DATE))
         self.assertEqual([self.restore("eve@example.org").created for _ in range(2)], [True, False])
 
-    def test_restore_needs_an_explicit_target_for_a_renamed_account(self) -> None:
+    def test_restoring_an_account_by_its_former_address_fails_and_names_the_new_address(self) -> None:
         account, work = self.wait(self.find("Work"))
         self.wait(self.live.accounts.make_primary(account, "a@example.org"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
@@ -407,14 +407,14 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         bob = self.wait(self.live.accounts.read_account(BOB)).id
         return [one.row.name for one in self.wait(self.live.grants.list_shared_mailboxes(bob)) if "r" in one.rights]
 
-    def test_restoring_an_account_keeps_the_negative_acl_rights_against_it(self) -> None:
+    def test_restored_account_still_cannot_read_a_mailbox_that_a_negative_acl_denied_to_it(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
             self.share(store, "INBOX", "anyone")
             self.share(store, "Work", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["INBOX"])
 
-    def test_restoring_an_account_keeps_the_negative_acl_rights_of_its_group(self) -> None:
+    def test_restored_account_cannot_read_a_mailbox_that_an_acl_denies_to_its_group(self) -> None:
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group("$guests@example.org"))
             self.wait(store.grants.set_group_membership("$guests@example.org", BOB, member=True))
@@ -431,7 +431,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Done/New", "anyone")
         self.assertEqual(self.restore_bob_and_list_readable(), ["Done/Open"])
 
-    def test_restored_sieve_script_is_renamed_if_the_active_script_would_include_it(self) -> None:
+    def test_restore_renames_a_sieve_script_so_that_the_active_script_does_not_include_it(self) -> None:
         for address in (ANN, BOB):
             account = self.wait(self.live.accounts.read_account(address)).id
             text = b'require "include"; include :optional "main";'
@@ -444,7 +444,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
                 scripts = [(row.name, row.active) for row in self.wait(self.live.scripts.list_script_rows(account))]
                 self.assertEqual(scripts, [("all", True), ("main (restored)", False)])
 
-    def test_restore_keeps_sieve_script_names_within_the_length_limit_when_renaming(self) -> None:
+    def test_sieve_script_that_is_renamed_during_a_restore_gets_a_name_within_the_length_limit(self) -> None:
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for end in "ab":
             name = "\u00e4" * (NAME_MAX // 2 - 1) + end
@@ -514,7 +514,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(public, "anyone", "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_an_unrelated_public_mailbox_with_the_same_uidvalidity(self) -> None:
+    def test_restore_puts_no_mail_into_an_unrelated_public_mailbox_with_the_same_uidvalidity(self) -> None:
         public = self.lose_imported_mailbox("News")
         self.assert_refused(self.restore(), public, "anyone")
 
@@ -530,7 +530,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         public = self.create_public_mailbox_in_other_domain("Work")
         self.assert_refused(self.restore(into="x@example.net"), public, "anyone")
 
-    def test_restoring_into_another_domain_does_not_make_a_mailbox_public(self) -> None:
+    def test_mailbox_shared_with_anyone_becomes_private_when_restored_into_another_domain(self) -> None:
         self.share(self.backup, "Team/Plans", "anyone")
         self.create_public_mailbox_in_other_domain("Team")
         self.assertEqual(self.restore(into="x@example.net").problems, [])
@@ -561,21 +561,21 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.grants.set_group_membership(team, BOB, member=True))
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_that_is_shared_with_a_reassigned_address(self) -> None:
+    def test_restore_skips_a_mailbox_shared_with_an_address_that_now_belongs_to_another_account(self) -> None:
         for store, year in ((self.backup, 2021), (self.live, 2022)):
             self.wait(store.accounts.create("cy@example.org", HASH, [], created_at=DATE.replace(year=year)))
             self.share(store, "Work", "cy@example.org")
         work = self.empty_work()
         self.assert_refused(self.restore(), work, "cy@example.org")
 
-    def test_restore_refills_a_mailbox_that_is_shared_only_with_a_deleted_user(self) -> None:
+    def test_restore_brings_back_mail_to_a_mailbox_that_is_shared_only_with_a_deleted_user(self) -> None:
         for store, address in ((self.backup, "cy@example.org"), (self.live, "(deleted-3)cy@example.org")):
             self.wait(store.accounts.create(address, HASH, [], created_at=DATE))
             self.share(store, "Work", address)
         self.empty_work()
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_newly_shared_mailbox_even_if_its_reader_is_deleted(self) -> None:
+    def test_restore_skips_a_mailbox_that_is_now_shared_with_a_deleted_account(self) -> None:
         address = "(deleted-3)cy@example.org"
         reader = self.wait(self.live.accounts.create(address, HASH, [], created_at=DATE))
         self.share(self.live, "Work", address)
@@ -585,7 +585,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(work, parse_identifier(address), "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_refuses_a_mailbox_whose_negative_acl_entry_has_been_removed(self) -> None:
+    def test_restore_puts_no_mail_into_a_mailbox_that_a_formerly_excluded_user_can_now_read(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
         self.share(self.backup, "Work", negative=True)
@@ -594,7 +594,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Work", negative=True)
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_refuses_a_mailbox_that_another_user_now_administers(self) -> None:
+    def test_restore_skips_a_mailbox_on_which_another_user_now_has_the_admin_right(self) -> None:
         _, work = self.wait(self.find("Work"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         self.grant(work, BOB, "la")
@@ -624,6 +624,6 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         error = self.failureResultOf(aio.start(self.start_restore(ANN, "eve@example.org")), BackupFailed)
         self.assertIn("no account has the address eve@example.org", str(error.value))
 
-    def test_restore_of_account_missing_from_backup_fails(self) -> None:
+    def test_restoring_an_account_fails_if_the_backup_does_not_contain_it(self) -> None:
         error = self.failureResultOf(aio.start(self.start_restore("eve@example.org")), BackupFailed)
         self.assertEqual(str(error.value), "the backup has no account eve@example.org")

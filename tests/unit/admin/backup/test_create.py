@@ -71,7 +71,7 @@ class CreateTests(MemoryBackupCase):
                 self.back_up(0)
         self.assertEqual(self.list_days(), [])
 
-    def test_backup_ignores_a_missing_body_marked_for_deletion(self) -> None:
+    def test_backup_does_not_report_a_missing_body_that_was_already_marked_for_deletion(self) -> None:
         self.wait(self.objects.delete([self.add_body(b"mail")]))
         self.condemned_at = "2026-04-01"
         self.assertEqual(count_problems(self.back_up(0)), (0, 0))
@@ -101,14 +101,14 @@ class CreateTests(MemoryBackupCase):
         self.back_up(0)
         self.assertEqual(self.list_days(), [0, 0])
 
-    def test_old_backups_do_not_expire_if_the_new_backup_lacks_a_key_file(self) -> None:
+    def test_old_backups_are_kept_if_a_key_file_could_not_be_saved_in_the_new_backup(self) -> None:
         self.back_up(0)
         self.missing_files = ("a key cannot be saved",)
         self.assertEqual(self.back_up(1, keep=1.0).deleted, 0)
         listed = self.wait(self.repository.list_backups()).backups
         self.assertEqual([backup.missing_files for backup in listed], [(), self.missing_files])
 
-    def test_cleanup_on_a_full_disk_keeps_the_last_backup_with_all_keys(self) -> None:
+    def test_cleanup_on_a_full_disk_keeps_the_last_backup_that_contains_all_key_files(self) -> None:
         self.back_up(0)
         self.missing_files = ("a key cannot be saved",)
         self.back_up(1)
@@ -135,7 +135,7 @@ class CreateTests(MemoryBackupCase):
             repairs += self.place.objects[f"objects/{key}"] != damaged
         self.assertEqual(repairs, 1)
 
-    def test_backup_run_repairs_the_damaged_metadata_of_an_earlier_backup(self) -> None:
+    def test_new_backup_repairs_a_damaged_file_of_an_earlier_backup_from_the_spare_copy(self) -> None:
         name = self.back_up(0).backup.name
         flip_octet(self.place, f"backups/{name}", -5)
         self.back_up(1)
@@ -174,7 +174,7 @@ class CreateTests(MemoryBackupCase):
             self.back_up(1, keep=1.0)
         self.assertEqual(self.place.objects, before)
 
-    def test_backup_expiry_deletes_only_unneeded_objects(self) -> None:
+    def test_expiring_a_backup_keeps_the_bodies_that_a_newer_backup_needs(self) -> None:
         first, second = self.add_body(b"one"), self.add_body(b"two")
         self.back_up(0)
         del self.bodies[first]
@@ -299,7 +299,7 @@ class BackupLeaseTests(MemoryBackupCase):
 class ExistingLocationTests(MemoryBackupCase):
     """Locations with backups in an older format or with another key."""
 
-    def test_old_format_backup_is_matched_to_its_database_by_id(self) -> None:
+    def test_backup_refuses_a_location_that_holds_an_old_format_backup_of_another_database(self) -> None:
         backup = self.back_up(0).backup
         values = attrs.asdict(backup, filter=lambda field, _: field.name not in ("database", "files", "lost"))
         self.wait(self.place.delete([key for key in self.place.objects if key.startswith("spare-")]))
@@ -310,7 +310,7 @@ class ExistingLocationTests(MemoryBackupCase):
         self.back_up(1, keep=DAY * 9)
         self.assertEqual(self.list_days(), [0, 1])
 
-    def test_pruning_keeps_backups_that_are_encrypted_with_another_key(self) -> None:
+    def test_deleting_old_backups_spares_those_that_are_encrypted_with_another_key(self) -> None:
         self.repository = BackupRepository(self.place, self.reactor, key=KEY)
         key = self.add_body(b"mail")
         self.back_up(0)

@@ -67,7 +67,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual(planned.saved.list_dkim_keys(), {self.folder / "dkim/c.example.sora.key": b"k"})
         self.assertEqual(list(planned.find_obstacles(replace=True)), [])
 
-    def test_backup_reads_mail_domains_the_same_way_as_postfix(self) -> None:
+    def test_backup_parses_virtual_mailbox_domains_in_main_cf_as_postfix_does(self) -> None:
         for text in (
             "virtual_mailbox_domains = a.example,\n# customers\n  b.example\nmydomain = c.example\n  d.example",
             "virtual_mailbox_domains = a.example\n\n  # c.example\n\tb.example\r\n",
@@ -197,7 +197,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             hostile = HostFiles(HOST_FILE, {HOST_FILE: b"", Path(name): b""})
             self.assertRaises(BackupFailed, HostFiles.decode, hostile.encode())
 
-    def test_hostile_backup_cannot_choose_binaries_or_system_folders(self) -> None:
+    def test_restore_refuses_a_backed_up_config_that_points_to_binaries_or_system_folders(self) -> None:
         for text in (
             f'{STATE}binaries = "/var/lib/sora/bin"',
             '[embedded]\nstate = "/etc/cron.d"',
@@ -233,7 +233,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(len(self.list_obstacles(f'[embedded]\nstate = "{state}"')), 1, state)
         self.assertEqual(self.list_obstacles('[embedded]\nstate = "/srv/bücher mail-2"'), [])
 
-    def test_hostile_backup_cannot_make_root_read_files_of_the_new_host(self) -> None:
+    def test_restore_refuses_a_config_that_refers_to_files_outside_the_backup(self) -> None:
         secret = self.folder / "secret"
         secret.write_text("of root")
         for text in (
@@ -262,7 +262,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             [obstacle] = self.list_obstacles(STATE + text)
             self.assertIn("is not in the backup", obstacle)
 
-    def test_backup_does_not_copy_a_file_named_in_an_ignored_setting(self) -> None:
+    def test_backup_does_not_copy_a_file_whose_path_is_in_a_setting_that_the_server_ignores(self) -> None:
         for text in (
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = { global_path = "secret" }',
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = [{ global_path = "." }]',
@@ -270,7 +270,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(list(self.collect(text, secret="of root").files), [self.folder / "sora.toml"])
 
-    def test_restore_refuses_a_webmail_folder_whose_path_goes_through_a_symlink(self) -> None:
+    def test_restore_refuses_a_config_whose_path_to_the_webmail_files_contains_a_symlink(self) -> None:
         (self.folder / "pages/inner").mkdir(parents=True)
         (self.folder / "pages/index.html").touch()
         (self.folder / "link").symlink_to("pages/inner")
@@ -299,7 +299,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual([problem.isascii() and "cannot be saved" in problem for problem in saved.problems], [True] * 3)
         self.assertEqual(set(HostFiles.decode(saved.encode()).files), {saved.config, self.folder / names[0]})
 
-    def test_restore_handles_a_secret_file_whose_path_has_a_double_slash(self) -> None:
+    def test_restore_recreates_a_token_file_whose_path_starts_with_two_slashes(self) -> None:
         saved = self.collect(f'{STATE}[relay]\nauth_token = "file:/{self.folder}/token"', token="a")
         planned = plan_new_host(HostFiles.decode(saved.encode()))
         self.assertEqual(planned.files[Path(f"/etc/sora/restored{self.folder}/token")], b"a")
@@ -322,7 +322,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         saved = collect_host_files(parse_configuration(""), self.folder / "sora.toml")
         self.assertEqual(saved.warnings, ["the variable TOKEN is not set, so the backup lacks it"])
 
-    def test_restore_refuses_string_settings_that_are_not_on_the_allowlist(self) -> None:
+    def test_restore_refuses_a_backed_up_config_with_a_setting_that_is_not_known_to_be_harmless(self) -> None:
         names, sections = set(), [Configuration, ServerSection]
         for section in sections:
             for name, (description, _) in list_settings(section).items():
@@ -335,7 +335,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         [obstacle] = self.list_obstacles(f'{STATE}[metadata]\ncomment = "a"')
         self.assertIn("sets metadata.comment", obstacle)
 
-    def test_restore_refuses_a_folder_of_another_program_as_backup_location(self) -> None:
+    def test_restore_refuses_a_config_whose_backup_folder_belongs_to_another_program(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
         text = f'{STATE}[backup]\nplace = "{self.folder}"'
         self.assertEqual(len(self.list_obstacles(text)), 1)
@@ -349,7 +349,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(len(self.list_obstacles(f'{setting} = "{self.folder}/copy"')), 1, setting)
             self.assertEqual(self.list_obstacles(f'{setting} = "{self.folder}/copy2"'), [])
 
-    def test_restore_refuses_a_folder_of_another_program_as_mail_storage(self) -> None:
+    def test_restore_refuses_to_store_mail_in_a_directory_that_belongs_to_another_program(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
         self.patch(host, "has_account", lambda: True)
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid() + 1, 0))
@@ -361,7 +361,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid(), 0))
         self.assertEqual(self.list_obstacles(state), [])
 
-    def test_hostile_backup_cannot_load_a_shared_library(self) -> None:
+    def test_restore_refuses_a_database_key_file_setting_that_would_load_a_shared_library(self) -> None:
         database = '[database]\nhosts = ["db"]\n'
         for text in (
             f'{database}cert_file = "/etc/sora/a"\nkey_file = "/etc/sora/a.so:key"',
@@ -372,7 +372,7 @@ class HostFileTests(unittest.SynchronousTestCase):
 
 
 class CopiedPlaceTests(unittest.TestCase):
-    async def test_restore_accepts_an_existing_backup_directory_as_backup_location(self) -> None:
+    async def test_restore_accepts_a_config_whose_backup_directory_already_contains_a_repository(self) -> None:
         place = Path(self.mktemp()).absolute()
         place.mkdir()
         self.patch(new_host, "_is_data_folder", lambda _: True)

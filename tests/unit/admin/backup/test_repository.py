@@ -73,7 +73,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
         await repository.add_backup(backup)
         return backup
 
-    def test_backup_round_trips_with_and_without_encryption(self) -> None:
+    def test_backup_is_read_back_unchanged_with_and_without_encryption(self) -> None:
         for key in (None, KEY):
             self.objects.objects.clear()
             written = self.wait(self.make(self.open(key), 0, b"dump\n", {"a/b": b"mail" * 40_000, "c": b""}))
@@ -125,7 +125,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
         self.open(KEY)
         self.assertEqual(self.objects.objects["format"][0], former)
 
-    def test_empty_s3_folder_markers_are_allowed_in_the_backup_location(self) -> None:
+    def test_backup_accepts_an_s3_location_that_contains_only_an_empty_folder(self) -> None:
         for key in ("", "nightly/"):
             self.objects.objects = {key: (b"", 0.0)}
             self.open()

@@ -27,7 +27,7 @@ class ChooseBackupTests(MemoryBackupCase):
     def choose(self, at: datetime | None = None) -> ChosenBackup:
         return self.wait(choose_backup(self.repository, at))
 
-    def test_restore_to_a_given_second_selects_the_backup_made_in_that_second(self) -> None:
+    def test_restore_selects_the_right_backup_from_a_time_given_in_whole_seconds(self) -> None:
         backups = [self.back_up(day).backup for day in range(3)]
         shown = backups[1].moment.replace(microsecond=0)
         self.assertEqual(self.choose().source.backup, backups[2])
@@ -130,7 +130,7 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.owners[self.state.parent] = 1000
         self.assertEqual(self.find_owner(), 1000)
 
-    def test_restore_gives_the_state_directory_to_the_server_user(self) -> None:
+    def test_restore_makes_the_unix_user_of_the_server_the_owner_of_the_state_directory(self) -> None:
         self.assertEqual(self.find_owner(), 990)
         self.owners[self.state] = 0
         self.assertEqual(self.find_owner("postgres"), 105)

@@ -108,7 +108,7 @@ class ServerChoiceTests(RunningServerTestCase):
             self.run_ok("accounts", "list", "--config", str(self.config))
             self.assertEqual(len(self.opened), 1, error)
 
-    def test_server_refuses_admin_commands_from_another_version_or_configuration(self) -> None:
+    def test_server_refuses_a_cli_that_has_a_different_sora_version_or_config_file(self) -> None:
         configuration = Configuration(digest=compute_digest(b""))
         request = {COMMAND_KEY: "begin command", "version": __version__, "configuration": compute_digest(b"")}
         require_same_server(request, configuration)

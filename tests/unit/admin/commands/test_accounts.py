@@ -146,7 +146,7 @@ class AddressTests(CliTestCase):
         self.assertEqual((result.exit_code, result.stdout), (0, f"unchanged {USER}\n"))
         self.assertIn(f"inof@example.com is no alias of {USER}", result.stderr)
 
-    def test_account_can_be_selected_by_the_alias_that_is_being_removed(self) -> None:
+    def test_cli_removes_an_alias_even_if_the_email_option_names_that_same_alias(self) -> None:
         self.create()
         alias = "info@example.com"
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", alias)
@@ -223,7 +223,7 @@ class PasswordTests(CliTestCase):
         self.set_password(b" two words \n")
         self.assertTrue(verify_password(b" two words ", self.hash_of()))
 
-    def test_empty_or_wrongly_encoded_password_is_refused(self) -> None:
+    def test_cli_refuses_a_new_password_that_is_empty_or_not_utf_8(self) -> None:
         before = self.hash_of()
         self.assertIn("Latin-1", self.set_password("pässword\n".encode("latin-1")))
         self.assertIn("UTF-16", self.set_password("password\n".encode("utf-16-le")))
@@ -251,7 +251,7 @@ class PasswordTests(CliTestCase):
             self.assertIn(reason, said)
             self.assertNotIn("secret", said)
 
-    def test_password_and_hash_options_are_mutually_exclusive(self) -> None:
+    def test_cli_refuses_a_password_and_a_password_hash_in_the_same_command(self) -> None:
         result = self.admin("accounts", "update", "--email", USER, "--password-stdin", "--password-hash-stdin")
         self.assertEqual(result.exit_code, 2)
 
@@ -340,7 +340,7 @@ class RightsTests(CliTestCase):
             self.run_ok("shared", "delete", *place, "Shared/Sales", "--yes"), "deleted Sales of example.com\n"
         )
 
-    def test_shared_mailbox_with_the_namespace_prefix_in_its_name_can_be_deleted(self) -> None:
+    def test_cli_can_delete_a_shared_mailbox_whose_own_name_starts_with_shared(self) -> None:
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Shared/Shared/Old")
         place = ("--domain", "example.com", "--mailbox", "Shared/Old")
         self.assertEqual(self.run_ok("shared", "delete", *place, "--yes"), "deleted Shared/Old of example.com\n")

@@ -51,7 +51,7 @@ class AuditTests(CliTestCase):
         self.command("sieve", "put", "--email", USER, str(script))
         self.assertIn(f"file={script}", self.events()[0]["detail"])
 
-    def test_audit_command_filters_events_by_its_options(self) -> None:
+    def test_audit_command_can_filter_events_by_actor_ip_address_action_domain_and_date(self) -> None:
         self.write(email=USER, peer="::1")
         self.write(email="x@example.org", action="sign in")
         self.assertEqual([one["action"] for one in self.events("--who", "bob")], ["sign in", "expunge"])

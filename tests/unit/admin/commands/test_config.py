@@ -52,7 +52,7 @@ class ConfigTests(CliTestCase):
         self.assertEqual(text, "the configuration is valid, and its stores can be reached\n")
         self.assertEqual(self.storage.objects.objects, {})
 
-    def test_config_check_reports_refused_object_store_operations(self) -> None:
+    def test_config_check_reports_an_object_store_that_cannot_put_get_list_or_delete(self) -> None:
         objects = RestrictedObjectStore(self.clock)
         self.storage.objects = objects
         arguments = ("config", "check", "--connect", "--config", str(self.config))
@@ -76,7 +76,7 @@ class ConfigTests(CliTestCase):
         lines = self.check("[auth]\nbcrypt_cost = 9\n[tlss]\n")
         self.assertEqual([line.split(": ")[1] for line in lines], [f"{self.config}:2", f"{self.config}:3"])
 
-    def test_config_check_reports_unsupported_combination_of_settings(self) -> None:
+    def test_config_check_reports_that_a_ja4_filter_cannot_be_used_with_the_stock_transport(self) -> None:
         line = self.check('[process]\ntransport = "stock"\n[[server.client_filters]]\nja4_fingerprint = "^t13"\n')[0]
         self.assertRegex(line, r"error: servers.imaps?.client_filters: .* cannot be used with")
 
@@ -87,7 +87,7 @@ class ConfigTests(CliTestCase):
         (line,) = self.check(text.format('ca_file = "none.pem"\n'))
         self.assertIn("error: tls.letsencrypt.ca_file: ", line)
 
-    def test_config_check_reports_unusable_files(self) -> None:
+    def test_config_check_reports_bad_paths_for_certificates_the_state_directory_and_the_log(self) -> None:
         (self.folder / "junk.pem").write_text("no certificate")
         lines = self.check(
             '[tls]\ncert_file = "none.pem"\nkey_file = "none.key"\n'
@@ -201,7 +201,7 @@ class ConfigTests(CliTestCase):
         shown = tomllib.loads(self.run_ok("config", "show", "--config", str(self.config)))
         self.assertEqual(shown["database"]["password"], "(secret)")
 
-    def test_config_grants_command_prints_sql_for_the_read_only_database_role(self) -> None:
+    def test_cli_prints_the_grant_statements_for_the_user_of_the_read_replica(self) -> None:
         database = '[database]\nhosts = ["db"]\nname = "mail"\n[database.read]\nhosts = ["replica"]\n'
         self.config.write_text(f"{database}user = 'odd\"one'\n")
         said = self.run_ok("config", "grants", "--config", str(self.config))

@@ -52,7 +52,7 @@ class CredentialsTests(CliTestCase):
         made = json.loads(self.run_ok("credentials", "add", USER, "--name", "car", "--json"))
         self.assertTrue(verify_password(made["password"].encode(), self.read_credentials()["car"].hash))
 
-    def test_credentials_add_refuses_a_duplicate_name_and_invalid_options(self) -> None:
+    def test_cli_refuses_to_add_an_app_password_with_a_duplicate_name_or_invalid_options(self) -> None:
         self.run_ok("credentials", "add", USER, "--name", "phone")
         self.assertIn("'phone'", self.refused("credentials", "add", USER, "--name", "phone"))
         self.refused("credentials", "add", "nobody@example.com", "--name", "phone")

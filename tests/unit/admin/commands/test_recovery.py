@@ -42,7 +42,7 @@ class RecoveryTests(CliTestCase):
         self.assertEqual(result.exit_code, code, result.output)
         return result.stdout, result.stderr
 
-    def test_list_of_deleted_messages_names_the_user_who_deleted_them(self) -> None:
+    def test_cli_lists_deleted_messages_with_the_user_who_deleted_them(self) -> None:
         self.deliver_and_expunge(self.inbox, "Lunch", "\x1b[2JTricks")
         self.deliver_and_expunge(self.work, "Plan")
         out, _ = self.command("messages", "deleted", USER)
@@ -98,7 +98,7 @@ class RecoveryTests(CliTestCase):
         self.assertIn("there are 2 messages, and the account has room for 1", err)
         self.assertEqual(self.held("INBOX"), 0)
 
-    def test_messages_restore_command_refuses_a_missing_or_invalid_selection(self) -> None:
+    def test_cli_refuses_to_restore_messages_without_a_valid_message_id_or_date(self) -> None:
         for arguments in ((), ("7",), ("1.x",), ("1.99999999999",), ("--since", "yesterday")):
             self.command("messages", "restore", USER, *arguments, code=2)
         self.assertIn("no account", self.command("messages", "restore", "b@example.com", "1.1", code=1)[1].lower())

@@ -31,7 +31,7 @@ class RelayTests(CliTestCase):
         self.assertEqual([(row["recipient"], row["error"]) for row in rows], [("c@example.net", "550 no")])
         self.assertEqual(json.loads(self.relay("stats", "--json"))["failed"], 1)
 
-    def test_relay_list_on_a_terminal_shows_headings_and_destination_status(self) -> None:
+    def test_cli_lists_the_outgoing_queue_with_headings_and_failing_destinations_on_a_terminal(self) -> None:
         outbox = self.storage.store.outbox
         self.successResultOf(outbox.record_relay_state("connection refused", 60.0))
         self.successResultOf(outbox.postpone(1, "451 later", 0.0, pauses=(0.0,)))
@@ -49,17 +49,17 @@ class RelayTests(CliTestCase):
         self.assertEqual((one["name"], one["waiting"], one["failures"]), ("example.net", 1, 0))
         self.assertIn("no failures", self.relay("destinations"))
 
-    def test_relay_show_prints_the_complete_message(self) -> None:
+    def test_cli_prints_a_message_of_the_outgoing_queue_in_full(self) -> None:
         self.assertEqual(self.relay("show", "1"), self.whole.decode().replace("\r\n", "\n"))
         self.assertEqual(self.admin("relay", "show", "9", "-c", str(self.config)).exit_code, 1)
 
-    def test_admin_can_retry_and_delete_messages_in_the_relay_queue(self) -> None:
+    def test_cli_can_retry_and_delete_messages_in_the_outgoing_queue(self) -> None:
         self.assertEqual(self.relay("retry", "--all"), "1 will be sent again\n")
         self.assertEqual(self.relay("delete", "1", "2", "9"), "2 deleted\n")
         self.assertEqual(self.relay("list"), "")
         self.assertEqual(self.admin("relay", "retry", "-c", str(self.config)).exit_code, 2)
 
-    def test_retrying_or_deleting_unknown_ids_in_the_relay_queue_fails(self) -> None:
+    def test_cli_fails_if_asked_to_retry_or_delete_a_message_that_is_not_in_the_outgoing_queue(self) -> None:
         for command in ("retry", "delete"):
             result = self.admin("relay", command, "8", "9", "-c", str(self.config))
             self.assertEqual(result.exit_code, 1, command)

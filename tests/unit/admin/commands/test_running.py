@@ -49,7 +49,7 @@ class RunningTests(CliTestCase):
         self.assertEqual(self.admin("connections", "kick").exit_code, 2)
         self.assertEqual(self.opened, [])
 
-    def test_cache_commands_show_and_purge_caches(self) -> None:
+    def test_cli_can_show_cache_statistics_and_purge_the_cache(self) -> None:
         self.assertIn("60.0 % of the capacity", self.run_ok("cache", "stats"))
         self.assertEqual(self.run_ok("cache", "metrics").splitlines()[1].split(), ["7", "3", "1", "75.0", "%", "61m"])
         self.assertEqual(self.admin("cache", "purge", stdin="n\n").exit_code, 1)

@@ -40,7 +40,7 @@ class SearchTests(StoredMailTestCase):
         self.assertNotIn("\x1b", result.output)
         return [line.split("  ")[1] for line in result.stdout.splitlines()]
 
-    def test_admin_search_finds_messages_in_all_mailboxes_or_in_the_given_one(self) -> None:
+    def test_cli_searches_all_mailboxes_of_an_account_unless_one_is_named(self) -> None:
         self.assertEqual(self.search(USER), ["INBOX", "Archive", "INBOX"])
         self.assertEqual(self.search(USER, "lunch"), ["Archive", "INBOX"])
         self.assertEqual(self.search("--email", USER, "lunch", "old"), ["Archive"])

@@ -13,7 +13,7 @@ class BatchTests(unittest.SynchronousTestCase):
     def test_import_puts_an_oversized_message_in_its_own_batch(self) -> None:
         self.assertEqual(list(split_batches([11, 4, 6, 1, 12, 3], int, 10)), [[11], [4, 6], [1], [12], [3]])
 
-    def test_empty_import_produces_no_batches(self) -> None:
+    def test_import_splits_an_empty_list_of_messages_into_zero_batches(self) -> None:
         self.assertEqual(list(split_batches([], int)), [])
 
     def test_import_of_an_account_is_aborted_by_an_exceeded_quota_or_a_temporary_error(self) -> None:

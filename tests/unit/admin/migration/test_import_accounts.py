@@ -27,7 +27,7 @@ def read_single_row(text: str | bytes, **options: str) -> AccountTableRow | Skip
 class TableTests(CliTestCase):
     """How a file is read."""
 
-    def test_account_import_reads_all_csv_variants_that_spreadsheets_export(self) -> None:
+    def test_import_of_accounts_reads_csv_files_with_various_encodings_and_separators(self) -> None:
         expected = read_account_table(TABLE.encode())
         self.assertEqual([type(row) for row in expected.rows], [AccountTableRow, AccountTableRow])
         self.assertEqual(expected.ignored, ("department",))
@@ -143,7 +143,7 @@ class ImportTests(CliTestCase):
         self.assertEqual(out, "2 accounts created, 0 passwords replaced, 5 lines skipped\n")
         self.assertEqual(err, why)
 
-    def test_repeated_account_import_changes_passwords_only_on_request(self) -> None:
+    def test_importing_accounts_again_changes_passwords_only_with_the_replace_passwords_option(self) -> None:
         self.run_import(TABLE)
         out, err = self.run_import(TABLE.replace("correct horse", "another"))
         self.assertIn("0 accounts created, 0 passwords replaced, 2 lines skipped", out)

@@ -37,7 +37,7 @@ class InstallCertificateTests(unittest.SynchronousTestCase):
         certificate.install_certificate(None, "mail.example.org")
         self.assertEqual(self.file.read_bytes(), before)
 
-    def test_quickstart_moves_aside_the_certificate_and_key_of_another_host(self) -> None:
+    def test_quickstart_backs_up_and_replaces_a_certificate_that_is_for_another_host_name(self) -> None:
         certificate.install_certificate(None, "old.example.org")
         before = (self.file.read_bytes(), self.key.read_bytes())
         certificate.install_certificate(None, "mail.example.org")

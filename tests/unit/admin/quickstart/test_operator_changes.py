@@ -61,7 +61,7 @@ class RenewalHookTests(PackageHostCase):
         self.assertNotIn(hook.path, [file.path for file in planned.files])
         self.assertIn(f"{hook.path} stays as it is", "".join(planned.remarks))
 
-    def test_backup_copy_of_a_replaced_certbot_hook_is_not_executable(self) -> None:
+    def test_quickstart_saves_a_replaced_certbot_hook_as_a_non_executable_copy(self) -> None:
         hook = self.folder / "hook"
         hook.touch()
         hook.chmod(0o750)

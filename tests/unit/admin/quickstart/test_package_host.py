@@ -103,7 +103,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.patch(postgresql, "find_data_directory", mock.Mock(side_effect=PermissionError))
         self.assertFalse(self.make_plan().configuration.embedded.prefer_system)
 
-    def test_quickstart_rerun_keeps_the_system_postgresql(self) -> None:
+    def test_second_quickstart_run_does_not_rewrite_a_config_that_uses_the_system_postgresql(self) -> None:
         self.config.write_text(self.make_plan().files[0].text)
         self.store_data(15)
         self.assertNotIn(self.config, [file.path for file in self.make_plan().files])
@@ -177,7 +177,7 @@ class RestartTests(PackageHostCase):
         run._set_up(planned, unit.PACKAGE_PROGRAMS, converts_database=converts_database)
         return [call.split()[-1] for call in self.calls if " restart " in call]
 
-    def test_rerunning_an_interrupted_quickstart_restarts_all_services(self) -> None:
+    def test_quickstart_restarts_all_services_if_its_previous_run_was_interrupted(self) -> None:
         def interrupt() -> list[str]:
             raise InterruptedError
 
@@ -186,7 +186,7 @@ class RestartTests(PackageHostCase):
         self.assertEqual(self.list_restarts(is_complete=True), ["redis-server", "rspamd", "postsrsd", "sora"])
         self.assertEqual(self.list_restarts(is_complete=True), [])
 
-    def test_quickstart_stops_the_server_only_if_its_database_still_needs_conversion(self) -> None:
+    def test_quickstart_stops_the_server_only_if_the_data_is_of_another_postgresql_version(self) -> None:
         for answers, stops in (([False, True], True), ([True], False)):
             self.patch(postgresql, "is_converted", mock.Mock(side_effect=answers))
             self.list_restarts(is_complete=True, converts_database=True)

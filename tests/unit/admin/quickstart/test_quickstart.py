@@ -99,7 +99,7 @@ class AnswerTests(CliTestCase):
         ):
             self.assertIn(reason, self.read_error(site.parse_domain, text), text)
 
-    def test_quickstart_refuses_an_unsuitable_account_address(self) -> None:
+    def test_quickstart_refuses_an_account_address_that_is_malformed_or_in_another_domain(self) -> None:
         self.assertEqual(site.parse_email("Ann", "example.org"), "ann@example.org")
         self.assertEqual(site.parse_email("ann@EXAMPLE.org", "example.org"), "ann@example.org")
         self.assertIn("not of example.org", self.read_error(site.parse_email, "ann@example.net", "example.org"))
@@ -184,7 +184,7 @@ class PostfixTests(CliTestCase):
         changed = merge_changes(postfix.plan_settings(there, make_postfix_settings(STOCK)), {})
         self.assertEqual(changed["virtual_mailbox_domains"], "xn--bcher-kva.example, bücher.example")
 
-    def test_quickstart_keeps_an_existing_socketmap_domain_lookup(self) -> None:
+    def test_quickstart_keeps_virtual_mailbox_domains_if_it_already_uses_the_socketmap(self) -> None:
         looked_up = {**STOCK, "virtual_mailbox_domains": "socketmap:unix:sora/socketmap:domains"}
         self.assertNotIn(
             "virtual_mailbox_domains", merge_changes(postfix.plan_settings(SITE, make_postfix_settings(looked_up)), {})
@@ -222,7 +222,7 @@ class FileTests(CliTestCase):
                 self.assertTrue(configuration.is_own_text(text, SITE, SOCKETS))
         self.assertFalse(configuration.is_own_text(f"{text}\n", SITE, SOCKETS))
 
-    def test_quickstart_adds_the_milter_to_an_old_config_only_once(self) -> None:
+    def test_quickstart_adds_the_milter_section_to_an_old_config_file_only_once(self) -> None:
         text = configuration.make_text(SITE, SOCKETS)
         released = text.partition("\n[servers.milter]")[0].replace('place = "/var/backups/sora"\nkeep = "30d"\n', "")
         self.assertTrue(configuration.is_own_text(released, SITE, SOCKETS))
@@ -323,7 +323,7 @@ class FirstAccountTests(CliTestCase):
 
 
 class AdviceTests(CliTestCase):
-    def test_suggested_commands_include_the_config_option_only_if_needed(self) -> None:
+    def test_command_hints_omit_the_config_option_if_the_file_would_be_found_without_it(self) -> None:
         self.patch(location, "find_host_file", lambda: self.config)
         self.patch(os, "environ", {})
         self.assertEqual(location.format_config_option(self.config), "")

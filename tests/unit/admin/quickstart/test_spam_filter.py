@@ -37,7 +37,7 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         spam_filter.make_key("example.org")
         self.assertEqual(list(spam_filter.make_key_record("example.org")), [line], "a key was replaced")
 
-    def test_server_returns_the_new_dkim_record_after_a_key_change(self) -> None:
+    def test_stored_dkim_record_is_updated_when_quickstart_replaces_a_lost_key(self) -> None:
         self.assertEqual(read_dkim_records("example.org"), [])
         for lost in (None, location.find_dkim_record_file("example.org"), spam_filter.find_key_file("example.org")):
             if lost is not None:
@@ -67,14 +67,14 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         changed.path.write_text('selector = "2024";\n')
         self.assertNotIn(changed.path, [file.path for file in spam_filter.make_files()])
 
-    def test_quickstart_adds_dkim_signing_to_old_rspamd_settings(self) -> None:
+    def test_quickstart_adds_its_dkim_signing_rule_to_an_existing_rspamd_config(self) -> None:
         keys, rule, *_ = spam_filter.make_files()
         keys.path.parent.mkdir()
         keys.path.write_text("allow_username_mismatch = true;\n")
         self.assertIn(rule, spam_filter.make_files())
         self.assertEqual(spam_filter.list_remarks(), [])
 
-    def test_rspamd_dkim_signing_rule_allows_mail_with_several_from_addresses(self) -> None:
+    def test_quickstart_configures_rspamd_to_sign_mail_that_has_several_from_addresses(self) -> None:
         _, rule, *_ = spam_filter.make_files()
         self.assertIn("allow_hdrfrom_multiple = true;", rule.text)
 

@@ -37,7 +37,7 @@ class BackupUnitTests(CliTestCase):
         planned = plan.make_plan(self.site, None, PROGRAMS)
         return next((file.text for file in planned.files if file.path == self.service), None)
 
-    def test_systemd_runs_backups_as_the_server_user_with_the_rspamd_group(self) -> None:
+    def test_systemd_unit_for_backups_runs_as_user_sora_and_joins_the_rspamd_group(self) -> None:
         lines = (self.plan_service() or "").splitlines()
         self.assertLessEqual({"User=sora", "SupplementaryGroups=_rspamd", "NoNewPrivileges=yes"}, set(lines))
 

@@ -52,7 +52,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
     def accounts(self) -> list[str]:
         return [row.address for row in self.successResultOf(self.store.accounts.list_accounts())]
 
-    def test_demo_creates_an_account_and_a_private_password_file_in_an_empty_store(self) -> None:
+    def test_first_start_of_the_demo_creates_an_account_and_a_password_file_with_mode_600(self) -> None:
         lines = self.start_demo()
         file = self.state / "demo-password"
         self.assertEqual(self.accounts(), [DEMO_ADDRESS])
@@ -99,7 +99,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
         self.start_demo()
         self.assertEqual(file.stat().st_mode & 0o777, 0o600)
 
-    def test_second_demo_start_keeps_the_account_and_prints_the_same_text(self) -> None:
+    def test_restarting_the_demo_keeps_the_account_and_its_password(self) -> None:
         first = self.start_demo()
         made = (self.state / "demo-password").read_text()
         self.assertEqual(self.start_demo(), first)
@@ -117,7 +117,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
             self.assertEqual(self.start_demo(tables), [])
             self.assertEqual(self.accounts(), [])
 
-    def test_demo_prints_no_example_commands_without_lmtp_or_imap(self) -> None:
+    def test_demo_prints_no_example_commands_if_the_lmtp_or_imap_server_is_missing(self) -> None:
         for missing in ("lmtp", "imap"):
             kept = dict(self.addresses)
             del self.addresses[missing]

@@ -58,7 +58,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.runs += 1
         return Node(self.clock, self.state / name, str(self.runs))
 
-    def test_latest_assignment_of_a_user_to_a_backend_wins_on_all_cluster_nodes(self) -> None:
+    def test_all_nodes_use_the_latest_backend_when_a_user_is_pinned_twice(self) -> None:
         one, two = self.node("one"), self.node("two")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)
@@ -81,7 +81,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.assertEqual(one.done, ["backends drain", "backends undrain"])
         self.assertEqual(two.done, ["backends undrain", "backends undrain"])
 
-    def test_proxy_kicks_no_users_if_it_learns_late_of_backend_maintenance(self) -> None:
+    def test_proxy_only_drains_a_backend_if_it_learns_of_the_maintenance_two_minutes_late(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("backends maintenance", backend="b1")
         two.sync_from(one)
@@ -89,14 +89,14 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         three.sync_from(one)
         self.assertEqual((two.done, three.done), (["backends maintenance"], ["backends drain"]))
 
-    def test_proxy_shares_its_saved_routing_state_when_it_joins_a_cluster(self) -> None:
+    def test_node_tells_another_node_its_saved_user_assignments_and_drained_backends(self) -> None:
         OperatorDecisions(self.state / "one" / "affinity.json").write({"ann": "b1"})
         OperatorDecisions(self.state / "one" / "drained.json").write(["b2"])
         one, two = self.node("one"), self.node("two")
         two.sync_from(one)
         self.assertEqual((two.homes, two.done), ({"ann": "b1"}, ["affinity set", "backends drain"]))
 
-    def test_user_stays_pinned_to_a_backend_after_the_originating_proxy_leaves(self) -> None:
+    def test_user_stays_pinned_to_a_backend_after_the_node_that_set_the_pin_leaves_the_cluster(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)

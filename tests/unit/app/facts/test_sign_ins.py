@@ -59,7 +59,7 @@ class SignInFactTests(unittest.SynchronousTestCase):
         self.two.sync_from(self.one)
         self.assertEqual(self.delays(), [math.inf, math.inf])
 
-    def test_same_wrong_password_on_several_nodes_counts_once(self) -> None:
+    def test_throttle_counts_the_same_wrong_password_only_once_across_nodes(self) -> None:
         for node in (self.one, self.two):
             node.guess("a", "a", "b")
         self.one.sync_from(self.two)
@@ -75,7 +75,7 @@ class SignInFactTests(unittest.SynchronousTestCase):
         self.clock.advance(1.0)
         self.assertEqual(self.delays(), [0.0, 0.0])
 
-    def test_late_reports_of_failed_logins_do_not_undo_an_unblock(self) -> None:
+    def test_unblocked_user_stays_unblocked_if_another_node_reports_older_failed_logins(self) -> None:
         self.one.guess("a", "b", "c")
         late = list(self.one.ledger.find_missing_facts({}))
         self.clock.advance(1.0)

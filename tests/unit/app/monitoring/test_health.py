@@ -35,7 +35,7 @@ class DatabaseHealthTests(unittest.SynchronousTestCase):
     def test_health_check_passes_if_the_database_responds(self) -> None:
         self.assertEqual(self.successResultOf(self.probe_database(succeed([(1,)]))), "")
 
-    def test_health_failure_reason_does_not_reveal_the_database_host(self) -> None:
+    def test_failed_health_check_does_not_reveal_the_host_name_of_the_database(self) -> None:
         away = self.probe_database(fail(DatabaseUnavailable("db1.example.org: connection refused")))
         self.assertEqual(self.successResultOf(away), "the database does not answer")
         busy = self.probe_database(fail(Busy("too many requests wait for the database")))
@@ -71,7 +71,7 @@ class BestHealthTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(best), "")
         told[0].callback(health.NO_WORKER_ANSWERS)
 
-    def test_health_check_returns_the_first_reason_if_all_workers_are_unhealthy(self) -> None:
+    def test_health_check_reports_the_error_that_arrives_first_if_all_workers_are_unhealthy(self) -> None:
         told: list[Deferred[str]] = [Deferred(), Deferred()]
         best = health.find_best_health(told)
         told[1].callback("the database does not answer")

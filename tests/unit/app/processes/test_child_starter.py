@@ -40,7 +40,7 @@ class RenewTests(unittest.SynchronousTestCase):
         self.assertIs(self.starter.ensure_fork_server(), self.old)
         self.renewed = aio.start(self.starter.replace_fork_server(["more"]))
 
-    def test_restart_switches_to_the_new_fork_server_once_it_is_ready(self) -> None:
+    def test_old_fork_server_stays_in_use_until_its_replacement_is_ready(self) -> None:
         self.assertNoResult(self.renewed)
         self.assertIs(self.starter.ensure_fork_server(), self.old)
         self.new.ready.fire(None)
@@ -70,7 +70,7 @@ class ModulesTests(unittest.SynchronousTestCase):
         for name in JOBS_MODULES:
             self.assertIsNotNone(importlib.util.find_spec(name), name)
 
-    def test_preloaded_modules_depend_on_the_configured_servers(self) -> None:
+    def test_fork_server_preloads_only_the_modules_that_the_configuration_needs(self) -> None:
         imap, api = '[servers.imap]\naddr = ":143"\n', '[servers.http_user_api]\naddr = ":81"\n'
         proxy = '[servers.one]\ntype = "imap_proxy"\naddr = ":143"\nremote_addrs = ["127.0.0.1:144"]\n'
         s3 = '[s3]\nendpoint = "https://127.0.0.1:9"\nbucket = "mail"\n'

@@ -133,7 +133,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(described[1], before[1])
         self.assertFalse({*lost} & {*before, *described})
 
-    def test_subscriber_chooses_how_soon_it_is_notified_of_mailbox_changes(self) -> None:
+    def test_change_feed_notifies_a_subscriber_at_once_later_or_never_as_requested(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
         third = self.process()
@@ -148,7 +148,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
             self.announce_change(INBOX, modseq)
         self.assertEqual(len(self.one.received), 3)
 
-    def test_worker_misses_no_change_when_narrowing_its_subscription_to_one_mailbox(self) -> None:
+    def test_worker_misses_no_change_when_it_switches_from_watching_all_mailboxes_to_one(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         cancel()
         # No change is forwarded within one reactor turn, but another process may read the page.

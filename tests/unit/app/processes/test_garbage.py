@@ -11,7 +11,7 @@ from sora.app.processes import garbage
 class CollectorTests(SynchronousTestCase):
     """Freezing and unfreezing objects."""
 
-    def test_gc_freeze_hides_objects_from_the_collector_until_they_are_unfrozen(self) -> None:
+    def test_python_garbage_collector_ignores_frozen_objects_until_they_are_unfrozen(self) -> None:
         """A frozen object is in no generation; an unfrozen object is in one again."""
         here = {"built": [1]}
         self.addCleanup(garbage.unfreeze_objects)
@@ -24,7 +24,7 @@ class CollectorTests(SynchronousTestCase):
         self.assertLess(gc.get_threshold()[0], garbage.YOUNG_OBJECTS_MAX)
         self.assertTrue(any(one is here for one in gc.get_objects()))
 
-    def test_python_gc_collects_only_the_youngest_generation_during_imports(self) -> None:
+    def test_python_gc_collects_only_the_youngest_generation_while_modules_are_imported(self) -> None:
         usual = gc.get_threshold()
         with garbage.collect_young_garbage():
             self.assertTrue(gc.isenabled())

@@ -49,7 +49,7 @@ def describe_handover() -> list[str]:
 
 
 class HandoverTests(unittest.TestCase):
-    def test_version_number_of_the_fork_server_protocol_matches_its_current_definition(self) -> None:
+    def test_fork_server_protocol_cannot_change_without_a_new_version_number(self) -> None:
         description = describe_handover()
         self.assertIn("sora.config.secret.Secret", description)
         digest = hashlib.sha256("\n".join(description).encode()).hexdigest()[:16]
@@ -59,7 +59,7 @@ class HandoverTests(unittest.TestCase):
             f"raise HANDOVER_VERSION, add {digest} to DIGESTS, and ask for a full restart in docs/operate/upgrade.md",
         )
 
-    async def test_fork_server_of_another_version_is_refused_with_advice(self) -> None:
+    async def test_parent_refuses_a_fork_server_of_another_version_and_asks_for_a_full_restart(self) -> None:
         self.patch(fork_server, "HANDOVER_VERSION", "handover-0")
         starter = child_starter.ChildStarter(reactor, [])
         with capturedLogs() as events:
@@ -67,7 +67,7 @@ class HandoverTests(unittest.TestCase):
         await starter.close()
         self.assertIn("restart the whole server", "".join(map(formatEvent, events)))
 
-    def test_helper_process_asks_for_a_full_restart_if_its_parent_is_an_older_release(self) -> None:
+    def test_child_process_asks_for_a_server_restart_if_the_parent_runs_an_older_release(self) -> None:
         for module in ("sora.service.template", "sora.service.parsing_process"):
             done = subprocess.run(
                 [sys.executable, "-P", "-m", module, "3"], capture_output=True, text=True, check=False

@@ -47,13 +47,13 @@ class MonotonicClockTests(unittest.SynchronousTestCase):
         self.advance_time(2)
         self.assertEqual(self.made, [1])
 
-    def test_default_reactor_delays_timers_when_the_clock_is_set_back(self) -> None:
+    def test_unmodified_twisted_reactor_delays_timers_when_the_system_clock_is_set_back(self) -> None:
         self.reactor.callLater(10, self.made.append, 1)
         self.wall -= 3600
         self.advance_time(11)
         self.assertEqual(self.made, [])
 
-    def test_reactor_keeps_the_wall_clock_if_timers_are_already_pending(self) -> None:
+    def test_reactor_does_not_switch_to_the_monotonic_clock_if_timers_are_pending(self) -> None:
         self.reactor.callLater(10, self.made.append, 1)
         self.assertFalse(use_monotonic_clock(self.reactor))
         self.advance_time(11)

@@ -75,7 +75,7 @@ class ChannelTests(unittest.SynchronousTestCase):
         self.assertLess(len(packed), 65_536)
         self.assertEqual(process_channel.unpickle_content(packed, process_channel.ChildOrders), orders)
 
-    def test_secret_can_be_pickled_only_for_the_interprocess_channel(self) -> None:
+    def test_pickling_a_secret_raises_type_error(self) -> None:
         with self.assertRaises(TypeError):
             pickle.dumps(Secret("hush"))
 

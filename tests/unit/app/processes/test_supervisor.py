@@ -258,7 +258,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.successResultOf(stopped)
         self.assertEqual((len(self.children), self.clock.getDelayedCalls()), (2, []))
 
-    def test_stop_during_a_rolling_restart_ends_old_and_new_children(self) -> None:
+    def test_stopping_the_server_during_a_rolling_restart_ends_old_and_new_child_processes(self) -> None:
         first, second = self.start_and_serve()
         rolled = self.supervisor.restart_children()
         stopped = Deferred.fromCoroutine(self.supervisor.stop())

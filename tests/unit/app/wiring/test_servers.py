@@ -23,7 +23,7 @@ class SieveServerTests(unittest.SynchronousTestCase):
     def test_advertised_sieve_url_uses_the_configured_managesieve_hostname(self) -> None:
         self.assertEqual(self.find_url('addr = ":4190"\nhostname = "sieve.example.org"'), b"sieve://sieve.example.org")
 
-    def test_announced_managesieve_url_ignores_unix_socket_listeners(self) -> None:
+    def test_managesieve_listener_on_a_unix_socket_is_not_announced_as_a_sieve_url(self) -> None:
         self.assertEqual(self.find_url('addr = "unix:/run/sieve"'), b"")
         self.assertEqual(self.find_url('addr = "unix:/run/sieve"', 'addr = ":4190"'), b"sieve://mail.example.org")
 

@@ -33,14 +33,14 @@ class StateTests(unittest.SynchronousTestCase):
         (self.here / "var").mkdir()
         self.assertEqual(self.choose_directory(), self.beside / "var")
 
-    def test_server_uses_an_existing_state_directory_in_the_working_directory(self) -> None:
+    def test_server_reuses_the_state_directory_that_it_finds_in_the_working_directory(self) -> None:
         kept = self.create_state(self.here)
         self.assertEqual(self.choose_directory(), kept)
         self.file.write_text('[embedded]\nstate = "mail"\n')
         self.assertEqual(self.choose_directory(), self.beside / "mail")
         self.assertEqual(self.choose_directory(self.beside / "other"), self.beside / "other")
 
-    def test_startup_fails_if_both_default_state_directories_hold_data(self) -> None:
+    def test_startup_fails_if_two_possible_locations_of_the_state_directory_both_hold_data(self) -> None:
         here, beside = self.create_state(self.here), self.create_state(self.beside)
         error = self.assertRaises(ConfigurationInvalid, self.choose_directory)
         self.assertIn(str(here), error.complaints[0])

@@ -17,7 +17,7 @@ RANGES = st.lists(st.tuples(NUMBERS, NUMBERS), max_size=5).map(tuple)
 class TargetsTests(unittest.SynchronousTestCase):
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, RANGES, st.integers(-3, 70), st.integers(-3, 70))
-    def test_resolved_sequence_set_behaves_like_a_list_of_pairs(self, uids, ranges, first, last):
+    def test_resolved_sequence_set_can_be_indexed_and_sliced_like_a_list(self, uids, ranges, first, last):
         everything = list(enumerate(uids, 1))
         for numbers, at, named in ((select_by_number, 0, len(uids)), (select_by_uid, 1, uids[-1] if uids else 0)):
             pairs = UidSet(ranges).resolve(named)

@@ -53,10 +53,10 @@ class ReferencesTests(unittest.SynchronousTestCase):
         self.check("(3)(1)(2)", ("a", [], 5, "x"), ("b", [], 5, "y"), ("c", [], 1, "z"))
         self.check("(1 (3)(2))", ("a", [], 1, "x"), ("b", ["a"], 9, "x"), ("c", ["a"], 2, "x"))
 
-    def test_thread_without_a_root_is_sorted_by_its_earliest_child(self) -> None:
+    def test_thread_whose_first_message_is_missing_is_sorted_by_its_earliest_reply(self) -> None:
         self.check("((3)(1))(2)", ("a", ["q"], 9, "x"), ("b", [], 5, "y"), ("c", ["q"], 1, "z"))
 
-    def test_threading_assigns_a_duplicate_message_id_to_the_first_message(self) -> None:
+    def test_reply_is_threaded_under_the_first_of_two_messages_with_the_same_message_id(self) -> None:
         self.check("(1 3)(2)", ("a", [], 1, "x"), ("a", [], 2, "y"), ("b", ["a"], 3, "z"))
 
     def test_reply_without_references_is_threaded_by_subject(self) -> None:
@@ -70,7 +70,7 @@ class ReferencesTests(unittest.SynchronousTestCase):
     def test_messages_with_empty_subjects_are_not_threaded_together(self) -> None:
         self.check("(1)(2)", ("a", [], 1, ""), ("b", [], 2, ""))
 
-    def test_threads_with_placeholder_roots_are_merged_by_subject(self) -> None:
+    def test_threading_merges_threads_with_the_same_subject_if_their_parents_are_missing(self) -> None:
         self.check(
             "((1)(2)(3)(4))", ("a", ["p"], 1, "x"), ("b", ["p"], 2, "x"), ("c", ["q"], 3, "x"), ("d", ["q"], 4, "x")
         )
@@ -93,7 +93,7 @@ class OtherAlgorithmsTests(unittest.SynchronousTestCase):
         self.assertEqual(format_forest(ordered_subject(columns(mails))), "(3 (4)(1))(2)")
         self.assertEqual(format_forest(ordered_subject(columns(mails[:2]))), "(2)(1)")
 
-    def test_thread_refs_ignores_subjects_and_sorts_by_newest_arrival(self) -> None:
+    def test_refs_threading_algorithm_ignores_subjects_and_sorts_threads_by_their_newest_message(self) -> None:
         mails = [("a", [], 1, "x"), ("b", [], 2, "re: x"), ("c", ["a"], 3, "re: x")]
         self.assertEqual(format_forest(refs(columns(mails))), "(2)(1 3)")
         self.assertEqual(format_forest(refs(columns(mails, arrived=[1, 9, 3]))), "(1 3)(2)")

@@ -35,7 +35,7 @@ def apply_changes(before: MailboxVersion, flags=None, *, vanished=(), modseq=Non
 
 
 class AdjacentUidTests(unittest.SynchronousTestCase):
-    def test_uids_of_adjacent_messages_are_resolved_to_one_range_of_positions(self):
+    def test_looking_up_the_uids_of_consecutive_messages_returns_a_single_index_range(self):
         uids = array("I", range(10, 400, 3))
         for wanted in (uids[5:60], list(uids[5:60])):
             self.assertEqual(find_adjacent(uids, wanted), range(5, 60))
@@ -113,7 +113,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertRaises(KeyError, view.flags, 2)
 
     # Covers V2 of docs/develop/promises.md.
-    def test_unreported_expunges_do_not_lower_the_sequence_number_of_a_new_message(self):
+    def test_sequence_number_of_a_new_message_counts_expunged_messages_until_they_are_reported(self):
         first = version(1, 2, 3)
         view = SessionView(first, recent_from=4)
         gone = apply_changes(first, vanished=[1, 2])
@@ -207,18 +207,18 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         own = OwnStoreChange(uids, modseqs, FlagChangeMode.ADD, SEEN)
         return self.view.record_store(own, version=after, silent=silent)
 
-    def test_session_gets_only_one_fetch_response_for_its_own_store(self):
+    def test_session_is_told_only_once_about_its_own_flag_change(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN})
         self.assertEqual(self.stored(after, silent=False), [(1, 1), (2, 2)])
         self.assertEqual(format_message_flags(self.view, 1), b"\\Seen")
         self.assertFalse(self.view.update(after, ExpungePolicy.FORBIDDEN))
 
-    def test_silent_flag_store_sends_no_fetch_response(self):
+    def test_imap_store_with_silent_sends_no_fetch_response(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN})
         self.assertEqual(self.stored(after, silent=True), [])
         self.assertFalse(self.view.update(after, ExpungePolicy.FORBIDDEN))
 
-    def test_silent_store_still_reports_an_earlier_flag_change_by_another_session(self):
+    def test_imap_store_with_silent_still_reports_an_earlier_flag_change_by_another_session(self):
         after = apply_changes(apply_changes(self.first, {2: FLAGGED}), {1: SEEN, 2: SEEN | FLAGGED})
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
         self.assertFalse(self.view.update(after, ExpungePolicy.FORBIDDEN))
@@ -244,7 +244,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
                 self.assertEqual(view.is_up_to_date(after), not told)
                 self.assertEqual(list(view.update(after, ExpungePolicy.FORBIDDEN).changed), told)
 
-    def test_silent_store_on_a_uid_range_does_not_hide_another_sessions_change(self):
+    def test_silent_store_command_still_reports_a_flag_that_another_session_has_set(self):
         first = version(*range(1, 41))
         for others, told in (({}, []), ({7: SEEN | FLAGGED}, [(7, 7)])):
             view = SessionView(first, recent_from=99)
@@ -260,7 +260,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         removed = OwnStoreChange([1], [9], FlagChangeMode.REMOVE, SEEN, ("WORK",))
         self.assertEqual(removed.apply_to_flags(SEEN | FLAGGED, 8, ("Work", "b")), (FLAGGED, frozenset({"b"})))
 
-    def test_imap_store_reports_every_message_of_a_consecutive_or_scattered_uid_set(self):
+    def test_imap_store_command_reports_every_changed_message_even_if_the_uids_have_gaps(self):
         before = version(*range(1, 61))
         for uids in (range(11, 41), range(11, 41, 2)):
             view = SessionView(before, recent_from=1)

@@ -39,7 +39,7 @@ class OrdersTests(unittest.SynchronousTestCase):
         )
         return self.successResultOf(answer)
 
-    def test_sort_reads_a_mailbox_once_and_reuses_the_order_for_subsets_of_it(self) -> None:
+    def test_sorting_a_subset_of_a_mailbox_reuses_the_cached_order_of_the_whole_mailbox(self) -> None:
         self.assertEqual(self.order(), [2, 3, 1, 4, 5])
         self.assertEqual(self.order(1, 2), [2, 1])
         self.session_uids = [1, 3, 4, 5]
@@ -103,7 +103,7 @@ class OrdersTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(start(text)), b"2 1 3 4")
         self.assertEqual(set(elsewhere), {order.sort_pages, order.select_messages, order.write_order})
 
-    def test_sort_by_two_keys_works_across_several_pages_of_values(self) -> None:
+    def test_sort_by_two_keys_orders_messages_that_were_read_in_several_batches(self) -> None:
         uids = array("I", [1, 2]), array("I", [3])
         texts = [FieldColumn(uids[0], b"yy", ["b", "a"]), FieldColumn(uids[1], b"y", ["a"])]
         numbers = [NumberValues(uids[0], [1, 2]), NumberValues(uids[1], [3])]

@@ -190,7 +190,7 @@ class SearchTests(unittest.SynchronousTestCase):
         self.view.update(self.mailbox.version, ExpungePolicy.FORBIDDEN)
         self.assertEqual(self.run_search(keys.TextCriterion(keys.SearchField.SUBJECT, "two")), [2, 4])
 
-    def test_search_by_flag_finds_an_expunged_message_until_the_client_is_told(self):
+    def test_search_by_flag_still_finds_an_expunged_message_until_the_expunge_response_is_sent(self):
         self.open_inbox()
         state = self.fixture.store.state.mailboxes[self.mailbox.row.id]
         self.fixture.store.state.make_tombstones(
@@ -239,11 +239,11 @@ class WholeTextTests(unittest.SynchronousTestCase):
         self.assertNotIn("hidden", text)
         self.assertNotIn("gone", text)
 
-    def test_search_finds_a_header_field_beyond_the_limit_of_the_mime_parser(self):
+    def test_search_finds_a_subject_that_comes_after_12000_other_header_fields(self):
         raw = b"".join(b"X-%d: v\r\n" % n for n in range(12_000)) + b"Subject: last\r\n\r\nbody"
         self.assertEqual(decode_whole_text(raw).fields["subject"], "last")
 
-    def test_search_finds_a_mime_part_header_beyond_the_limit_of_the_mime_parser(self):
+    def test_search_finds_the_file_name_of_an_attachment_after_300_parts_with_long_headers(self):
         part = b"--b\r\nContent-Description: " + b"d" * 1_000 + b"\r\n\r\n\r\n"
         raw = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n" + part * 300
         text = decode_whole_text(
@@ -258,7 +258,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
         known = {"uid": 5, "flags": SEEN, "keywords": frozenset({"work"}), "recent": False, "modseq": 7}
         return evaluate_criteria(SearchCriteria(steps), MessageFacts(**(known | facts)))
 
-    def test_boolean_search_operators_use_three_valued_logic(self):
+    def test_search_result_stays_undecided_only_if_it_depends_on_an_undecided_criterion(self):
         self.assertIsNone(self.result(UNKNOWN))
         self.assertIsNone(self.result(UNKNOWN, keys.NotOperator()))
         self.assertIs(self.result(UNKNOWN, keys.FlagCriterion(FLAGGED), keys.AndOperator(2)), False)
@@ -283,7 +283,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
             [True, True, False],
         )
 
-    def test_search_by_emailid_or_threadid_gives_no_verdict_before_the_id_is_loaded(self):
+    def test_search_key_emailid_or_threadid_evaluates_to_none_if_the_id_is_not_loaded(self):
         self.assertEqual(
             [self.result(keys.ObjectIdCriterion(keys.ObjectIdKind.EMAIL, 7), email_id=n) for n in (7, 8, None)],
             [True, False, None],

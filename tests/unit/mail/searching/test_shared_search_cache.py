@@ -131,7 +131,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.asked(another), found)
         self.assertEqual(len(self.fixture.messages.calls), 2 * asked)
 
-    def test_search_adds_new_mail_to_a_result_that_another_process_cached(self) -> None:
+    def test_search_result_cached_by_another_process_is_updated_with_new_mail(self) -> None:
         self.asked(self.one)
         self.fixture.deliver(message("two again"))
         self.other.open_inbox()
@@ -149,7 +149,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.asked(self.other), ([2], b"3 2", b"2 1", b"(2)(3)"))
         self.assertEqual(self.asked(self.one)[1], b"3 1 2")
 
-    def test_search_applies_current_flags_to_a_result_cached_by_another_process(self) -> None:
+    def test_search_for_unseen_mail_uses_current_flags_even_if_another_process_cached_the_result(self) -> None:
         unseen = keys.FlagCriterion(SEEN, False), TWO, keys.AndOperator(2)
         self.assertEqual(self.successResultOf(self.one.search(*unseen)), [2])
         self.fixture.get_result(
@@ -185,7 +185,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.asked(self.other), ([], b"2 3 1", b"2 3 1", b"(1)(2)(3)"))
         self.assertEqual(self.fixture.messages.calls, [])
 
-    def test_reparsing_mail_during_a_search_keeps_the_result_out_of_the_shared_cache(self) -> None:
+    def test_result_is_not_put_in_the_search_cache_if_mail_is_reparsed_during_the_search(self) -> None:
         for what in ("search", "read_search_column", "read_thread_rows"):
             self.fixture.messages.holding = {what}
             ask = {"search": self.one.search, "read_search_column": self.one.sort, "read_thread_rows": self.one.thread}[

@@ -145,7 +145,7 @@ class AppleTests(unittest.SynchronousTestCase):
         found: dict[str, Any] = plistlib.loads(data)
         return found
 
-    def test_apple_mail_profile_has_the_account_settings_and_is_deterministic(self) -> None:
+    def test_configuration_profile_for_apple_mail_contains_the_address_host_and_ports(self) -> None:
         data = apple.make_profile(OFFER, parse_account_address(ANN))
         self.assertEqual(data, apple.make_profile(OFFER, parse_account_address(ANN.upper())))
         profile = self.profile(data)
@@ -194,7 +194,7 @@ class RecordTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(len(list(make_records(OFFER, "example.net", None))), 5)
 
-    def test_jmap_appears_in_srv_records_and_thunderbird_config(self) -> None:
+    def test_autoconfig_advertises_jmap_in_an_srv_record_and_in_the_xml_for_thunderbird(self) -> None:
         offer = AutoconfigOffer(services=(parse_service("jmap://mail.example.org:8443"),))
         [line] = make_records(offer, "example.net", None)
         self.assertEqual(line.split()[-1:], ["mail.example.org."])

@@ -57,7 +57,7 @@ class CommandStateTests(unittest.SynchronousTestCase):
             assert row is not None
             self.assertEqual(state in row.states, allowed, name)
 
-    def test_imap_command_table_has_unique_names_and_resolves_the_uid_prefix(self) -> None:
+    def test_table_of_imap_commands_finds_uid_search_but_not_uid_noop(self) -> None:
         names = [row.name for row in COMMANDS.rows]
         self.assertEqual(len(set(names)), len(names))
         self.assertIsNone(COMMANDS.find(b"UID NOOP"))

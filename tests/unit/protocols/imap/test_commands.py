@@ -38,7 +38,7 @@ class SessionCommandTests(ParseCase):
 class CachedParseTests(ParseCase):
     """FETCH and STORE arguments are parsed once and reused for other sequence sets."""
 
-    def test_imap_parser_cache_does_not_reuse_an_old_sequence_set(self) -> None:
+    def test_imap_parser_uses_the_new_sequence_set_when_a_cached_command_is_repeated(self) -> None:
         for name, rest in ((b"FETCH", b"(FLAGS)"), (b"STORE", b"+FLAGS.SILENT (\\Seen)"), (b"UID STORE", b"FLAGS (a)")):
             first = read(name, b"1 " + rest)
             for named, pairs in ((b"7", ((7, 7),)), (b"8:9", ((8, 9),)), (b"4294967295", ((4294967295, 4294967295),))):
@@ -152,7 +152,7 @@ class MailboxCommandTests(ParseCase):
         self.assertEqual(command.items, tuple(listing.StatusItem))
         self.assert_refused(b"STATUS", b"x", b"x ()", b"x MESSAGES", b"x (FOO)", b"x (MESSAGES")
 
-    def test_list_lsub_and_xlist_arguments_are_parsed(self) -> None:
+    def test_imap_parser_reads_the_arguments_of_the_list_lsub_and_xlist_commands(self) -> None:
         for name in (b"LIST", b"LSUB", b"XLIST"):
             self.assertEqual(
                 read(name, b'"" in%/*'),
@@ -270,7 +270,7 @@ class SelectedStateTests(ParseCase):
         self.assertEqual(read(b"UID MOVE", b"1 inbox"), c.MoveCommand(numbers, "INBOX", by_uid=True))
         self.assert_refused(b"COPY", b"1", b"x 1", b"1 x y")
 
-    def test_imap_store_is_parsed_for_replacing_adding_and_removing_flags(self) -> None:
+    def test_imap_parser_reads_whether_a_store_command_replaces_adds_or_removes_flags(self) -> None:
         for text, change, silent in (
             (b"FLAGS", FlagChangeMode.REPLACE, False),
             (b"+flags", FlagChangeMode.ADD, False),

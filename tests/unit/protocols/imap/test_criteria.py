@@ -57,7 +57,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
             self.assertEqual(program(field.name.encode() + b' "A b"'), (steps.TextCriterion(field, "a b"),))
 
     # Covers L6 of docs/develop/promises.md.
-    def test_overlong_search_text_is_refused(self) -> None:
+    def test_imap_search_refuses_a_search_string_that_is_too_long(self) -> None:
         longest = b"x" * limits.IMAP_SEARCH_TEXT_MAX
         self.assertEqual(program(b"SUBJECT " + longest), (text(longest.decode()),))
         for key in (b"TEXT ", b"HEADER Subject "):
@@ -164,7 +164,7 @@ class CharsetTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(program(*parts), (text("ärger"),))
 
-    def test_search_with_an_unknown_charset_raises_charset_unknown(self) -> None:
+    def test_imap_parser_refuses_a_search_with_an_unknown_charset(self) -> None:
         for name in (b"X-NONE", b"ROT13", b"unicode_escape", b"zlib"):
             with self.assertRaises(CharsetUnknown):
                 search(b"CHARSET " + name + b" ALL")
@@ -197,7 +197,7 @@ class ExtensionKeyTests(unittest.SynchronousTestCase):
         self.assertEqual(program(b"$"), (steps.UidCriterion(SAVED_SET),))
         self.assertEqual(program(b"UID $"), (steps.UidCriterion(SAVED_SET),))
 
-    def test_fuzzy_applies_only_to_the_search_key_that_follows_it(self) -> None:
+    def test_fuzzy_modifier_applies_only_to_the_next_search_key(self) -> None:
         fuzzy = steps.TextCriterion(steps.SearchField.SUBJECT, "a b", fuzzy=True)
         self.assertEqual(program(b'FUZZY SUBJECT "a b"'), (fuzzy,))
         self.assertEqual(program(b'FUZZY SUBJECT "a b" SUBJECT c')[1].fuzzy, False)

@@ -33,7 +33,7 @@ class FetchItemTests(unittest.SynchronousTestCase):
         for attribute in FetchAttribute:
             self.assertEqual(items(attribute.value), (attribute,))
 
-    def test_uid_fetch_always_includes_uid(self) -> None:
+    def test_imap_parser_adds_the_uid_item_to_a_uid_fetch_that_does_not_request_it(self) -> None:
         self.assertEqual(fetch(b"FLAGS", name=b"UID FETCH").items, (FetchAttribute.UID, FetchAttribute.FLAGS))
         self.assertEqual(fetch(b"(FLAGS UID)", name=b"UID FETCH").items, (FetchAttribute.FLAGS, FetchAttribute.UID))
 
@@ -71,7 +71,7 @@ class FetchItemTests(unittest.SynchronousTestCase):
         assert isinstance(item, BodySection)
         self.assertEqual(item.section, BodySectionSpec((2,), SectionKind.HEADER_FIELDS_NOT, (b"X-A",)))
 
-    def test_response_item_of_a_partial_fetch_names_only_the_start_offset(self) -> None:
+    def test_response_to_a_partial_imap_fetch_names_the_offset_but_not_the_length(self) -> None:
         (item,) = items(b"BODY.PEEK[1]<100.2000>")
         self.assertEqual(
             item,
@@ -83,7 +83,7 @@ class FetchItemTests(unittest.SynchronousTestCase):
             ),
         )
 
-    def test_fetch_items_binary_binary_peek_and_binary_size_are_parsed(self) -> None:
+    def test_imap_parser_reads_binary_fetch_items_including_the_peek_and_size_variants(self) -> None:
         self.assertEqual(
             items(b"(BINARY[1] BINARY.PEEK[]<0.5> BINARY.SIZE[1.2])"),
             (

@@ -118,7 +118,7 @@ class LiteralTests(unittest.SynchronousTestCase):
         self.assertEqual(framer.refuse_literal(), [])
         self.assertEqual(framer.feed(b"z NOOP\r\n"), [NEXT])
 
-    def test_bytes_sent_before_the_continuation_request_belong_to_the_literal(self) -> None:
+    def test_imap_parser_accepts_a_literal_that_arrives_before_the_continuation_request(self) -> None:
         framer = signed_in()
         self.assertEqual(len(framer.feed(b"a SELECT {2}\r\nxy\r\nz NOOP\r\n")), 1)
         self.assertEqual(framer.accept_literal(), [ImapCommandLine(b"a", b"SELECT", (b"", b"xy", b"")), NEXT])
@@ -219,7 +219,7 @@ class AppendTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(framer.feed(b" {501}\r\n"), [ImapCommandRefused(b"a", b"APPEND", ImapRefusalReason.MESSAGES)])
 
-    def test_imap_replace_allows_a_large_literal_only_for_the_message(self) -> None:
+    def test_imap_replace_accepts_a_large_literal_as_the_message_but_not_as_the_mailbox_name(self) -> None:
         for name in (b"REPLACE", b"UID REPLACE"):
             framer = signed_in(append_max=200_000)
             self.assertEqual(framer.feed(b"a %b 4 x {200000}\r\n" % name), [LiteralOffered(b"a", name, 200_000)])
@@ -241,7 +241,7 @@ class AppendTests(unittest.SynchronousTestCase):
 
 
 class PausedFramerTests(unittest.SynchronousTestCase):
-    def test_commands_pipelined_after_the_done_of_idle_are_read(self) -> None:
+    def test_imap_parser_reads_commands_that_are_pipelined_after_idle_and_done(self) -> None:
         framer = signed_in()
         events = framer.feed(b"a IDLE\r\nDONE\r\nb NOOP\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandLine(b"a", b"IDLE", (b"",))])
@@ -279,7 +279,7 @@ class PausedFramerTests(unittest.SynchronousTestCase):
             ImapFramer().feed(b"a ID (%b)\r\n" % fields), [ImapCommandLine(b"a", b"ID", (b"(%b)" % fields,))]
         )
 
-    def test_large_literal_that_follows_a_pipelined_login_needs_the_login_to_succeed(self) -> None:
+    def test_large_literal_pipelined_after_login_is_accepted_only_if_the_login_succeeds(self) -> None:
         for accepted, expected in ((True, ImapCommandLine), (False, ImapCommandRefused)):
             framer = ImapFramer()
             framer.feed(b"a LOGIN x y\r\nb SEARCH SUBJECT {10000+}\r\n" + b"x" * 10_000 + b"\r\n")

@@ -61,7 +61,7 @@ class PatternTests(unittest.SynchronousTestCase):
         self.assertFalse(make_matcher("sent")("SENT"))
 
     # Covers L5 of docs/develop/promises.md.
-    def test_list_patterns_with_many_wildcards_match_quickly(self) -> None:
+    def test_imap_list_is_fast_for_a_pattern_with_hundreds_of_wildcards(self) -> None:
         started = read_cpu_time()
         for pattern in ("*%" * 512, "*a" * 512, "%a*" * 341, "*" * 1024):
             match = make_matcher(pattern)
@@ -71,7 +71,7 @@ class PatternTests(unittest.SynchronousTestCase):
 
 
 class ListingTests(unittest.SynchronousTestCase):
-    def test_imap_list_returns_the_right_attributes_for_each_mailbox(self) -> None:
+    def test_imap_list_returns_the_attributes_haschildren_noselect_and_sent_where_they_apply(self) -> None:
         found = list_names("%")
         self.assertEqual(list(found), ["INBOX", "Sent", "a", "lost"])
         self.assertEqual(found["INBOX"].attributes, ("\\HasNoChildren",))

@@ -66,7 +66,9 @@ class NotifyParseTests(unittest.SynchronousTestCase):
             self.assertRaises(LimitReached, read, "ID", f"({' '.join([field] * 31)})")
 
     @given(st.lists(st.sampled_from(WORDS), max_size=30))
-    def test_random_arguments_to_notify_language_or_compress_do_not_crash_the_parser(self, words: list[str]) -> None:
+    def test_imap_parser_survives_random_arguments_to_the_commands_notify_language_and_compress(
+        self, words: list[str]
+    ) -> None:
         for text in (" ".join(words), "".join(words), "SET (" + " ".join(words)):
             for name in ("NOTIFY", "LANGUAGE", "COMPRESS"):
                 try:

@@ -53,7 +53,7 @@ class StringTests(unittest.SynchronousTestCase):
 
 
 class DataResponseTests(unittest.SynchronousTestCase):
-    def test_list_status_and_capability_responses_are_formatted(self) -> None:
+    def test_imap_formats_the_responses_to_the_list_status_and_capability_commands(self) -> None:
         self.assertEqual(
             r.list_line(b"LIST", ("\\HasNoChildren", "\\Sent"), "Sent"),
             b'* LIST (\\HasNoChildren \\Sent) "/" "Sent"\r\n',
@@ -65,7 +65,7 @@ class DataResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.status("a", b"MESSAGES 1 UNSEEN 0"), b'* STATUS "a" (MESSAGES 1 UNSEEN 0)\r\n')
         self.assertEqual(r.capability(b"IMAP4rev1"), b"* CAPABILITY IMAP4rev1\r\n")
 
-    def test_imap_enabled_response_is_formatted_even_without_capabilities(self) -> None:
+    def test_imap_formats_the_enabled_response_with_one_capability_or_none(self) -> None:
         self.assertEqual(r.enabled(("CONDSTORE",)), b"* ENABLED CONDSTORE\r\n")
         self.assertEqual(r.enabled(()), b"* ENABLED\r\n")
 
@@ -73,7 +73,7 @@ class DataResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.identification(None), b"* ID NIL\r\n")
         self.assertEqual(r.identification((("name", "sora"), ("x", None))), b'* ID ("name" "sora" "x" NIL)\r\n')
 
-    def test_exists_expunge_and_flags_responses_are_formatted(self) -> None:
+    def test_imap_formats_the_untagged_responses_named_exists_expunge_and_flags(self) -> None:
         self.assertEqual(r.exists(3) + r.recent(0) + r.expunges([2]), b"* 3 EXISTS\r\n* 0 RECENT\r\n* 2 EXPUNGE\r\n")
         self.assertEqual(r.expunges((2, 2)), b"* 2 EXPUNGE\r\n* 2 EXPUNGE\r\n")
         self.assertEqual(r.flags(("x",)), b"* FLAGS (\\Seen \\Answered \\Flagged \\Deleted \\Draft x)\r\n")
@@ -88,7 +88,7 @@ class DataResponseTests(unittest.SynchronousTestCase):
 
 
 class FetchResponseTests(unittest.SynchronousTestCase):
-    def test_fetch_flags_is_formatted_with_optional_uid_and_modseq(self) -> None:
+    def test_fetch_response_lists_the_flags_with_or_without_uid_and_modseq(self) -> None:
         words = r.format_flags(flags.SEEN | flags.DRAFT, ("x",))
         self.assertEqual(words, b"\\Seen \\Draft x")
         lines = b"* 1 FETCH (FLAGS (\\Seen \\Draft x))\r\n* 2 FETCH (FLAGS ())\r\n"

@@ -22,7 +22,7 @@ def read(name: bytes, *parts: bytes) -> object:
 class ResultOptionTests(unittest.SynchronousTestCase):
     """Result options."""
 
-    def test_search_return_option_partial_combines_with_other_options_except_all(self) -> None:
+    def test_imap_search_accepts_the_partial_option_with_count_but_not_with_all(self) -> None:
         command = read(b"SEARCH", b"RETURN (COUNT PARTIAL 5:1 SAVE) ALL")
         assert isinstance(command, sc.SearchCommand)
         expected = sc.SearchReturnOptions(
@@ -40,7 +40,7 @@ class ResultOptionTests(unittest.SynchronousTestCase):
             with self.assertRaises((ImapSyntaxError, LimitReached)):
                 read(b"SEARCH", b"RETURN (" + wrong + b") ALL")
 
-    def test_search_return_save_with_a_bad_charset_is_refused_only_after_parsing(self) -> None:
+    def test_imap_parser_defers_the_unknown_charset_error_of_a_search_that_saves_its_result(self) -> None:
         for name, rest in ((b"SEARCH", b"CHARSET X "), (b"SORT", b"(DATE) X "), (b"ESEARCH", b"CHARSET X ")):
             command = read(name, b"RETURN (SAVE) " + rest + b"SUBJECT ", b"\xff", b" ALL")
             assert isinstance(command, sc.SearchCommand | sc.SortCommand | sc.MultiSearchCommand)
@@ -50,7 +50,7 @@ class ResultOptionTests(unittest.SynchronousTestCase):
         with self.assertRaises(ImapSyntaxError):
             read(b"SEARCH", b"RETURN (SAVE) FROB")
 
-    def test_relevancy_return_option_requires_a_fuzzy_search(self) -> None:
+    def test_imap_search_and_sort_refuse_relevancy_without_a_fuzzy_search_key(self) -> None:
         for name, rest in ((b"SEARCH", b"RETURN (RELEVANCY) ALL"), (b"SORT", b"(RELEVANCY) UTF-8 ALL")):
             with self.assertRaises(ImapSyntaxError):
                 read(name, rest)
@@ -67,7 +67,7 @@ class SortAndThreadTests(unittest.SynchronousTestCase):
         self.assertEqual((command.keys, command.by_uid, command.returns), (keys, True, None))
 
     # Covers L4 of docs/develop/promises.md.
-    def test_number_of_sort_keys_is_bounded(self) -> None:
+    def test_imap_sort_with_too_many_sort_keys_is_refused(self) -> None:
         keys = b" ".join([b"DATE"] * IMAP_SORT_KEYS_MAX)
         read(b"SORT", b"(" + keys + b") UTF-8 ALL")
         with self.assertRaises(LimitReached):
@@ -82,7 +82,7 @@ class SortAndThreadTests(unittest.SynchronousTestCase):
 class MultiSearchTests(unittest.SynchronousTestCase):
     """ESEARCH and CANCELUPDATE."""
 
-    def test_source_mailboxes_of_imap_esearch_are_parsed(self) -> None:
+    def test_imap_parser_reads_which_mailboxes_an_esearch_command_names(self) -> None:
         command = read(b"ESEARCH", b'IN (inboxes subtree ("a" b/c) mailboxes d) ALL')
         assert isinstance(command, sc.MultiSearchCommand)
         self.assertEqual(

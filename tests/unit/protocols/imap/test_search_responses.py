@@ -9,13 +9,13 @@ from sora.protocols.imap.fetch_parse import MessageNumberRange
 class SearchResponseTests(unittest.SynchronousTestCase):
     """SEARCH, SORT and ESEARCH."""
 
-    def test_search_and_sort_responses_are_formatted(self) -> None:
+    def test_search_and_sort_responses_include_the_modseq_only_if_there_are_matches(self) -> None:
         self.assertEqual(r.format_search(b"SEARCH", r.join_numbers(())), b"* SEARCH\r\n")
         self.assertEqual(r.format_search(b"SEARCH", r.join_numbers(()), modseq=4), b"* SEARCH\r\n")
         self.assertEqual(r.format_search(b"SEARCH", r.join_numbers((2, 3))), b"* SEARCH 2 3\r\n")
         self.assertEqual(r.format_search(b"SORT", r.join_numbers((3, 2)), modseq=9), b"* SORT 3 2 (MODSEQ 9)\r\n")
 
-    def test_esearch_response_is_formatted(self) -> None:
+    def test_esearch_response_contains_min_max_count_all_modseq_and_relevancy(self) -> None:
         everything = r.SearchResults(minimum=1, maximum=2, count=2, everything=(1, 2), modseq=5, scores=(100, 20))
         self.assertEqual(
             r.esearch(b"a", everything, by_uid=True),
@@ -27,7 +27,7 @@ class SearchResponseTests(unittest.SynchronousTestCase):
         line = r.esearch(b"a", r.SearchResults(everything=(5, 4, 1, 2, 3)), by_uid=True)
         self.assertEqual(line, b'* ESEARCH (TAG "a") UID ALL 5,4,1:3\r\n')
 
-    def test_esearch_partial_result_is_formatted(self) -> None:
+    def test_esearch_response_shows_the_requested_partial_range_and_its_matches(self) -> None:
         for asked, found, expected in (
             (MessageNumberRange(1, 5), (1, 2), b"PARTIAL (1:5 1:2)"),
             (MessageNumberRange(1, 100, from_end=True), (), b"PARTIAL (-1:-100 NIL)"),
@@ -43,7 +43,7 @@ class SearchResponseTests(unittest.SynchronousTestCase):
         )
         self.assertIn('MAILBOX "Entwürfe"'.encode(), line)
 
-    def test_esearch_update_responses_have_the_correct_syntax(self) -> None:
+    def test_imap_formats_a_live_search_update_as_an_esearch_response_with_addto(self) -> None:
         self.assertEqual(
             r.format_context_update(b'B"1', b"ADDTO", [(0, (4, 5)), (3, (9,))], by_uid=True),
             b'* ESEARCH (TAG "B\\"1") UID ADDTO (0 4:5 3 9)\r\n',

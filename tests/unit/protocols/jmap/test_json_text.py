@@ -36,11 +36,11 @@ class JsonTextTests(unittest.SynchronousTestCase):
             self.assertTrue(b"".join(join_pieces(pieces)) == text.encode())
             self.assertLessEqual(max(map(len, pieces)), 2 * PIECE_SIZE)
 
-    def test_size_estimate_for_json_includes_keys_and_long_numbers(self) -> None:
+    def test_estimated_size_of_a_json_value_includes_its_keys_and_long_numbers(self) -> None:
         self.assertEqual(measure_json({"ab": ["cde", 1]}, 1_000), 4 * VALUE_SIZE + 5)
         self.assertGreater(measure_json(10**4_000, 1_000_000), 100_000)
 
-    def test_jmap_result_over_the_size_limit_is_not_returned(self) -> None:
+    def test_jmap_does_not_build_a_result_that_would_exceed_the_size_limit(self) -> None:
         self.assertEqual(show_within(b"abc", VALUE_SIZE + 3, bytes.decode), ("abc", VALUE_SIZE + 3))
         self.assertIsNone(show_within(b"abc", VALUE_SIZE + 2, bytes.decode)[0])
         self.assertEqual(show_within(bytes(JMAP_SHOWN_VALUES_MAX), 2**40, list), (None, 2**40 + 1))

@@ -36,7 +36,7 @@ class ReferenceTests(unittest.SynchronousTestCase):
             self.assertEqual(self.resolve(result, "", 2), {"0": result, "1": result})
             self.assertEqual(self.assertRaises(MethodError, self.resolve, result, "", 20).type, "requestTooLarge")
 
-    def test_jmap_result_reference_to_empty_lists_counts_towards_the_size_limit(self) -> None:
+    def test_jmap_counts_even_empty_lists_towards_the_size_limit_of_result_references(self) -> None:
         result: dict[str, Any] = {"a": [[]] * 100}
         self.assertEqual(self.resolve(result, "/a/*/*", 1), {"0": []})
         self.assertEqual(self.assertRaises(MethodError, self.resolve, result, "/a/*/*", 9).type, "requestTooLarge")

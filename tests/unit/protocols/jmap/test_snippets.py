@@ -23,7 +23,7 @@ def find(filter: Any) -> SearchTerms:
 class SoughtTextTests(unittest.SynchronousTestCase):
     """Which texts of a filter can be marked."""
 
-    def test_terms_to_highlight_in_a_snippet_come_from_the_jmap_filter(self) -> None:
+    def test_search_snippet_takes_the_words_to_highlight_from_the_jmap_filter(self) -> None:
         found = find({"text": 'one "Two  Three"', "subject": "s", "body": "b", "from": "f", "header": ["Subject", "h"]})
         self.assertEqual(found.subject, {"one", "two three", "s", "h"})
         self.assertEqual(found.body, {"one", "two three", "b"})
@@ -45,7 +45,7 @@ class MarkingTests(unittest.SynchronousTestCase):
             '&lt;b&gt;<mark>Foo</mark>&lt;/b&gt; &amp; "<mark>foo</mark>"',
         )
 
-    def test_search_snippet_highlights_whole_letters_if_case_folding_changes_length(self) -> None:
+    def test_search_snippet_highlights_the_german_sharp_s_when_the_query_has_ss(self) -> None:
         for text, sought, marked in (
             ("Die Straße dort", "strasse", "Die <mark>Straße</mark> dort"),
             ("Die Straße dort", "as", "Die Str<mark>aß</mark>e dort"),

@@ -62,7 +62,7 @@ def codes(lines: list[str]) -> list[str]:
 
 
 class GreetingTests(SynchronousTestCase):
-    def test_lhlo_advertises_the_extensions(self) -> None:
+    def test_lhlo_reply_lists_pipelining_size_chunking_and_the_other_supported_extensions(self) -> None:
         lines = Peer(message_max=1234).send_lines("LHLO client.example")
         self.assertEqual(lines[0], "250-mx.example.org")
         self.assertEqual(
@@ -185,7 +185,7 @@ class RcptTests(SynchronousTestCase):
         )  # fmt: skip
         self.assertEqual([line[:3] for line in lines], ["553", "553", "501", "555", "501", "501"])
 
-    def test_lmtp_uses_its_hostname_if_the_recipient_domain_is_missing_or_an_ip_literal(self) -> None:
+    def test_lmtp_replaces_a_missing_recipient_domain_or_an_ip_literal_with_the_server_hostname(self) -> None:
         for written, there in (
             ("ann", "ann"),
             ("ann@[192.0.2.1]", "ann"),
@@ -195,7 +195,7 @@ class RcptTests(SynchronousTestCase):
             answer = Peer().begin().send_lines(f"RCPT TO:<{written}>")
             self.assertEqual(answer, [f"250 2.1.5 <{there}@mx.example.org> OK"])
 
-    def test_lmtp_appends_its_hostname_to_a_bare_postmaster_recipient(self) -> None:
+    def test_lmtp_adds_its_hostname_to_the_recipient_postmaster_if_no_domain_is_given(self) -> None:
         self.assertEqual(
             Peer().begin().send_lines("RCPT TO:<postmaster>"), ["250 2.1.5 <postmaster@mx.example.org> OK"]
         )
@@ -278,7 +278,7 @@ class PipeliningTests(SynchronousTestCase):
 
 
 class CodeTests(SynchronousTestCase):
-    def test_lmtp_replies_5xx_only_for_errors_about_the_recipient_or_the_message(self) -> None:
+    def test_lmtp_gives_a_permanent_error_only_if_the_recipient_or_the_message_is_at_fault(self) -> None:
         final = {errors.NoSuchAccount, errors.AddressInvalid, errors.MessageTooLarge, errors.NotPermitted}
         final |= {errors.OverQuotaForGood, errors.Rejected}
         kinds = [kind for kind in vars(errors).values() if isinstance(kind, type) and issubclass(kind, Exception)]

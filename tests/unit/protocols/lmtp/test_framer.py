@@ -55,7 +55,7 @@ class LineTests(SynchronousTestCase):
 class EndOfDataTests(SynchronousTestCase):
     """T3: the end of data is CRLF.CRLF and nothing that looks like it."""
 
-    def test_lmtp_data_ends_with_crlf_dot_crlf(self) -> None:
+    def test_lmtp_parser_ends_the_message_at_a_line_with_a_single_dot(self) -> None:
         self.assertEqual(content(b"a\r\nb\r\n.\r\nQUIT\r\n"), [LmtpContent(b"a\r\nb\r\n"), LmtpLine(b"QUIT")])
 
     def test_smtp_smuggling_sequences_do_not_end_the_data(self) -> None:
@@ -90,7 +90,7 @@ class EndOfDataTests(SynchronousTestCase):
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=9), [LmtpContent(b".\r\n" * 3)])
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=8), [LmtpContent(b"", ContentFault.TOO_LARGE)])
 
-    def test_lmtp_parser_waits_for_the_final_dot_before_it_reports_lack_of_memory(self) -> None:
+    def test_lmtp_parser_reports_a_message_dropped_for_lack_of_memory_only_at_the_final_dot(self) -> None:
         one = framer()
         one.feed(b"DATA\r\n")
         one.expect_content()

@@ -81,7 +81,7 @@ class PlainTests(unittest.SynchronousTestCase):
 class ExchangeTests(unittest.SynchronousTestCase):
     """The state machine."""
 
-    def test_sasl_initial_response_skips_the_challenge(self) -> None:
+    def test_sasl_plain_sends_no_challenge_if_the_client_gives_an_initial_response(self) -> None:
         self.assertEqual(
             SaslExchange(PlainMechanism()).start(base64.b64encode(b"\0me\0pw")),
             PasswordEvidence(authorization="", authentication="me", password=b"pw"),
@@ -135,7 +135,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
             error = self.assertRaises(SaslError, plain, message)
             self.assertNotIn("hunter2", str(error))
 
-    def test_truncating_a_sasl_plain_message_never_yields_an_unrelated_password(self) -> None:
+    def test_truncated_sasl_plain_message_is_refused_or_yields_a_prefix_of_the_password(self) -> None:
         message = "you\0jörg\0pässwörd".encode()
         for first, second in pairwise(range(len(message))):
             try:

@@ -254,6 +254,6 @@ class ConstantWorkTests(unittest.SynchronousTestCase):
         self.assertEqual(passwords.verify_evenly(b"two", hashes, COST), 1)
         self.assertIs(passwords.verify_evenly(b"three", hashes, COST), None)
 
-    def test_dummy_password_check_raises_no_error_for_any_input(self) -> None:
+    def test_dummy_password_check_raises_no_error_for_an_empty_nul_or_very_long_password(self) -> None:
         for password in (b"", b"\0", b"x" * 500):
             passwords.dummy_verify(password, COST)

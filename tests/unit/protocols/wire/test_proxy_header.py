@@ -32,7 +32,7 @@ class HeaderTests(SynchronousTestCase):
         self.assertEqual(self.read(line(CLIENT_6, SERVER_6)), (ForwardedOrigin(address=CLIENT_6, port=56324), b""))
 
     # Covers T5 of docs/develop/promises.md.
-    def test_proxy_header_of_type_unknown_or_local_gives_no_client_address(self) -> None:
+    def test_proxy_protocol_header_that_says_unknown_or_local_gives_no_client_address(self) -> None:
         longest = b"PROXY UNKNOWN " + b"f" * 91 + b"\r\n"
         self.assertEqual(len(longest), 107)
         for header in (
@@ -130,7 +130,7 @@ class HeaderTests(SynchronousTestCase):
         # It is refused when its length is known, not when all of it is there.
         self.refused([binary(CLIENT, "192.0.2.1", value(0x04, bytes(fits + 1)))[:16]], "octets")
 
-    def test_proxy_protocol_parser_reports_a_missing_header_for_other_protocols(self) -> None:
+    def test_proxy_protocol_parser_reports_a_missing_header_if_the_input_is_tls_imap_or_pop3(self) -> None:
         for data in (b"\x16\x03\x01", b"a1 NOOP\r\n", b"PROXIMITY", b"PASS x", b"\r\n\r\n\r\n", b"\n"):
             self.assertRaises(ProxyHeaderMissing, self.read, data)
 

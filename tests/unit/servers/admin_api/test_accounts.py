@@ -89,7 +89,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("PATCH", ANN, {"backend": "mail1"})["backend"], "mail1")
         self.assertEqual(self.call_ok("PATCH", ANN, {"backend": ""})["backend"], "")
 
-    def test_admin_api_restores_an_account_under_its_alias_if_the_address_is_taken(self) -> None:
+    def test_admin_api_restores_a_deleted_account_under_its_alias_if_its_address_was_reused(self) -> None:
         self.create(aliases=["a@example.org"])
         self.refused(409, "DELETE", "/accounts/a@example.org")
         self.assertEqual(self.call_ok("DELETE", ANN)["status"], "deleted")
@@ -123,7 +123,7 @@ class AccountsApiTests(ApiTestCase):
             self.assertIn("needs at least 12", str(problem["errors"]))
             self.call_ok(method, path, {**more, "password": "twelve chars"})
 
-    def test_admin_api_creates_lists_and_revokes_app_passwords(self) -> None:
+    def test_admin_api_can_create_and_list_and_revoke_app_passwords(self) -> None:
         self.create()
         path = f"{ANN}/credentials"
         ends = datetime.fromtimestamp(self.clock.seconds(), UTC) + timedelta(days=1)
@@ -157,7 +157,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", path)["limits"]["storage"], 9)
         self.assertIsNone(self.call_ok("DELETE", path)["limits"]["storage"])
 
-    def test_admin_api_lists_storage_use_of_accounts_per_domain_and_overall(self) -> None:
+    def test_admin_api_lists_the_storage_used_by_each_account_of_one_domain_or_of_all(self) -> None:
         for name in "ab":
             self.create(f"{name}@example.org", aliases=[f"{name}@example.net"])
         self.create("z@example.com")
@@ -183,7 +183,7 @@ class AccountsApiTests(ApiTestCase):
         nobody = {"email": "x@example.org", "exists": False, "deleted": False, "status": None}
         self.assertEqual(self.call_ok("GET", "/accounts/x@example.org/exists"), nobody)
 
-    def test_health_overview_reports_unreachable_components(self) -> None:
+    def test_admin_api_reports_the_server_as_unhealthy_if_the_object_store_is_unreachable(self) -> None:
         told = self.call_ok("GET", "/health/overview")
         self.assertEqual(
             (told["healthy"], told["overall_status"], told["healthy_count"]), (True, "healthy", len(Component))

@@ -62,7 +62,7 @@ class AdministratorTests(PeopleTestCase):
         for chosen in ("one.example", "", "two.example,three.example"):
             self.refused(403, "GET", "/accounts", **self.sign_as(BOB, chosen))
 
-    def test_admin_api_refuses_a_session_cookie_without_the_header_that_the_dashboard_sends(self) -> None:
+    def test_admin_api_refuses_a_session_cookie_without_the_header_that_the_admin_page_sends(self) -> None:
         self.refused(401, "GET", "/accounts", key=None, headers={"Cookie": BOSS})
         self.refused(401, "GET", "/accounts", key="wrong", headers=self.sign_as(BOSS)["headers"])
 

@@ -17,7 +17,7 @@ class AuditApiTests(ApiTestCase):
     def actions(self, query: str = "") -> list[str]:
         return [one["action"] for one in self.call_ok("GET", f"/audit{query}")["events"]]
 
-    def test_audit_log_records_admin_api_changes_with_account_api_key_and_client_ip(self) -> None:
+    def test_audit_log_records_which_api_key_and_ip_address_changed_which_account(self) -> None:
         self.call_ok("GET", ANN, key="panel")
         self.refused(409, "DELETE", "/accounts/a@example.org", key="panel")
         self.call_ok("PATCH", ANN, {"password": "geheim"})

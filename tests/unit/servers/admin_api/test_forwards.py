@@ -33,7 +33,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.call_ok("GET", f"/accounts/{email}")["status"], status)
         self.assertEqual(self.call_ok("GET", "/forwards")["forwards"], [])
 
-    def test_forwarding_the_address_of_a_new_ldap_user_creates_no_mailing_list(self) -> None:
+    def test_setting_a_forward_for_a_new_ldap_user_does_not_create_a_mailing_list(self) -> None:
         accounts, find_stored = self.store.accounts, self.store.accounts.find_recipients
 
         def provide_account(addresses: list[str]) -> Any:
@@ -45,7 +45,7 @@ class ForwardOperationTests(ApiTestCase):
         forward = self.put(INFO, ANN).json
         self.assertEqual((forward["is_list"], forward["keep_copy"]), (False, True))
 
-    def test_admin_api_shows_whether_the_user_directory_checks_the_password_of_an_account(self) -> None:
+    def test_admin_api_shows_whether_an_account_takes_its_password_from_the_user_directory(self) -> None:
         self.successResultOf(self.store.accounts.create(INFO, make_marker("id", "stamp"), DEFAULT_MAILBOXES))
         answers = [self.call_ok("GET", f"/accounts/{email}/credentials") for email in (INFO, ANN)]
         self.assertEqual([answer["has_directory_password"] for answer in answers], [True, False])
@@ -73,7 +73,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.put(email, target).status, 200)
         self.assert_refused(b"max_forward_depth", TEAM, names[-1])
 
-    def test_admin_api_reports_an_empty_group_on_a_mailing_list_as_missing(self) -> None:
+    def test_admin_api_reports_a_target_of_a_forward_as_missing_if_it_is_an_empty_group(self) -> None:
         group = "$staff@example.org"
         self.call_ok("PUT", f"/groups/{group}")
         self.assertEqual(self.put(INFO, group).json["missing"], [group])
@@ -113,7 +113,7 @@ class ForwardOperationTests(ApiTestCase):
         self.put(INFO, TEAM, ANN)
         self.assertEqual(self.list_members(), [member, holder])
 
-    def test_list_member_stays_on_the_list_after_taking_a_deleted_members_address(self) -> None:
+    def test_account_stays_on_a_mailing_list_when_renamed_to_the_address_of_a_deleted_member(self) -> None:
         self.call_ok("POST", "/accounts", {"email": TEAM})
         self.put(INFO, ANN, TEAM)
         member, _ = self.list_members()

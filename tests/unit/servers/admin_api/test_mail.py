@@ -88,7 +88,7 @@ class MailboxesApiTests(MailApiTestCase):
         self.refused(422, "PUT", f"{path}/{BOB}", {"rights": "z"})
         self.refused(404, "PUT", f"{path}/nobody@example.org", {"rights": "l"})
 
-    def test_admin_api_grant_and_revoke_change_the_mailbox_acl(self) -> None:
+    def test_admin_api_can_grant_and_revoke_acl_rights_on_a_mailbox(self) -> None:
         told = {"mailbox": "INBOX", "owner": "ann@example.org", "acls": []}
         whose = {"owner": "ann@example.org", "mailbox": "inbox", "identifier": BOB}
         self.assertEqual(self.call_ok("GET", "/mailboxes/acl?owner=ann@example.org&mailbox=INBOX"), told)

@@ -126,7 +126,7 @@ class OperatorsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", path)["bodies"][0]["whereabouts"], "damaged")
         self.refused(404, "GET", f"/accounts/{ANN}/bodies/{'0' * 64}")
 
-    def test_admin_api_resolves_a_failed_upload_if_the_object_is_already_in_s3(self) -> None:
+    def test_admin_api_marks_a_failed_upload_as_done_if_the_object_is_already_in_s3(self) -> None:
         self.deliver()
         [ref] = self.successResultOf(self.store.checks.list_bodies(after=BodyId(0), limit=9))
         self.successResultOf(self.store.bodies.record_upload_failure([ref.id], "no answer", 60.0))
@@ -135,7 +135,7 @@ class OperatorsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("POST", "/uploader/resolve"), {"stored": 1, "retried": 0})
         self.assertEqual(self.successResultOf(self.store.bodies.read_staged([ref.id])), {})
 
-    def test_admin_api_finds_no_messages_to_reparse_after_a_fresh_delivery(self) -> None:
+    def test_admin_api_does_not_reparse_a_message_that_was_just_delivered(self) -> None:
         self.deliver()
         self.assertEqual(self.call_ok("GET", "/describe"), {"bodies": 0})
         self.assertEqual(self.call_ok("POST", "/describe")["described"], 0)

@@ -42,7 +42,7 @@ class RunningApiTests(ApiTestCase):
         self.worker_replies["connections count"] = [{"imap": 2}, None]
         self.assertFalse(self.call_ok("GET", "/connections/stats")["complete"])
 
-    def test_admin_api_kicks_connections_by_account_ip_address_or_session_id(self) -> None:
+    def test_admin_api_closes_connections_by_account_or_by_ip_address_or_by_session_id(self) -> None:
         self.worker_replies["connections kick"] = [2, None, 1]
         kicked = {"email": "ann@example.org", "connections": 3}
         self.assertEqual(self.call_ok("POST", "/connections/kick", {"user_email": "a@example.org"}), kicked)
@@ -58,7 +58,7 @@ class RunningApiTests(ApiTestCase):
         ]
         self.assertEqual(self.commands, [("connections kick", details) for details in whose])
 
-    def test_admin_api_kick_succeeds_even_if_no_worker_answers(self) -> None:
+    def test_disconnecting_a_user_through_the_admin_api_succeeds_even_if_no_worker_answers(self) -> None:
         async def ask(command: str, details: dict[str, str]) -> list[object]:
             raise Temporary("no server answers")
 

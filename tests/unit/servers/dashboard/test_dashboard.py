@@ -54,7 +54,7 @@ class DashboardTests(ApiTestCase):
             answer = self.get(path)
             self.assertEqual((answer.status, answer.headers["location"]), (303, place))
 
-    def test_dashboard_files_need_no_api_key_and_have_a_strict_content_security_policy(self) -> None:
+    def test_admin_page_is_served_without_an_api_key_and_with_a_strict_content_security_policy(self) -> None:
         for path, (_, media_type) in FILES_BY_PATH.items():
             answer = self.get(f"{path}?x=1")
             self.assertEqual((answer.status, answer.headers["content-type"]), (200, media_type.decode()))
@@ -67,7 +67,7 @@ class DashboardTests(ApiTestCase):
     def test_dashboard_files_stay_below_the_size_limit(self) -> None:
         self.assertLess(sum(len(self.get(path).body) for path in FILES_BY_PATH), SIZE_MAX)
 
-    def test_dashboard_passes_requests_for_other_paths_to_the_admin_api(self) -> None:
+    def test_requests_that_are_not_for_the_admin_page_are_passed_to_the_admin_api(self) -> None:
         self.assertEqual(self.get("/api/v1/accounts").status, 401)
         self.assertEqual(self.get(PAGE_PATH, "POST").status, 401)
         self.assertEqual(self.get("/dashboard/served.py").status, 401)
@@ -88,7 +88,7 @@ class DashboardTests(ApiTestCase):
             script, r"innerHTML|outerHTML|insertAdjacentHTML|document\.write|\beval\b|localStorage|cookie"
         )
 
-    def test_dashboard_uses_only_documented_api_calls(self) -> None:
+    def test_admin_page_calls_only_operations_that_are_in_the_openapi_document(self) -> None:
         script = self.text(".js")
         paths = self.call_ok("GET", "/openapi.json")["paths"]
         calls = {name: (method, path) for name, method, path in CALL.findall(script)}

@@ -151,7 +151,7 @@ class AutoconfigTests(unittest.SynchronousTestCase):
         self.assertIn(b"<ErrorCode>601<", exchange.body)
         self.assertEqual(self.asked, [])
 
-    def test_apple_profile_is_signed_if_a_signer_is_configured(self) -> None:
+    def test_autoconfig_signs_the_apple_mobileconfig_file_if_signing_is_configured(self) -> None:
         answer = self.ask(f"/apple.mobileconfig?email={quote('ann&co@example.org')}")
         self.assertEqual(answer.headers["content-type"], "application/x-apple-aspen-config")
         self.assertEqual(plistlib.loads(answer.body)["PayloadContent"][0]["EmailAddress"], "ann&co@example.org")
@@ -182,7 +182,7 @@ class AutoconfigTests(unittest.SynchronousTestCase):
                 self.assertEqual(answer.headers["x-content-type-options"], "nosniff")
         self.assertEqual(self.asked, [])
 
-    def test_autoconfig_limits_the_sizes_of_uri_query_and_request_body(self) -> None:
+    def test_autoconfig_refuses_an_overlong_uri_or_body_and_too_many_query_parameters(self) -> None:
         self.assertEqual(self.ask("/?" + "a" * URI_MAX).status, HTTPStatus.REQUEST_URI_TOO_LONG)
         self.assertEqual(self.ask("/?" + "a=b&" * (FIELDS_MAX + 1)).status, HTTPStatus.BAD_REQUEST)
         long = self.ask(OUTLOOK, method="POST", body=b"a" * (BODY_MAX + 1))

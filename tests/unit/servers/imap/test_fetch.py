@@ -20,18 +20,18 @@ class RouteTests(SynchronousTestCase):
             FetchRoute.COLUMNS, "UID FLAGS MODSEQ", "RFC822.SIZE INTERNALDATE", "FLAGS ENVELOPE PREVIEW", TWO_HEADERS
         )
 
-    def test_fetch_of_the_full_body_reads_the_whole_message(self) -> None:
+    def test_imap_fetch_of_an_entire_body_takes_the_fast_route_for_whole_messages(self) -> None:
         self.assert_route(FetchRoute.WHOLE_MESSAGES, "BODY[]", "RFC822", "UID BODY.PEEK[] RFC822.SIZE INTERNALDATE")
 
-    def test_imap_fetch_of_a_part_or_byte_range_is_handled_as_a_section_fetch(self) -> None:
+    def test_imap_fetch_uses_the_general_route_for_a_mime_part_or_a_byte_range(self) -> None:
         self.assert_route(
             FetchRoute.SECTIONS, "BODY[1]", "BODY[1.HEADER]", "BINARY.SIZE[1]", "BODY[]<0.9>", "BODY.PEEK[HEADER]<0.9>"
         )
 
-    def test_imap_fetch_of_body_plus_envelope_is_handled_as_a_fetch_of_sections(self) -> None:
+    def test_imap_fetch_of_a_body_together_with_the_envelope_takes_the_general_route(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, "BODY[] ENVELOPE", "BODY[] RFC822", "BODY.PEEK[] BODY.PEEK[HEADER]")
 
-    def test_imap_fetch_of_three_header_items_is_handled_as_a_section_fetch(self) -> None:
+    def test_imap_fetch_of_three_header_sections_takes_the_general_route(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, f"{TWO_HEADERS} BODY.PEEK[HEADER.FIELDS (Cc)]")
 
     def test_peeking_at_a_header_with_imap_fetch_reads_only_metadata(self) -> None:

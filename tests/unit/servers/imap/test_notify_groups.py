@@ -53,7 +53,7 @@ class GroupsTests(SynchronousTestCase):
         )
         self.assertEqual([name for name in found if NAMES in found[name]], ["Work/Old", "Work/Old/2020/x"])
 
-    def test_imap_notify_without_events_watches_no_mailbox(self) -> None:
+    def test_imap_notify_command_with_empty_event_lists_watches_no_mailbox(self) -> None:
         asked = groups((NotifyMailboxes.SELECTED, set(), ()), (NotifyMailboxes.PERSONAL, set(), ()))
         self.assertIsNone(asked.selected)
         self.assertFalse(asked.other_events)

@@ -63,7 +63,7 @@ class ContextTests(unittest.SynchronousTestCase):
         self.successResultOf(start(contexts.announce_changes()))
         return session.sent
 
-    def test_positions_in_an_esearch_update_take_earlier_updates_into_account(self) -> None:
+    def test_each_position_in_esearch_addto_and_removefrom_reflects_the_changes_before_it(self) -> None:
         session = Session(1, 2, 3, 4, 5, 6)
         contexts = self.contexts(session, BY_SIZE, 6, 4, 3, 1)
         session.matching = {6, 5, 2, 1}
@@ -80,7 +80,7 @@ class ContextTests(unittest.SynchronousTestCase):
             [b'* ESEARCH (TAG "t") UID REMOVEFROM (1 6 2 2,1)\r\n', b'* ESEARCH (TAG "t") UID ADDTO (2 3)\r\n'],
         )
 
-    def test_esearch_addto_and_removefrom_have_position_zero_if_the_search_is_unsorted(self) -> None:
+    def test_updates_of_an_unsorted_imap_search_use_position_0_in_addto_and_removefrom(self) -> None:
         session = Session(10, 20, 30)
         contexts = self.contexts(session, (), 10, 30, by_uid=False)
         session.matching = {20}
@@ -89,7 +89,7 @@ class ContextTests(unittest.SynchronousTestCase):
             [b'* ESEARCH (TAG "t") REMOVEFROM (0 1,3)\r\n', b'* ESEARCH (TAG "t") ADDTO (0 2)\r\n'],
         )
 
-    def test_search_with_return_update_is_not_rerun_if_the_mailbox_is_unchanged(self) -> None:
+    def test_imap_search_with_the_update_option_is_not_rerun_while_the_mailbox_is_unchanged(self) -> None:
         session = Session(1, 2)
         contexts = SearchContexts(
             session, session.selected_mailbox.mailbox.version, 2, self.contexts(session, (), 1).searches

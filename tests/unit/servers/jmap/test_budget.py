@@ -111,7 +111,7 @@ class SpendingTests(BudgetTestCase):
         for _ in range(3):
             self.assertEqual(self.repeat(2, "Blob/get", ids=[blob], properties=["size"]), ["ok", "ok"])
 
-    def test_jmap_request_that_stores_too_many_octets_gets_ratelimit(self) -> None:
+    def test_jmap_answers_ratelimit_if_one_request_stores_too_many_octets(self) -> None:
         blob = self.upload_blob(LARGE)
         self.set_limits(max_size_stored=700_000)
         imported = {"blobId": blob, "mailboxIds": {self.mailbox("inbox"): True}}
@@ -234,7 +234,7 @@ class RetainedSizeTests(BudgetTestCase):
 class BatchTests(BudgetTestCase):
     """Queries that work on all messages in batches."""
 
-    def test_jmap_query_by_thread_gives_correct_results_when_run_in_batches(self) -> None:
+    def test_jmap_query_collapses_threads_and_filters_by_thread_keywords_when_run_in_batches(self) -> None:
         self.patch(sliced_work, "SLICE_SIZE", 1)
         for header in (b"Message-ID: <a@x>", b"Message-ID: <b@x>", b"Message-ID: <c@x>\r\nReferences: <a@x>"):
             self.upload(header + b"\r\n\r\ntext\r\n")
@@ -249,7 +249,7 @@ class BatchTests(BudgetTestCase):
 class PauseTests(unittest.SynchronousTestCase):
     """Requests that work for long."""
 
-    def test_jmap_requests_of_one_account_share_one_time_slice(self) -> None:
+    def test_concurrent_jmap_requests_of_one_account_yield_to_the_event_loop_together(self) -> None:
         clock, turns = Clock(), AccountTurns()
         first, second = (RequestBudget(JmapLimits(), clock, turns, lambda *_: None) for _ in range(2))
         self.successResultOf(aio.start(first.pause()))

@@ -69,7 +69,7 @@ class ChangesTests(JmapTestCase):
         self.assertEqual(state, self.state("Mailbox"))
         self.assertEqual(len(set(created)), 3)
 
-    def test_unknown_jmap_state_gets_cannot_calculate_changes(self) -> None:
+    def test_jmap_answers_cannotcalculatechanges_if_asked_for_changes_since_an_unknown_state(self) -> None:
         for type in ("Email", "Thread", "Mailbox"):
             self.assertEqual(self.error(f"{type}/changes", sinceState="x")["type"], "cannotCalculateChanges")
         self.assertEqual(self.error("Email/queryChanges", sinceQueryState="")["type"], "cannotCalculateChanges")

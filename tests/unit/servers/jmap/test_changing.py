@@ -57,7 +57,7 @@ class FlagTests(ChangingTestCase):
         self.set(update={id: {"keywords/$seen": True}})
         self.assertEqual(self.email(id, "keywords")["keywords"], {"$flagged": True, "$seen": True})
 
-    def test_email_set_refuses_to_update_an_immutable_property_or_an_unknown_id(self) -> None:
+    def test_jmap_refuses_to_update_an_unknown_email_or_the_subject_of_an_email(self) -> None:
         id = self.store_email()
         answer = self.set(update={id: {"subject": "x"}, "M999": {"keywords/$seen": True}})
         self.assertEqual(answer["notUpdated"][id]["properties"], ["subject"])
@@ -88,7 +88,7 @@ class MovingTests(ChangingTestCase):
         self.set(update={id: {f"mailboxIds/{archive}": None, f"mailboxIds/{inbox}": True}})
         self.assertEqual(self.email(id, "mailboxIds")["mailboxIds"], {inbox: True, trash: True})
 
-    def test_email_set_refuses_empty_or_unknown_mailbox_ids(self) -> None:
+    def test_jmap_refuses_to_update_an_email_with_empty_or_unknown_mailboxids(self) -> None:
         id = self.store_email()
         for mailboxes in ({}, {"F999": True}, {"x": True}, None):
             answer = self.set(update={id: {"mailboxIds": mailboxes}})
@@ -149,7 +149,7 @@ class DraftTests(ChangingTestCase):
         self.assertEqual(answer["destroyed"], [second])
         self.assertEqual(self.emails(), [answer["created"]["k"]["id"]])
 
-    def test_email_set_refuses_an_invalid_draft_and_names_the_bad_property(self) -> None:
+    def test_jmap_refuses_to_create_an_invalid_draft_and_names_the_invalid_property(self) -> None:
         drafts = {self.mailbox("drafts"): True}
         for value, property in (
             ({}, "mailboxIds"),
@@ -237,7 +237,7 @@ class LargeRequestTests(ChangingTestCase):
 class MailboxSetTests(ChangingTestCase):
     """Mailboxes are created, renamed and destroyed."""
 
-    def test_mailbox_set_creates_a_parent_first_even_if_its_child_is_listed_first(self) -> None:
+    def test_jmap_mailbox_set_creates_parent_and_child_even_if_the_child_is_listed_first(self) -> None:
         create = {"b": {"name": "Below", "parentId": "#a", "isSubscribed": False}, "a": {"name": "Above"}}
         created = self.set("Mailbox", create=create)["created"]
         [below] = self.method("Mailbox/get", ids=[created["b"]["id"]])["list"]

@@ -60,7 +60,7 @@ class EventTests(JmapTestCase):
         self.addCleanup(lambda: listener.protocol.transport and listener.leave())
         return listener
 
-    def test_jmap_event_source_pushes_the_new_states_at_once_when_mail_arrives(self) -> None:
+    def test_jmap_pushes_a_statechange_event_as_soon_as_mail_arrives(self) -> None:
         listener = self.listen()
         self.assertEqual(listener.read(), [])
         self.upload(RAW)

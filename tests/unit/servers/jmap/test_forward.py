@@ -48,12 +48,12 @@ class UserForwardTests(UserApiTestCase):
         for targets in ([BOB, "eve@example.net"], []):
             self.assertEqual(self.call("PUT", "/forward", {"targets": targets}, token=token).status, 403)
 
-    def test_mailing_list_stays_a_list_when_its_owner_edits_the_members(self) -> None:
+    def test_mailing_list_does_not_become_a_plain_forward_when_its_owner_edits_the_members(self) -> None:
         self.make_list()
         self.call_ok("PUT", "/forward", {"targets": ["eve@example.net"]})
         self.assertTrue(self.successResultOf(self.store.accounts.find_forward(self.ids[ANN])).is_list)
 
-    def test_adding_a_forwarding_target_revokes_the_send_as_right_of_all_targets(self) -> None:
+    def test_forwarding_targets_lose_the_right_to_send_as_the_user_when_the_user_adds_a_target(self) -> None:
         forward = ForwardRow(targets=(ForwardTarget(BOB, self.ids[BOB]),), members_may_send=True)
         self.successResultOf(self.store.accounts.set_forward(self.ids[ANN], forward))
         for targets, may_send in (([BOB], True), ([BOB, "eve@example.net"], False)):

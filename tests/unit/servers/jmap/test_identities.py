@@ -78,7 +78,7 @@ class IdentityTests(JmapTestCase):
         self.assertEqual((list(answer["created"]), answer["updated"]), (["k"], {answer["created"]["k"]["id"]: None}))
         self.assertEqual(self.identities()[1]["name"], "Ann")
 
-    def test_jmap_identity_set_refuses_a_stale_state(self) -> None:
+    def test_jmap_identity_set_answers_statemismatch_if_ifinstate_is_outdated(self) -> None:
         state = self.method("Identity/get", ids=[])["state"]
         self.create()
         self.assertEqual(

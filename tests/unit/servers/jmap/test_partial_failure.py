@@ -22,7 +22,7 @@ class PartialFailureTests(JmapTestCase):
 
         return self.patch(owner, name, call)
 
-    def test_jmap_mailbox_set_that_fails_halfway_gets_serverpartialfail(self) -> None:
+    def test_jmap_answers_serverpartialfail_if_it_can_create_only_one_of_two_mailboxes(self) -> None:
         self.mailbox("inbox")
         self.fail_after(1, self.store.mailboxes, "create")
         call = ["Mailbox/set", {"accountId": self.account_id, "create": {"a": {"name": "A"}, "b": {"name": "B"}}}, "c"]
@@ -36,7 +36,7 @@ class PartialFailureTests(JmapTestCase):
         self.assertEqual(self.error("Email/set", create={"a": draft, "b": draft})["type"], "serverPartialFail")
         self.assertEqual(self.error("Email/set", create={"b": draft})["type"], "serverUnavailable")
 
-    def test_half_completed_jmap_email_set_returns_serverpartialfail(self) -> None:
+    def test_jmap_answers_serverpartialfail_if_an_update_succeeds_and_a_destroy_then_fails(self) -> None:
         for number in range(2):
             self.upload(RAW.replace(b"<1@", b"<%d@" % number))
         first, second = self.emails()

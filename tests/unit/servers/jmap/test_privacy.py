@@ -147,7 +147,7 @@ class SharedPrivacyTests(SharedAccountTestCase):
         self.assertEqual(self.read_everything(), before)
         return answers
 
-    def test_jmap_hides_accounts_that_share_no_mailbox(self) -> None:
+    def test_jmap_answers_accountnotfound_for_an_account_that_shares_no_mailbox_with_the_user(self) -> None:
         self.share("")
         for name, (answered, found) in self.try_all().items():
             self.assertEqual((answered, found["type"]), ("error", "accountNotFound"), name)
@@ -199,7 +199,7 @@ class EarlierMailTests(SharedAccountTestCase):
     def remove(self, uid: int) -> None:
         self.successResultOf(self.store.messages.remove(self.plans, [uid], Actor(self.ids[BOB], BOB, "imap", "")))
 
-    def test_sharing_a_mailbox_does_not_expose_mail_that_was_deleted_before(self) -> None:
+    def test_sharing_a_mailbox_does_not_expose_its_previously_deleted_mail(self) -> None:
         for blob in (self.blob, f"{self.blob}-1"):
             self.assertEqual(self.http("GET", f"/jmap/download/{self.bob}/{blob}/x").status, 404)
             self.assertEqual(self.call_as_sharee("Email/parse", blobIds=[blob])["notFound"], [blob])

@@ -51,7 +51,7 @@ class PushSubscriptionTests(JmapTestCase):
         self.assertEqual(self.call_method("PushSubscription/set", destroy=[id, "W0"])["destroyed"], [id])
         self.assertEqual(self.call_method("PushSubscription/get", ids=[id]), {"list": [], "notFound": [id]})
 
-    def test_push_subscription_update_accepts_unchanged_immutable_properties(self) -> None:
+    def test_update_of_a_push_subscription_may_repeat_the_values_of_immutable_properties(self) -> None:
         id = self.create()["created"]["k"]["id"]
         [shown] = self.call_method("PushSubscription/get")["list"]
         self.call_method("PushSubscription/set", update={id: shown | {"types": None}})
@@ -80,7 +80,7 @@ class PushSubscriptionTests(JmapTestCase):
             context: Any = SimpleNamespace(user=SimpleNamespace(holder=holder))
             self.assertEqual(push_subscriptions._limit_to_token(SUBSCRIPTION, context).expires_at.year, year)
 
-    def test_invalid_push_subscription_error_names_the_property(self) -> None:
+    def test_jmap_refuses_an_invalid_push_subscription_and_names_the_invalid_property(self) -> None:
         for name, value in (
             ("url", "http://push.example/"),
             ("url", "https://push.example:25/"),

@@ -15,7 +15,7 @@ Hello Ann\r
 class SessionTests(JmapTestCase):
     """Discovery of the session from a host name and a password."""
 
-    def test_jmap_session_names_the_account_and_absolute_urls(self) -> None:
+    def test_jmap_session_resource_contains_the_account_id_and_absolute_urls(self) -> None:
         answer = self.http("GET", "/.well-known/jmap", headers={"Host": "mail.example.org:8443"})
         session = answer.json
         self.assertEqual(answer.status, 200)
@@ -95,7 +95,7 @@ class ReadingTests(JmapTestCase):
         self.assertEqual(email["bodyValues"][part["partId"]]["value"], "Hello Ann\n")
         self.assertEqual(email["mailboxIds"], {self.mailbox("inbox"): True})
 
-    def test_email_get_can_reference_the_ids_of_email_query(self) -> None:
+    def test_jmap_email_get_accepts_a_result_reference_to_an_email_query(self) -> None:
         for number in range(3):
             self.upload(RAW.replace(b"<1@", b"<%d@" % number))
         answer = self.post(

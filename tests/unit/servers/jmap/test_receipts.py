@@ -99,7 +99,7 @@ class ReceiptTests(JmapTestCase):
         [mail] = self.queue()
         self.assertIn(b"Content-Type: message/rfc822\r\n\r\n" + ASKED[:50], mail.head)
 
-    def test_mdn_parse_reports_an_ordinary_message_as_not_parsable(self) -> None:
+    def test_jmap_mdn_parse_answers_notparsable_for_a_message_that_is_not_an_mdn(self) -> None:
         blob = self.email(self.email_id, "blobId")["blobId"]
         found = self.method("MDN/parse", blobIds=[blob, "U1"])
         self.assertEqual((found["parsed"], found["notParsable"], found["notFound"]), (None, [blob], ["U1"]))

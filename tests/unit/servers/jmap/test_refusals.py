@@ -83,7 +83,7 @@ class EverySetTests(RefusalTestCase):
 class SavedDraftTests(RefusalTestCase):
     """A draft is destroyed only if the call has stored all its new Emails."""
 
-    def test_email_set_keeps_the_old_draft_if_its_replacement_is_refused(self) -> None:
+    def test_jmap_does_not_destroy_the_old_draft_if_creating_the_new_one_fails(self) -> None:
         old, drafts = self.draft(subject="old")["id"], {self.mailbox("drafts"): True}
         for wrong in (MISSING_BLOB, {"subject": 1}, {"mailboxIds": {"F999": True}}):
             answer = self.set(create={"k": {"mailboxIds": drafts, **wrong}}, destroy=[old])
@@ -96,7 +96,7 @@ class SavedDraftTests(RefusalTestCase):
         answer = self.set(create={"a": new, "b": new | MISSING_BLOB}, destroy=[old, received])
         self.assertEqual((list(answer["notDestroyed"]), answer["destroyed"]), ([old], [received]))
 
-    def test_jmap_keeps_an_email_in_the_inbox_if_its_replacement_is_refused(self) -> None:
+    def test_jmap_does_not_destroy_an_inbox_email_if_creating_its_replacement_fails(self) -> None:
         old = self.store_email()
         self.set(create={"k": {"mailboxIds": {self.mailbox("inbox"): True}, **MISSING_BLOB}}, destroy=[old])
         self.assertEqual(self.emails(), [old])
@@ -160,7 +160,7 @@ class EmailUpdateTests(RefusalTestCase):
         answer = self.set(update={id: {"keywords/$seen": True, f"mailboxIds/{self.mailbox('archive')}": True}})
         self.assertEqual((list(answer["notUpdated"]), answer["newState"]), ([id], answer["oldState"]))
 
-    def test_email_set_updates_the_other_emails_if_one_was_removed_concurrently(self) -> None:
+    def test_jmap_updates_the_other_emails_of_a_call_if_one_is_removed_concurrently(self) -> None:
         for number in range(2):
             self.upload(RAW.replace(b"<1@", b"<%d@" % number))
         kept, removed = self.emails()
@@ -177,7 +177,7 @@ class EmailUpdateTests(RefusalTestCase):
         self.assertEqual((answer["updated"], answer["notUpdated"][removed]["type"]), ({kept: None}, "notFound"))
         self.assertEqual(self.show(kept), {"id": kept, **patch})
 
-    def test_jmap_move_keeps_the_keywords_of_all_copies(self) -> None:
+    def test_moving_a_jmap_email_out_of_two_mailboxes_keeps_the_keywords_of_both_copies(self) -> None:
         inbox, archive, sent = map(self.mailbox, ("inbox", "archive", "sent"))
         cases = [(name, target) for name in ("INBOX", "Archive") for target in (sent, inbox, archive)]
         for number, (name, target) in enumerate(cases, 1):
@@ -203,7 +203,7 @@ class EmailUpdateTests(RefusalTestCase):
         self.set(update={id: {"keywords/Work~1clients": None}})
         self.assertEqual(self.show(id)["keywords"], {"~a~1": True})
 
-    def test_email_set_accepts_a_complete_email_object_as_a_patch(self) -> None:
+    def test_jmap_accepts_a_complete_email_object_as_the_patch_of_an_update(self) -> None:
         id = self.store_email()
         whole = self.email(id, fetchAllBodyValues=True) | {"keywords": {"$seen": True}}
         self.assertEqual(self.set(update={id: whole})["updated"], {id: None})
@@ -217,7 +217,7 @@ class SharedRefusalTests(SharedAccountTestCase):
 
     rights = "lrswik"
 
-    def test_forbidden_email_move_leaves_keywords_unchanged(self) -> None:
+    def test_jmap_update_changes_no_keywords_if_it_also_asks_for_a_forbidden_move(self) -> None:
         [plans], id = self.call_as_sharee("Mailbox/get")["list"], self.call_as_sharee("Email/query")["ids"][0]
         below = self.call_as_sharee("Mailbox/set", create={"k": {"name": "Old", "parentId": plans["id"]}})["created"][
             "k"
@@ -294,7 +294,7 @@ class WholeCallTests(RefusalTestCase):
         self.assertEqual(self.method("Mailbox/query", sort=[{"property": "sortOrder"}])["ids"][-2:], [first, last])
         self.assertEqual(self.set("Mailbox", update={last: {"sortOrder": None}})["updated"], {last: {"sortOrder": 10}})
 
-    def test_mailbox_set_accepts_a_complete_mailbox_object_as_a_patch(self) -> None:
+    def test_jmap_accepts_a_complete_mailbox_object_as_the_patch_of_an_update(self) -> None:
         box = self.boxes()["Archive"]
         self.assertEqual(self.set("Mailbox", update={box["id"]: box | {"name": "Attic"}})["updated"], {box["id"]: None})
         self.assertIn("mayShare", self.set("Mailbox", create={"k": {"name": "New"}})["created"]["k"]["myRights"])

@@ -189,14 +189,14 @@ class EmailArgumentTests(JmapTestCase):
         ):
             self.assertEqual(self.emails(filter=filter), expected, filter)
 
-    def test_jmap_email_get_exempts_a_single_email_from_its_size_limit(self) -> None:
+    def test_jmap_ignores_the_size_limit_for_bodies_if_only_one_email_is_requested(self) -> None:
         arguments = {"properties": ["textBody"], "ids": self.ids_by_age}
         self.assertEqual(len(self.method("Email/get", **arguments)["list"]), 3)
         self.patch(emails, "BODIES_SIZE_MAX", 10)
         self.assertEqual(self.error("Email/get", **arguments)["type"], "requestTooLarge")
         self.assertIn("textBody", self.email(self.ids_by_age[0], "textBody"))
 
-    def test_email_get_and_thread_get_give_the_same_results_with_or_without_an_index(self) -> None:
+    def test_jmap_returns_the_same_emails_and_threads_with_or_without_an_in_memory_index(self) -> None:
         made = self.method("Mailbox/set", create={f"k{number}": {"name": f"{number}"} for number in range(20)})
         boxes = {box["id"]: True for box in made["created"].values()} | {self.mailbox("inbox"): True}
         self.method("Email/set", update={self.ids_by_age[0]: {"mailboxIds": boxes}})

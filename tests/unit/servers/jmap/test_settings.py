@@ -37,7 +37,7 @@ class VacationResponseTests(JmapTestCase):
         self.call_ok("PUT", "/vacation", {"text": "Later", "days": 3})
         self.assertEqual((self.vacation()["textBody"], self.vacation()["htmlBody"]), ("Later", None))
 
-    def test_jmap_vacation_update_keeps_omitted_properties(self) -> None:
+    def test_updating_the_jmap_vacation_response_changes_only_the_given_properties(self) -> None:
         self.call_ok("PUT", "/vacation", {"text": "Back soon", "days": 3, "enabled": True})
         self.update(textBody="Later")
         self.assertTrue(self.vacation()["isEnabled"])
@@ -45,7 +45,7 @@ class VacationResponseTests(JmapTestCase):
         self.update(htmlBody="<p>One</p><p>Two</p>", textBody=None)
         self.assertEqual(self.call_ok("GET", "/vacation")["text"], "One\nTwo")
 
-    def test_invalid_vacation_response_is_refused(self) -> None:
+    def test_jmap_refuses_vacation_settings_with_invalid_properties(self) -> None:
         for patch, properties in (
             ({"fromDate": "2027-02-01T00:00:00Z", "toDate": "2027-02-01T00:00:00Z"}, ["toDate"]),
             ({"fromDate": "tomorrow"}, ["fromDate"]),

@@ -205,7 +205,7 @@ class SharedChangingTests(SharedAccountTestCase):
         self.assertEqual(self.refusal("Mailbox/set", update={made: {"role": "archive"}}), "forbidden")
         self.assertEqual(self.call_as_sharee("Mailbox/set", destroy=[made])["destroyed"], [made])
 
-    def test_jmap_user_can_delete_the_only_mailbox_that_another_account_shares(self) -> None:
+    def test_deleting_the_last_shared_mailbox_removes_its_owner_from_the_jmap_session(self) -> None:
         self.share("lrx")
         answer = self.call_as_sharee("Mailbox/set", destroy=[self.plans], onDestroyRemoveEmails=True)
         self.assertEqual(answer["destroyed"], [self.plans])

@@ -44,7 +44,7 @@ class EndedSignInTests(JmapTestCase):
         self.clock.advance(3_595)
         return WebSocketClient(self, authorization=f"Bearer {token}")
 
-    def test_paused_websocket_runs_no_request_after_a_password_change(self) -> None:
+    def test_websocket_under_backpressure_runs_no_request_sent_after_a_password_change(self) -> None:
         client = WebSocketClient(self)
         client.transport.producer.pauseProducing()
         client.send_json("Request", using=[CORE], methodCalls=[["Core/echo", {}, "c"]])
@@ -75,7 +75,7 @@ class EndedSignInTests(JmapTestCase):
             client.send(TextMessage("x"))
         self.assertIsInstance(client.events()[-1], CloseConnection)
 
-    def test_changing_the_password_aborts_a_jmap_event_source_during_its_setup(self) -> None:
+    def test_password_change_aborts_a_jmap_event_source_that_is_still_being_opened(self) -> None:
         waiting: Deferred[dict[str, int]] = Deferred()
         self.patch(self.store.object_changes, "read_states", lambda _: waiting)
         listener = Listener(self, last="old")
@@ -96,7 +96,7 @@ class EndedSignInTests(JmapTestCase):
         self.patch(mailboxes, "list_mailboxes", list_after_change)
         self.assertEqual([event[0] for event in EventStreamClient(self).read_events()], ["end"])
 
-    def test_changing_the_password_fails_the_later_calls_of_the_same_jmap_request(self) -> None:
+    def test_jmap_refuses_the_calls_that_follow_a_password_change_in_the_same_request(self) -> None:
         change = {"accountId": self.account_id, "currentPassword": PASSWORD, "newPassword": "a new secret"}
         first, second = self.post(["Password/change", change, "a"], self.make_call())["methodResponses"]
         self.assertEqual((first[0], second[1]["type"]), ("Password/change", "forbidden"))
@@ -122,7 +122,7 @@ class EndedSignInTests(JmapTestCase):
 class AppPasswordRightsTests(JmapTestCase):
     """A sign-in with an app password."""
 
-    def test_session_opened_with_an_app_password_cannot_end_other_sessions(self) -> None:
+    def test_user_who_signed_in_with_an_app_password_cannot_end_other_sessions(self) -> None:
         tomorrow = write_moment(datetime.fromtimestamp(self.clock.seconds() + 86_400, UTC))
         made = self.method("AppPassword/set", create={"k": {"name": "phone", "expiresAt": tomorrow}})["created"]["k"]
         [owners] = self.call_ok("GET", "/auth/sessions")["sessions"]

@@ -14,13 +14,13 @@ class ThreadTests(JmapTestCase):
     def find_thread(self, email: str) -> str:
         return str(self.email(email, "threadId")["threadId"])
 
-    def test_replies_with_only_in_reply_to_join_the_thread_of_the_first_message(self) -> None:
+    def test_reply_without_a_references_header_still_joins_the_thread_of_the_original(self) -> None:
         first = self.receive(1)
         thread = self.find_thread(first)
         emails = [first, self.receive(2, 1, "Sent"), self.receive(3, 2)]
         self.assertEqual(self.method("Thread/get", ids=[thread])["list"], [{"id": thread, "emailIds": emails}])
 
-    def test_jmap_reports_the_merge_when_a_late_message_links_two_threads(self) -> None:
+    def test_jmap_reports_a_thread_as_destroyed_when_a_new_message_merges_it_into_another(self) -> None:
         first, third = self.receive(1), self.receive(3, 2, "Archive")
         kept, ended = self.find_thread(first), self.find_thread(third)
         state = self.method("Thread/get", ids=[])["state"]

@@ -241,7 +241,7 @@ class TicketTests(JmapTestCase):
         for wrong in (token, "x", "x" * 5_000):
             self.assertEqual(WebSocketClient(self, query=f"?ticket={wrong}").status, 401)
 
-    def test_jmap_session_advertises_the_urls_for_websocket_and_its_login_ticket(self) -> None:
+    def test_jmap_session_advertises_the_websocket_url_and_the_url_for_login_tickets(self) -> None:
         capabilities = self.http("GET", "/.well-known/jmap", headers={"Host": "mail.example.org"}).json["capabilities"]
         socket = capabilities["urn:ietf:params:jmap:websocket"]
         self.assertEqual(socket, {"url": "ws://mail.example.org/jmap/ws", "supportsPush": True})

@@ -100,7 +100,7 @@ class PartWritingTests(WritingTestCase):
         self.assertEqual((calendar.get_param("method"), calendar.get_param("charset")), ("REPLY", "utf-8"))
         self.assertEqual((file.get_param("format"), file.get_content()), ("flowed", "П"))
 
-    def test_jmap_flags_an_encoding_problem_for_a_body_with_unknown_or_wrong_charset(self) -> None:
+    def test_jmap_reports_isencodingproblem_for_a_body_with_an_unknown_or_wrong_charset(self) -> None:
         for charset, data, has_problem in (
             ("x-unknown", b"a", True),
             ("utf-8", b"Gr\xfc\xdfe", True),
@@ -146,7 +146,7 @@ class PartWritingTests(WritingTestCase):
             [file] = self.parsed(attachments=[{"blobId": self.blob(data), "type": "message/rfc822"}]).iter_attachments()
             self.assertEqual((file.get_content_type(), file.get_content()), ("application/octet-stream", data))
 
-    def test_size_limit_of_a_jmap_draft_counts_every_repetition_of_a_part(self) -> None:
+    def test_jmap_refuses_a_draft_as_too_large_if_it_repeats_one_attachment_too_often(self) -> None:
         self.assertEqual(self.refusal(attachments=[{"blobId": self.blob(bytes(10_000))}] * 101), "tooLarge")
         values = {"t": {"value": "x" * 10_000}}
         self.assertEqual(self.refusal(attachments=[{"partId": "t"}] * 101, bodyValues=values), "tooLarge")

@@ -181,7 +181,7 @@ class DovecotAuthTests(MtaServerCase):
         protocol.dataReceived(HANDSHAKE + postfix(1, "PLAIN", PLAIN))
         self.assertEqual((transport.value(), transport.disconnecting), (b"", True))
 
-    def test_dovecot_auth_logs_an_internal_error_and_closes_without_a_reply(self) -> None:
+    def test_internal_error_in_dovecot_auth_is_logged_and_closes_the_connection_without_a_reply(self) -> None:
         def broken(_: object) -> "Deferred[Any]":
             raise ZeroDivisionError
 
@@ -191,7 +191,7 @@ class DovecotAuthTests(MtaServerCase):
         self.assertEqual((transport.value(), transport.disconnecting), (b"", True))
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_dovecot_auth_drops_the_oldest_exchange_when_too_many_are_open(self) -> None:
+    def test_dovecot_auth_server_drops_the_oldest_unfinished_login_if_there_are_too_many(self) -> None:
         protocol, transport = self.connect()
         most = limits.MTA_QUESTIONS_AT_ONCE
         for id in range(most + 1):

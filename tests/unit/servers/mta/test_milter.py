@@ -92,7 +92,7 @@ class MilterTests(MtaServerCase):
         ):
             self.assertEqual(self.answers(make_packets(f"From: {author}", sender=sender)), signed_for(domain))
 
-    def test_milter_normalizes_sender_headers_before_dkim_signing(self) -> None:
+    def test_milter_normalizes_the_from_and_resent_from_headers_before_dkim_signing(self) -> None:
         fields = (f"From: {ANN} (Cron Daemon)", f"Resent-From: {ANN}", f'Resent-From: "a\n <b@c>" <{ANN}>')
         changes = [f"m\0\0\0\1From\0Cron Daemon <{ANN}>\0", f'm\0\0\0\2Resent-From\0"a (b at c)" <{ANN}>\0']
         self.assertEqual(self.answers(make_packets(*fields)), [*map(str.encode, changes), *signed_for("example.org")])
@@ -187,7 +187,7 @@ class MilterTests(MtaServerCase):
         forged = make_packets("From: boss@example.org", login="").removeprefix(packet(b"DM"))
         self.assertEqual(self.answers(make_packets(f"From: {ANN}"), forged), signed_for("example.org"))
 
-    def test_dkim_signing_token_is_valid_for_one_message_and_one_hour(self) -> None:
+    def test_milter_accepts_a_ticket_only_for_the_same_message_and_only_until_it_expires(self) -> None:
         ticket, own = self.make_ticket(), f"From: {ANN}"
         self.assertEqual(self.answers(make_packets(ticket, own, login="")), [removal(1), *signed_for("example.org")])
         for message in (

@@ -112,7 +112,7 @@ class SocketmapTests(MtaServerCase):
         protocol.readConnectionLost()
         self.assertTrue(transport.disconnecting)
 
-    def test_socketmap_closes_silently_on_idle_timeout_and_at_shutdown(self) -> None:
+    def test_socketmap_server_sends_nothing_when_it_closes_a_connection_on_timeout_or_shutdown(self) -> None:
         protocol, transport = self.connect()
         self.clock.pump([1.0] * 70)
         self.assertTrue(transport.disconnecting)
@@ -129,7 +129,7 @@ class SocketmapTests(MtaServerCase):
         self.assertEqual([one.value() for one in transports], told)
         self.assertEqual([one.disconnecting for one in transports], [True, False, False, True])
 
-    def test_socketmap_answers_perm_and_disconnects_a_client_of_another_protocol(self) -> None:
+    def test_socketmap_server_answers_perm_and_disconnects_if_the_input_is_not_a_netstring(self) -> None:
         protocol, transport = self.connect()
         protocol.dataReceived(b"EHLO me\r\n")
         self.assertEqual(transport.value(), netstring("PERM a netstring is expected"))

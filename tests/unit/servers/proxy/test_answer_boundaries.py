@@ -33,7 +33,7 @@ class BoundariesTests(SynchronousTestCase):
             # Only a line that ends within an answer may look like its end.
             self.assertEqual(boundaries.is_between_lines, at in ends, stream[:at])
 
-    def test_proxy_remembers_only_the_last_few_octets_that_the_backend_sent(self) -> None:
+    def test_proxy_keeps_only_the_last_few_octets_of_a_long_backend_response_in_memory(self) -> None:
         boundaries = AnswerBoundaries()
         boundaries.track(b"x" * 100_000 + b"\r\n* BYE see you\r\na OK done\r\n")
         self.assertIn(b"* BYE", boundaries.tail)

@@ -81,7 +81,7 @@ remote_addrs = ["127.0.0.1:110"]
             self.assertTrue(client.rest().endswith(b"+OK goodbye\r\n"))
         self.assertEqual(len(self.backends), 1)
 
-    def test_pop3_proxy_forwards_quit_while_an_earlier_command_may_be_unanswered(self) -> None:
+    def test_pop3_proxy_forwards_quit_unchanged_if_an_earlier_response_may_still_be_pending(self) -> None:
         for commands, answer in (
             ((b"RETR 1\r\n",), b"+OK\r\nSubject: x\r\n"),
             ((b"STAT\r\n", b"STAT\r\n"), b"+OK 1 9\r\n"),
@@ -99,7 +99,7 @@ remote_addrs = ["127.0.0.1:110"]
             self.assertEqual(self.read_command(), b"QUIT\r\n", commands)
             self.backends[-1].end()
 
-    def test_pop3_proxy_sends_quit_if_the_backend_refuses_connection_reuse(self) -> None:
+    def test_pop3_proxy_falls_back_to_quit_if_the_backend_refuses_xsignout(self) -> None:
         client = self.sign_in()
         client.send_without_waiting(b"QUIT\r\n")
         self.read_command()

@@ -85,7 +85,7 @@ class PrivateSeenTests(ListeningTestCase):
 
 
 class EventTests(ListeningTestCase):
-    def test_event_stream_reports_new_changed_and_removed_messages(self) -> None:
+    def test_user_api_sends_events_for_new_changed_and_removed_messages(self) -> None:
         stream = EventStreamClient(self)
         self.assertIn("text/event-stream", stream.head)
         self.assertEqual(stream.read_events(), [("ready", {"missed": True})])
@@ -155,7 +155,7 @@ class EventTests(ListeningTestCase):
         self.assertEqual(stream.transport.value(), b"3\r\n:\n\n\r\n")
         stream.leave()
 
-    def test_event_stream_ends_on_token_expiry_logout_or_kick(self) -> None:
+    def test_event_stream_ends_when_the_token_expires_or_the_user_logs_out_or_is_kicked(self) -> None:
         for end in (
             lambda: self.clock.advance(3_601),
             lambda: self.call_ok("POST", "/auth/logout"),
@@ -170,7 +170,7 @@ class EventTests(ListeningTestCase):
             self.assertTrue(stream.transport.value().endswith(b"event: end\ndata: {}\n\n\r\n0\r\n\r\n"))
             self.assertEqual(self.services.gate.connections_by_account, {})
 
-    def test_logout_ends_an_event_stream_that_predates_a_config_reload(self) -> None:
+    def test_logout_ends_an_event_stream_that_was_opened_before_a_config_reload(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         before = self.services
@@ -182,7 +182,7 @@ class EventTests(ListeningTestCase):
         self.wait()
         self.assertEqual(stream.read_events(), [("end", {})])
 
-    def test_operator_can_list_and_end_an_event_stream(self) -> None:
+    def test_open_event_stream_of_a_user_can_be_listed_and_closed_by_an_operator(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         self.clock.advance(2)
@@ -211,7 +211,7 @@ class EventTests(ListeningTestCase):
 
 
 class CursorTests(UserApiTestCase):
-    def test_event_id_encodes_the_sync_position_of_each_mailbox(self) -> None:
+    def test_id_of_a_server_sent_event_encodes_how_far_each_mailbox_has_been_reported(self) -> None:
         known = {MailboxId(7): _KnownMailbox("a", 0, 1), MailboxId(2**40): _KnownMailbox("b", 2**62, 2**32 - 1)}
         self.assertEqual(decode_cursor(encode_cursor(known)), {7: (0, 1), 2**40: (2**62, 2**32 - 1)})
 

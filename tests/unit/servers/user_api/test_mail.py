@@ -237,7 +237,7 @@ class MailTests(UserApiTestCase):
 
     # ------------------------------------------------------------ changing
 
-    def test_user_api_changes_message_flags(self) -> None:
+    def test_flags_of_messages_can_be_added_and_removed_through_the_user_api(self) -> None:
         one, two = self.upload_simple("one"), self.upload_simple("two")
         shown = self.call_ok("PATCH", f"/messages/{one}", {"add_flags": ["\\Seen", "Later"]})
         self.assertEqual(shown["flags"], ["\\Seen", "Later"])
@@ -280,7 +280,7 @@ class MailTests(UserApiTestCase):
         self.call_ok("POST", "/messages/delete", {"ids": [trashed["id"], two], "permanently": True})
         self.assertEqual((self.list_messages("Trash"), self.list_messages()), ([], []))
 
-    def test_user_api_delete_creates_the_trash_mailbox_if_it_is_missing(self) -> None:
+    def test_deleting_a_message_through_the_user_api_creates_the_trash_mailbox_if_it_is_missing(self) -> None:
         self.call_ok("DELETE", "/mailboxes/Trash")
         self.call_ok("DELETE", f"/messages/{self.upload_simple('one')}")
         self.assertEqual(self.listed(mailbox="Trash"), ["one"])
@@ -288,14 +288,14 @@ class MailTests(UserApiTestCase):
         self.call_ok("DELETE", f"/messages/{self.list_messages('Trash')[0]['id']}")
         self.assertEqual(self.listed(mailbox="Trash"), [])
 
-    def test_uploaded_message_is_stored_with_crlf_line_ends(self) -> None:
+    def test_user_api_stores_an_uploaded_message_with_crlf_line_ends(self) -> None:
         told = self.call_ok("POST", "/mailboxes/Drafts/messages?flags=%5CDraft", b"Subject: a\n\nb\n")
         self.assertEqual(self.call("GET", f"/messages/{told['id']}/raw").body, b"Subject: a\r\n\r\nb\r\n")
         self.refused(422, "POST", "/mailboxes/Drafts/messages")
         self.refused(404, "POST", "/mailboxes/Nowhere/messages", b"Subject: a\n\nb\n")
         self.refused(413, "POST", "/mailboxes/Drafts/messages", b"x" * 1_000_001)
 
-    def test_user_api_upload_that_replaces_a_draft_removes_the_old_draft(self) -> None:
+    def test_user_api_removes_the_old_draft_when_an_upload_replaces_it(self) -> None:
         old = self.upload(b"Subject: one\n\n.\n", "Drafts")
         new = self.upload(b"Subject: two\n\n.\n", "Drafts", f"?replaces={old}&flags=%5CDraft")
         self.assertEqual([one["id"] for one in self.list_messages("Drafts")], [new])

@@ -60,7 +60,7 @@ class PageAppearanceTests(unittest.SynchronousTestCase):
                     contrast = compute_contrast(colours[text], colours[ground])
                     self.assertGreaterEqual(contrast, 4.5, (parts, text, ground))
 
-    def test_webmail_does_not_adjust_a_dark_brand_colour_in_light_mode(self) -> None:
+    def test_light_theme_of_the_webmail_uses_a_dark_brand_colour_unchanged(self) -> None:
         appearance = PageAppearance(colour="#006644")
         self.assertEqual(read_scheme(appearance.make_theme().decode(), "light")["accent"], "#006644")
         self.assertIn(b"#006644", appearance.make_tab_icon().data)

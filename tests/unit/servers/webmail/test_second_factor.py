@@ -114,7 +114,7 @@ class SecondFactorTests(SignInTestCase):
         for action in ("offer-factor", "add-factor", "list-factors", "remove-factor", "renew-codes"):
             self.assertEqual(self.send_step(action, token=token, id="totp").status, 401)
 
-    def test_unfinished_two_factor_login_ends_on_timeout_or_account_change(self) -> None:
+    def test_half_finished_two_factor_login_fails_after_a_timeout_password_change_or_suspension(self) -> None:
         codes, accounts, account = self.enrol(), self.store.accounts, self.ids[ANN]
         for end in (
             lambda: self.clock.advance(601),
@@ -165,7 +165,7 @@ class SecondFactorTests(SignInTestCase):
         self.assertEqual(self.send_step("remove-factor", id="totp").status, 200)
         self.assertTrue(self.opens("imap", PASSWORD))
 
-    def test_user_with_a_second_factor_can_change_the_main_password(self) -> None:
+    def test_user_who_has_a_second_factor_can_still_change_the_account_password(self) -> None:
         self.enrol()
         change = {"current": PASSWORD, "new": "another secret of hers"}
         self.assertEqual(self.call("PUT", "/password", change, token=self.cookies["sora"]).status, 204)
@@ -180,7 +180,7 @@ class SecondFactorTests(SignInTestCase):
         self.assertEqual(self.send_step("remove-factor", id="totp").status, 409)
         self.assertEqual(self.add_app(token=step["token"]).status, 403)
 
-    def test_second_factor_enrolment_needs_the_right_code_and_account(self) -> None:
+    def test_adding_a_totp_factor_fails_with_a_wrong_code_or_the_secret_of_another_account(self) -> None:
         self.send_password(BOB)
         offer = self.send_step("offer-factor").json
         self.secret = offer["secret"]

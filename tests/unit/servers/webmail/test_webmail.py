@@ -103,7 +103,7 @@ class WebmailTests(JmapTestCase):
         self.sign_in_for_cookie(stay=True)
         self.assertIn("; Max-Age=2592000", self.set_cookie)
 
-    def test_session_cookie_over_tls_is_secure_and_has_the_host_prefix(self) -> None:
+    def test_https_login_sets_a_session_cookie_with_the_secure_attribute(self) -> None:
         inside = {"x_forwarded_for": "192.0.2.1", "x_forwarded_proto": "https", "sec_fetch_site": "same-origin"}
         cookie = self.sign_in_for_cookie(**inside)
         self.assertTrue(cookie.startswith("__Host-sora="))
@@ -140,7 +140,7 @@ class WebmailTests(JmapTestCase):
         self.clock.advance(2_000)
         self.assertEqual([self.status(one) for one in (cookie, renewed)], [401, 200])
 
-    def test_session_cookie_authorizes_large_uploads(self) -> None:
+    def test_jmap_accepts_a_large_upload_that_is_authenticated_by_the_webmail_cookie(self) -> None:
         answer = self.ask(
             "POST", f"/jmap/upload/{self.account_id}", b"x" * 300_000, cookie=self.sign_in_for_cookie(), **HERE
         )
@@ -204,7 +204,7 @@ class WebmailTests(JmapTestCase):
         for type in ("image/png", "text/plain; charset=utf-8", "application/postscript"):
             self.assertEqual(self.download("a", type).headers["content-type"], type)
 
-    def test_control_characters_in_the_name_of_a_download_are_replaced(self) -> None:
+    def test_webmail_replaces_control_characters_in_the_file_name_of_a_download(self) -> None:
         disposition = self.download("a%00%0D%0A%7F%C2%85%E2%80%AEb", "text/plain").headers["content-disposition"]
         self.assertEqual(disposition, "attachment; filename=\"a______b\"; filename*=UTF-8''a______b")
 

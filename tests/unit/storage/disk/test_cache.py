@@ -97,7 +97,7 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertEqual((await self.open_cache()).bodies, 2)
 
     @aio.returns_deferred
-    async def test_disk_cache_compares_the_full_body_hash(self) -> None:
+    async def test_disk_cache_does_not_return_a_body_whose_hash_matches_only_in_its_first_bytes(self) -> None:
         body = b"one" * 50
         await self.write_bodies(body)
         cache = await self.open_cache()

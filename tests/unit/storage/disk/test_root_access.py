@@ -61,7 +61,7 @@ class RootAccessTests(unittest.TestCase):
         self.assertEqual((link.read_text(), link.lstat().st_mode & 0o777), ("text", 0o640))
         self.assert_untouched()
 
-    def test_root_does_not_follow_a_symlink_owned_by_another_user(self) -> None:
+    def test_process_running_as_root_does_not_follow_a_symlink_owned_by_another_user(self) -> None:
         link = self.make_link("dkim", self.closed)
         self.assertRaises(OSError, host.make_folder, link, owner="root", group="root", mode=0o750)
         self.assertRaises(OSError, write_file_safely, link / "new/key", b"", 0o600)
@@ -69,7 +69,7 @@ class RootAccessTests(unittest.TestCase):
         self.assertRaises(OSError, read_file_safely, self.make_link("key", self.secret), 99)
         self.assert_untouched()
 
-    def test_root_follows_symlinks_that_it_owns_itself(self) -> None:
+    def test_process_running_as_root_follows_symlinks_owned_by_root(self) -> None:
         (self.top / "folder").symlink_to(self.closed)
         (self.top / "file").symlink_to("folder/secret")
         self.assertEqual(read_file_safely(self.top / "file", 99)[0], b"secret")
@@ -87,7 +87,7 @@ class RootAccessTests(unittest.TestCase):
         startup.clear_sockets(home, self.closed, 1)
         self.assertEqual(set(os.listdir(self.closed)), {"PG_VERSION", ".s.PGSQL.1", "data.ready", "secret"})
 
-    def test_planted_symlink_cannot_make_root_switch_to_a_third_user(self) -> None:
+    def test_symlink_in_the_state_directory_cannot_make_root_act_as_an_unrelated_user(self) -> None:
         third = self.top / "third"
         (third / "data").mkdir(parents=True)
         for path in (third, third / "data"):
@@ -108,7 +108,7 @@ class RootAccessTests(unittest.TestCase):
             with self.assertRaisesRegex(client.ServerNotRunning, "nothing listens"):
                 client.exchange_lines(self.theirs, {}, timeout=1)
 
-    def test_root_privileges_stay_dropped_until_the_outermost_block_ends(self) -> None:
+    def test_root_privileges_stay_dropped_until_the_outer_of_two_nested_with_blocks_ends(self) -> None:
         with act_in(self.theirs):
             with act_in(self.theirs):
                 self.assertRaises(PermissionError, self.secret.read_text)
@@ -144,10 +144,10 @@ class RootAccessTests(unittest.TestCase):
             host.give_backups_to_server(path)
         self.assertEqual((self.closed.stat().st_uid, (self.top / "new").stat().st_uid), (0, OTHER.uid))
 
-    def test_root_keeps_its_privileges_for_a_directory_that_the_owner_cannot_reach(self) -> None:
+    def test_root_does_not_switch_to_the_owner_of_a_directory_if_that_user_cannot_reach_it(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))
 
-    def test_disk_store_under_a_root_owned_directory_takes_its_owner_from_the_subfolders(self) -> None:
+    def test_owner_of_a_disk_store_is_taken_from_its_subfolders_if_root_owns_the_top_folder(self) -> None:
         self.assertIsNone(find_store_owner(self.top))
         for name in ("objects", "arriving"):
             self.theirs = self.theirs.rename(self.top / name)

@@ -27,7 +27,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(os.listdir(self.directory), [])
 
-    def test_search_text_cache_stays_within_its_capacity_even_with_empty_files(self) -> None:
+    def test_cache_of_search_texts_counts_empty_files_towards_its_size_limit(self) -> None:
         cache = TextCache(self.directory, 32 * EMPTY_FILE)
         for number in range(100):
             cache.write(str(number), b"")
@@ -44,7 +44,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(list(self.directory.iterdir()), [letter])
 
-    def test_search_text_cache_does_not_overwrite_the_target_of_a_planted_link(self) -> None:
+    def test_cache_of_search_texts_does_not_write_through_a_symlink_or_hard_link(self) -> None:
         self.directory.mkdir()
         letter = self.directory / "letter.txt"
         letter.write_bytes(b"letter")

@@ -10,14 +10,14 @@ from sora.storage.postgres.rows import write_json
 class JsonTests(unittest.SynchronousTestCase):
     """`write_json` keeps all texts except for characters that PostgreSQL refuses."""
 
-    def test_sanitizing_for_postgresql_keeps_ordinary_text(self) -> None:
+    def test_text_with_quotes_and_emoji_is_unchanged_when_encoded_as_json_for_postgresql(self) -> None:
         value = [{"subject": 'Größe "x" \\ \t 😀', "refs": ("a@x", "b@x"), "size": 7, "sent_at": None}]
         self.assertEqual(json.loads(write_json(value)), json.loads(json.dumps(value)))
 
     def test_sanitizing_for_postgresql_removes_nul(self) -> None:
         self.assertEqual(json.loads(write_json(["\0a\0\0b\0"])), ["ab"])
 
-    def test_sanitizing_for_postgresql_keeps_text_that_resembles_an_escaped_nul(self) -> None:
+    def test_json_encoder_for_postgresql_removes_nul_but_keeps_the_literal_text_u0000(self) -> None:
         for text in ("\\u0000", "\\\\u0000", "\\\0", "\\u0000\0"):
             self.assertEqual(json.loads(write_json([text])), [text.replace("\0", "")])
 

@@ -90,7 +90,7 @@ class ClientTests(unittest.SynchronousTestCase):
             self.answer()
             self.assertEqual(self.successResultOf(waiting).body, b"ok")
 
-    def test_failed_s3_request_on_a_new_connection_is_not_resent(self) -> None:
+    def test_s3_client_does_not_resend_a_request_if_a_fresh_connection_closes_without_an_answer(self) -> None:
         waiting = self.request()
         self.hang_up()
         self.failureResultOf(waiting, NoAnswer)

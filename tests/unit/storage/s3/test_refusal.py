@@ -43,7 +43,7 @@ class RefusalTests(unittest.SynchronousTestCase):
         for text, seconds in (("3", 3.0), ("", 0.0), ("Wed, 21 Oct 2015 07:28:00 GMT", 0.0), ("9" * 400, 0.0)):
             self.assertEqual(make_refusal("put", reply(503, "SlowDown", retry_after=text), "").wait, seconds)
 
-    def test_s3_error_message_names_the_setting_to_change(self) -> None:
+    def test_error_for_a_refused_s3_request_tells_the_operator_which_setting_to_change(self) -> None:
         region = "<Region>eu-west-1</Region>"
         for answer, advice in (
             (reply(400, "AuthorizationHeaderMalformed", region), 'set s3.region = "eu-west-1"'),

@@ -27,7 +27,7 @@ class SlotsTests(unittest.SynchronousTestCase):
         self.enter("r", reads=True)
         self.assertEqual(self.let_in, ["w0", "w1", "w2", "r"])
 
-    def test_s3_reads_may_use_all_connections(self) -> None:
+    def test_s3_client_lets_read_requests_use_every_connection_of_the_pool(self) -> None:
         for number in range(5):
             self.enter(f"r{number}", reads=True)
         self.assertEqual(len(self.let_in), 4)
@@ -47,7 +47,7 @@ class SlotsTests(unittest.SynchronousTestCase):
         self.slots.leave(reads=False)
         self.assertEqual(self.let_in[9:], ["w3"])
 
-    def test_cancelled_request_waiting_for_an_s3_connection_is_skipped(self) -> None:
+    def test_s3_request_that_is_cancelled_while_queued_gets_no_connection(self) -> None:
         for number in range(4):
             self.enter(f"r{number}", reads=True)
         first, _ = self.enter("gone", reads=True), self.enter("next", reads=True)

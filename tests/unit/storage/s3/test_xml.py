@@ -35,7 +35,7 @@ class XmlTests(unittest.SynchronousTestCase):
         for body in broken:
             self.assertRaises(ObjectStoreUnavailable, xml.parse_listing, body)
 
-    def test_truncated_s3_listing_may_lack_a_continuation_token(self) -> None:
+    def test_parser_accepts_a_truncated_s3_listing_without_a_continuation_token(self) -> None:
         page = xml.parse_listing(LISTING.replace(b"t0", b""))
         self.assertEqual((page.has_more, page.next_token), (True, ""))
         page = xml.parse_listing(LISTING.replace(b">true<", b">false<"))
@@ -52,7 +52,7 @@ class XmlTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(xml.parse_listing(given, prefix).objects[0][0], "a+b c/ü", given)
 
-    def test_s3_listing_with_unexpected_keys_is_decoded_by_its_encodingtype(self) -> None:
+    def test_s3_client_relies_on_encodingtype_to_decode_keys_that_lack_the_requested_prefix(self) -> None:
         self.assertEqual(xml.parse_listing(LISTING, "other/").objects[0][0], "a+b c/ü")
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         self.assertEqual(xml.parse_listing(plain, "other/").objects[0][0], "a%2Bb+c/%C3%BC")

@@ -30,7 +30,7 @@ class NoteTests(SynchronousTestCase):
         self.assertEqual((found.keywords, found.is_deleted), (("$label1", "Work", "$Forwarded"), False))
         self.assertTrue(read(b"X-Mozilla-Status: 0009\n\n").is_deleted)
 
-    def test_unix_status_headers_become_flags_and_keywords(self) -> None:
+    def test_import_converts_mbox_headers_such_as_status_and_x_keywords_to_flags(self) -> None:
         found = read(b"Status: RO\nX-Status: AFT\nX-Keywords: Work, NonJunk\nA: b\n\n")
         self.assertEqual((found.raw, found.flags), (b"A: b\n\n", SEEN | ANSWERED | FLAGGED | DRAFT))
         self.assertEqual(found.keywords, ("Work", "NonJunk"))
@@ -47,7 +47,7 @@ class NoteTests(SynchronousTestCase):
             found = read(b"X-GM-THRID: 7\r\nX-Gmail-Labels: " + labels + b"\r\nA: b\r\n\r\n")
             self.assertEqual((found.mailboxes, found.flags, found.raw), (places, bits, b"A: b\r\n\r\n"), labels)
 
-    def test_import_takes_the_arrival_time_from_the_mbox_line_or_headers(self) -> None:
+    def test_import_takes_the_arrival_time_from_the_mbox_separator_or_the_received_or_date_header(self) -> None:
         data = (
             b"Received: from x\r\n by y; Tue, 2 Jan 2024 10:00:00 +0100\r\nDate: Wed, 3 Jan 2024 10:00:00 +0000\r\n\r\n"
         )
@@ -62,7 +62,7 @@ class NoteTests(SynchronousTestCase):
         )
         self.assertEqual(header_notes.find_arrival(b"A: b\n\nDate: x", b"", delivered=False, otherwise=NOW), NOW)
 
-    def test_evolution_status_header_becomes_flags(self) -> None:
+    def test_import_converts_the_x_evolution_header_to_flags(self) -> None:
         found = read(b"X-Evolution: 0000002a-0019\nA: b\n\n")
         self.assertEqual((found.raw, found.flags), (b"A: b\n\n", SEEN | ANSWERED | FLAGGED))
         self.assertTrue(read(b"X-Evolution: 0000002a-0012\nA: b\n\n").is_deleted)

@@ -15,7 +15,7 @@ MAIL = b"Subject: x\r\n\r\nText\r\n"
 class EncryptedTests(SynchronousTestCase):
     """What Dovecot's plugins have encrypted."""
 
-    def test_maildir_import_refuses_an_encrypted_file_with_advice(self) -> None:
+    def test_maildir_import_refuses_an_encrypted_file_and_suggests_migrate_dovecot(self) -> None:
         packs: tuple[Callable[[bytes], bytes], ...] = (bytes, gzip.compress, bz2.compress)
         for start, plugin in ((b"CRYPTED\x03\x07\x02", "mail_crypt"), (b"\xee\xff\xcc\x01", "scrambler")):
             for pack in packs:

@@ -54,7 +54,7 @@ class MailboxTests(SynchronousTestCase):
         self.assertEqual((found.uid_list.uid_validity, found.uid_list.uid_next), (1_400_000_000, 1041))
         self.assertEqual([file.uid for file in found.files], [17, 1040, None])
 
-    def test_dovecot_uidlist_takes_precedence_over_courier_list(self) -> None:
+    def test_maildir_import_prefers_the_uids_of_dovecot_to_those_of_courier(self) -> None:
         (self.path / "dovecot-uidlist").write_text(f"3 V1500000000 N9 Gabc\n4 :{ONE}\n")
         found = self.list_files()
         self.assertEqual((found.uid_list.uid_validity, found.files[0].uid), (1_500_000_000, 4))

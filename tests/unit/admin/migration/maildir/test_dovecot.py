@@ -62,7 +62,7 @@ class Dovecot24Tests(DoveadmCase):
         self.install(DOVEADM_2_4, inbox=inbox, other=other, prefix=prefix, plugins=plugins)
         return self.home()
 
-    def test_migration_detects_the_maildir_layout_from_doveadm_mailbox_path(self) -> None:
+    def test_migration_detects_the_maildir_layout_from_the_paths_that_doveadm_prints(self) -> None:
         mail = f"{self.folder}/Mail"
         for other, prefix, layout in (
             (f"{mail}/.x", "", FolderLayout.DOTS),
@@ -120,7 +120,7 @@ class DovecotTests(DoveadmCase):
         with self.assertRaisesRegex(PathUnreadable, "Maildir is a link"):
             self.home("ann@example.org")
 
-    def test_migration_first_converts_mdbox_mail_to_a_temporary_maildir(self) -> None:
+    def test_dovecot_migration_converts_mail_from_mdbox_format_to_a_temporary_maildir(self) -> None:
         for user in ("bob@example.org", "eve@example.org"):
             self.assertEqual(self.home(user, copies=False).maildir, f"{self.staging}/{user}")
         self.assertNotIn("backup", (self.folder / "asked").read_text())

@@ -37,13 +37,13 @@ class LateMailTests(AccountCase):
         self.assertEqual(self.subjects(), ["From before", "Late", "Written with the others"])
         self.assertEqual(self.export_maildir(is_after_move=True).messages, 0)
 
-    def test_export_of_late_mail_to_dovecot_creates_missing_mailboxes(self) -> None:
+    def test_maildir_export_after_a_move_back_to_dovecot_creates_missing_mailboxes(self) -> None:
         self.get_result(self.store.mailboxes.create(self.account.id, NewMailbox("Work/2026")))
         self.deliver_messages("Work/2026", "Filed late")
         self.assertEqual(self.export_maildir(is_after_move=True).messages, 1)
         self.assertEqual(self.subjects(".Work.2026"), ["Filed late"])
 
-    def test_final_export_to_dovecot_leaves_already_exported_messages_unchanged(self) -> None:
+    def test_maildir_export_after_a_move_back_to_dovecot_does_not_change_existing_messages(self) -> None:
         before = contents(self.made.path)[INBOX]
         inbox = self.row()
         self.get_result(self.store.messages.store_flags(inbox.id, [FlagChange((1,), FlagChangeMode.REMOVE, SEEN, ())]))

@@ -84,7 +84,7 @@ class UidListTests(SynchronousTestCase):
                 (found.find_entry(name), found.uid_next, found.complaints), (uidlist.UidListEntry(3), 4, [])
             )
 
-    def test_duplicate_and_invalid_uidlist_entries_are_dropped(self) -> None:
+    def test_duplicate_and_invalid_lines_in_a_dovecot_uidlist_are_skipped(self) -> None:
         found = uidlist.parse_uidlist(b"3 V7 N2 Gabc\n1 :a\n1 :b\n2 :a/b\nx :c\n4294967295 :d\n5 :e\n")
         self.assertEqual(
             [found.find_entry(name) for name in "abcde"],
@@ -93,7 +93,7 @@ class UidListTests(SynchronousTestCase):
         self.assertEqual(len(found.complaints), 4)
         self.assertIn("line 3 gives UID 1 once more", found.complaints[0])
 
-    def test_uidlist_with_invalid_header_has_no_uidvalidity(self) -> None:
+    def test_invalid_first_line_in_a_dovecot_uidlist_file_gives_uidvalidity_0(self) -> None:
         for data in (b"\n1 :a\n", b"3 V0 N1\n1 :a\n", b"3 V99999999999 N1\n1 :a\n", b"garbage\n", b"2 7 7\n"):
             self.assertEqual(uidlist.parse_uidlist(data).uid_validity, 0, data)
         self.assertEqual(uidlist.parse_uidlist(b""), uidlist.UidList())
@@ -243,7 +243,7 @@ class CompressionTests(SynchronousTestCase):
 class UniqueIdTests(SynchronousTestCase):
     """POP3 UIDL formats."""
 
-    def test_dovecot_pop3_uidl_formats_are_expanded(self) -> None:
+    def test_placeholders_in_dovecots_pop3_uidl_format_are_replaced_by_their_values(self) -> None:
         for text, expected in (
             ("%08Xu%08Xv", "000000ff6553f100"),
             ("%{uid | hex(8)}%{uidvalidity | hex(8)}", "000000ff6553f100"),

@@ -13,7 +13,7 @@ class RecentTests(AccountCase):
         self.import_maildir(preserve_uids=True)
         self.assertEqual((self.row().messages, self.row().recent), (4, 2))
 
-    def test_second_maildir_import_keeps_the_recent_flag(self) -> None:
+    def test_imported_message_keeps_its_recent_flag_when_the_maildir_is_imported_again(self) -> None:
         self.made.add("", mail("New"), 1, None)
         self.import_maildir(preserve_uids=True)
         self.made.add("", mail("Seen there"), 2, "S")

@@ -29,7 +29,7 @@ class ReadingTests(SynchronousTestCase):
         assert isinstance(found, LoadedMessage)
         self.assertEqual((found.file, found.examined.raw), (MaildirFile("cur", "1.a.mx,S=5:2,RS", 7), b"A: b\r\n\r\n"))
 
-    def test_vanished_maildir_file_is_treated_as_deleted(self) -> None:
+    def test_maildir_import_treats_a_message_as_deleted_if_its_file_has_disappeared(self) -> None:
         (found,) = self.load(MaildirFile("cur", "1.a.mx:2,"))
         self.assertTrue(isinstance(found, UnreadableMessage) and found.is_deleted)
 

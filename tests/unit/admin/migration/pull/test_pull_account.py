@@ -91,7 +91,7 @@ class PullCase(AccountCase):
 class FailedMessageTests(PullCase):
     """Messages that cannot be taken over at once."""
 
-    def test_imap_pull_reports_unreadable_messages_and_retries_them_in_the_next_run(self) -> None:
+    def test_import_from_an_imap_server_reports_damaged_messages_and_retries_them_next_time(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 6))
         remote_server.bad = {2, 4}
         for messages in (3, 0):
@@ -104,7 +104,7 @@ class FailedMessageTests(PullCase):
         self.assertEqual(self.pull(remote_server).problems, [])
         self.assertEqual(len(self.uids()), 4)
 
-    def test_repeated_imap_imports_get_past_a_long_run_of_unreadable_messages(self) -> None:
+    def test_repeating_an_imap_import_eventually_gets_past_many_consecutive_unreadable_messages(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 11))
         remote_server.bad, remote_server.patience = set(range(1, 7)), 3
         report = self.pull(remote_server)
@@ -121,19 +121,19 @@ class FailedMessageTests(PullCase):
         self.pull(remote_server, preserve_uids=True)
         self.assertEqual(self.uids(), [1, 3, 4, 5 + LATE_UID_GAP])
 
-    def test_imap_pull_fetches_an_oversized_message_after_the_size_limit_is_raised(self) -> None:
+    def test_import_from_an_imap_server_fetches_an_oversized_message_once_the_limit_is_raised(self) -> None:
         remote_server = FakeRemoteServer(INBOX=[1])
         remote_server.size = 2_000
         self.assertIn("2000 octets", self.pull(remote_server).problems[0])
         self.assertEqual(self.pull(remote_server, size_max=3_000).messages, 1)
 
-    def test_imap_pull_continues_after_a_mailbox_that_cannot_be_opened(self) -> None:
+    def test_import_from_an_imap_server_continues_after_a_mailbox_that_cannot_be_opened(self) -> None:
         remote_server = FakeRemoteServer(INBOX=[1], Work=[1])
         remote_server.closed = b"INBOX"
         report = self.pull(remote_server)
         self.assertEqual((report.messages, report.problems), (1, ["INBOX: it hung up"]))
 
-    def test_imap_pull_merges_two_mailboxes_with_the_same_decoded_name(self) -> None:
+    def test_import_from_an_imap_server_merges_two_mailboxes_whose_names_decode_the_same(self) -> None:
         remote_server = FakeRemoteServer(**{"Caf&AOk-": [1, 2], "Café": [1, 2]})
         self.assertEqual(self.pull(remote_server).messages, 4)
         self.assertEqual((self.pull(remote_server).messages, len(self.uids("Café"))), (0, 4))
@@ -142,7 +142,7 @@ class FailedMessageTests(PullCase):
 class RepeatedReportTests(SynchronousTestCase):
     """The output of a continuous pull."""
 
-    def test_continuous_imap_pull_reports_an_unchanged_problem_only_once(self) -> None:
+    def test_continuous_import_from_an_imap_server_reports_the_same_problem_only_once(self) -> None:
         told: list[list[str]] = []
         known: dict[str, list[str]] = {}
         for problems in ([], [], ["a"], ["a"], ["a", "b"], []):

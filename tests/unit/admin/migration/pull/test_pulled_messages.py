@@ -13,7 +13,7 @@ from sora.admin.migration.pull.pulled_messages import (
 class PulledMessageEncodingTests(SynchronousTestCase):
     """The map from remote UIDs to local UIDs and flags."""
 
-    def test_saved_state_of_an_imap_pull_round_trips_through_its_encoding(self) -> None:
+    def test_uids_and_flags_saved_by_an_imap_import_are_decoded_unchanged(self) -> None:
         known = {
             7: PulledMessage(3, "\\Seen"),
             5: PulledMessage(9, ""),
@@ -23,16 +23,16 @@ class PulledMessageEncodingTests(SynchronousTestCase):
         self.assertEqual(decode_messages(encode_messages(known)), known)
         self.assertEqual(decode_messages(encode_messages({})), {})
 
-    def test_saved_state_of_an_imap_pull_stays_under_10_kb_for_a_large_mailbox(self) -> None:
+    def test_import_from_an_imap_server_records_200000_imported_uids_in_under_10_kb(self) -> None:
         known = {
             uid: PulledMessage(uid + 3, ("", "\\Seen", "$Label1 \\Seen")[uid % 7 % 3]) for uid in range(1, 200_000)
         }
         self.assertLess(len(encode_messages(known)), 10_000)
 
-    def test_imap_pull_refuses_a_damaged_saved_state(self) -> None:
+    def test_import_from_an_imap_server_refuses_a_corrupt_list_of_already_imported_messages(self) -> None:
         for data in (b"", b"x", encode_messages({1: PulledMessage(1, "")})[:-3]):
             with self.assertRaises(ValueError):
                 decode_messages(data)
 
-    def test_imap_pull_sorts_remote_flags_and_drops_the_recent_flag(self) -> None:
+    def test_import_from_an_imap_server_sorts_the_flags_and_drops_the_recent_flag(self) -> None:
         self.assertEqual(format_settable_flags(("$X", "\\Seen", "\\Recent", "\\Answered")), "$X \\Answered \\Seen")

@@ -58,7 +58,7 @@ class AnswerTests(SynchronousTestCase):
         self.patch(self.remote, "_connect", lambda: client)
         return client
 
-    def test_imap_pull_parses_list_responses_with_quoted_literal_and_atom_names(self) -> None:
+    def test_import_from_an_imap_server_accepts_mailbox_names_as_strings_literals_or_atoms(self) -> None:
         lines = [
             b'(\\HasNoChildren \\Sent) "." "INBOX.Sent"',
             (b'() "/" {3}', b'a"b'),
@@ -75,7 +75,7 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(found, [(b"INBOX.Sent", "."), (b'a"b', "/"), (b"INBOX", ""), (b"a\\b", "/")])
         self.assertEqual(unread, [b"something else"])
 
-    def test_imap_pull_parses_fetch_items_in_any_order(self) -> None:
+    def test_import_from_an_imap_server_accepts_the_items_of_a_fetch_response_in_any_order(self) -> None:
         date = b'INTERNALDATE " 1-Jan-2024 10:00:00 +0100"'
         lines = [
             b"2 (FLAGS (\\Seen $X) UID 7 RFC822.SIZE 30 " + date + b")",
@@ -88,7 +88,7 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual((second.uid, second.flags), (7, ("\\Seen", "$X")))
         self.assertEqual(second.internal_date.isoformat(), "2024-01-01T09:00:00+00:00")
 
-    def test_imap_pull_returns_message_metadata_in_the_order_of_the_requested_uids(self) -> None:
+    def test_import_from_an_imap_server_returns_fetch_results_in_the_requested_uid_order(self) -> None:
         self.client(uid=[[b"1 (UID 5 FLAGS ())", b"2 (UID 7 FLAGS ())"]])
         self.assertEqual([one.uid for one in self.remote.fetch_summaries(self.work, [7, 6, 5]).summaries], [7, 5])
 
@@ -106,7 +106,7 @@ class AnswerTests(SynchronousTestCase):
         }
         self.assertEqual(self.remote.fetch_labels(self.work), expected)
 
-    def test_imap_pull_fetches_flags_with_changedsince_if_it_knows_a_modseq(self) -> None:
+    def test_import_from_an_imap_server_fetches_flags_with_changedsince_if_a_modseq_is_known(self) -> None:
         client = self.client(uid=[[b"1 (UID 5 MODSEQ (9) FLAGS (\\Seen))"], [b"1 (UID 5 FLAGS ())"], [b"3 5"], [None]])
         self.assertEqual(self.remote.fetch_flags(self.work, 6, 8), {5: ("\\Seen",)})
         self.assertEqual(self.remote.fetch_flags(self.work, 6, 0), {5: ()})
@@ -114,7 +114,7 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(client.asked[:2], [b'"Work"', ("FETCH", "1:6", "(UID FLAGS)", "(CHANGEDSINCE 8)")])
         self.assertEqual(client.asked[2], ("FETCH", "1:6", "(UID FLAGS)"))
 
-    def test_imap_pull_accepts_the_uid_before_or_after_the_body(self) -> None:
+    def test_import_from_an_imap_server_accepts_the_uid_before_or_after_the_body(self) -> None:
         lines = [
             (b"1 (BODY[] {2}", b"ab"),
             b" UID 5)",
@@ -125,7 +125,7 @@ class AnswerTests(SynchronousTestCase):
         self.client(uid=[lines])
         self.assertEqual(self.remote.fetch_messages(self.work, [5, 6, 7]).bodies, {5: b"ab", 6: b"c", 7: b'd"'})
 
-    def test_imap_pull_retries_an_unreachable_server_with_pauses(self) -> None:
+    def test_import_from_an_imap_server_waits_and_retries_if_the_connection_is_refused(self) -> None:
         waits = self.waits
 
         def refuse_connection() -> Any:
@@ -136,7 +136,7 @@ class AnswerTests(SynchronousTestCase):
             self.remote.fetch_messages(self.work, [5])
         self.assertEqual(waits, list(remote.RECONNECT_PAUSES))
 
-    def test_imap_pull_reconnects_after_a_dropped_connection(self) -> None:
+    def test_import_from_an_imap_server_reconnects_after_a_dropped_connection(self) -> None:
         gone = imaplib.IMAP4.abort("BYE")
         client = self.client(uid=[gone, OSError("reset"), [b"1 (UID 5 FLAGS ())"]])
         self.assertEqual(self.remote.fetch_flags(self.work, 5, 0), {5: ()})
@@ -149,7 +149,7 @@ class AnswerTests(SynchronousTestCase):
         with self.assertRaisesRegex(RemoteHungUp, "old.example ended the connection: FETCH failed"):
             self.remote.fetch_flags(self.work, 5, 0)
 
-    def test_imap_pull_skips_a_message_whose_fetch_drops_the_connection(self) -> None:
+    def test_import_from_an_imap_server_skips_a_message_that_makes_the_server_disconnect(self) -> None:
         gone = imaplib.IMAP4.abort("BYE")
 
         def one(uid: int) -> Any:
@@ -162,14 +162,14 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(fetched.errors[6], "old.example ended the connection: BYE")
         self.assertEqual([words[1] for words in client.asked if words[0] == "FETCH"], ["5,6,8", "6", "6", "8"])
 
-    def test_imap_pull_continues_after_the_server_refuses_one_message(self) -> None:
+    def test_import_from_an_imap_server_continues_after_one_message_is_refused(self) -> None:
         refused = ("NO", [b"Some messages could not be fetched"])
         self.client(uid=[refused, refused], came=[(b"1 (UID 5 BODY[] {1}", b"a"), b")"])
         fetched = self.remote.fetch_messages(self.work, [5, 6])
         self.assertEqual((fetched.bodies, list(fetched.errors)), ({5: b"a"}, [6]))
         self.assertIn("Some messages could not be fetched", fetched.errors[6])
 
-    def test_imap_pull_does_not_read_a_literal_over_the_size_limit(self) -> None:
+    def test_import_from_an_imap_server_does_not_download_a_message_over_the_size_limit(self) -> None:
         client = remote.BoundedClient.__new__(remote.BoundedClient)
         client.literal_max = 5
         with self.assertRaises(remote.LiteralTooLong) as raised:
@@ -179,7 +179,7 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(self.remote.fetch_messages(self.work, [5]).errors, {5: reason})
         self.assertEqual(self.waits, [])
 
-    def test_imap_pull_treats_a_nil_body_as_an_error_and_not_as_a_deletion(self) -> None:
+    def test_import_from_an_imap_server_treats_a_nil_body_as_an_error_and_not_as_a_deletion(self) -> None:
         listed = [b"1 (UID 5 FLAGS () RFC822.SIZE 30)"]
         nothing = [b"1 (UID 5 BODY[] NIL)"]
         self.client(uid=[nothing, listed, nothing])
@@ -187,14 +187,14 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual((fetched.bodies, fetched.deleted_uids), ({}, [6]))
         self.assertEqual(fetched.errors, {5: "the server lists it with 30 octets, and sends none"})
 
-    def test_imap_pull_skips_the_remaining_messages_after_many_failed_fetches(self) -> None:
+    def test_import_from_an_imap_server_skips_the_remaining_messages_after_many_failed_fetches(self) -> None:
         self.client(uid=[imaplib.IMAP4.abort("BYE")] * 999)
         fetched = self.remote.fetch_messages(self.work, range(1, 65))
         self.assertEqual(
             (len(fetched.errors), len(fetched.skipped_uids)), (remote.FAILURES_MAX, 64 - remote.FAILURES_MAX)
         )
 
-    def test_imap_pull_resets_its_failure_count_after_a_successful_fetch(self) -> None:
+    def test_import_from_an_imap_server_resets_its_failure_count_after_a_successful_fetch(self) -> None:
         gone = imaplib.IMAP4.abort("BYE")
         failures = remote.FAILURES_MAX - 1
         for _ in range(2):
@@ -212,7 +212,7 @@ class AnswerTests(SynchronousTestCase):
         summaries = self.remote.fetch_new_summaries(self.work, 1)
         self.assertEqual(([one.uid for one in summaries.summaries], list(summaries.errors)), ([6], [5]))
 
-    def test_imap_pull_does_not_reconnect_after_it_was_stopped(self) -> None:
+    def test_import_from_an_imap_server_does_not_reconnect_after_it_was_stopped(self) -> None:
         class ClosingClient(FakeImapClient):
             def uid(client, *arguments: str) -> Any:  # noqa: N805
                 self.remote.close_for_good()
@@ -224,7 +224,7 @@ class AnswerTests(SynchronousTestCase):
             self.remote.fetch_messages(self.work, [5, 6])
         self.assertEqual(self.waits, [])
 
-    def test_imap_pull_fails_if_uidvalidity_has_changed_after_a_reconnect(self) -> None:
+    def test_import_from_an_imap_server_fails_if_uidvalidity_differs_after_a_reconnect(self) -> None:
         client = self.client(uid=[[b"1 (UID 5 FLAGS ())"]], UIDVALIDITY=b"7")
         self.assertEqual(self.remote.open_mailbox(self.work).uid_validity, 7)
         self.remote.close()
@@ -232,7 +232,7 @@ class AnswerTests(SynchronousTestCase):
         with self.assertRaisesRegex(RemoteRefused, "made anew"):
             self.remote.fetch_flags(self.work, 5, 0)
 
-    def test_imap_pull_reports_a_refused_command_without_retrying_it(self) -> None:
+    def test_import_from_an_imap_server_does_not_retry_a_command_that_the_server_refused(self) -> None:
         self.client(uid=[imaplib.IMAP4.error(b"no\x1b[2J")])
         with self.assertRaisesRegex(RemoteRefused, r"old.example says: no \[2J"):
             self.remote.fetch_flags(self.work, 5, 0)
@@ -247,13 +247,13 @@ class NameTests(SynchronousTestCase):
             RemoteMailbox(wire, separator, frozenset(attributes)), options.pop("renamed", {}), **options
         )
 
-    def test_imap_pull_converts_separators_and_utf7_in_mailbox_names(self) -> None:
+    def test_import_from_an_imap_server_converts_separators_and_utf7_in_mailbox_names(self) -> None:
         self.assertEqual(decode_name(RemoteMailbox(b"INBOX.Entw&APw-rfe.a/b", ".", frozenset())), "INBOX/Entwürfe/a_b")
         self.assertEqual(self.name(b"INBOX.Work", separator=".", strip="INBOX/").name, "Work")
         self.assertEqual(self.name(b"inbox").name, "INBOX")
         self.assertEqual(self.name(b"Old", renamed={"Old": "New/Old"}).name, "New/Old")
 
-    def test_imap_pull_handles_utf8_and_latin1_mailbox_names(self) -> None:
+    def test_import_from_an_imap_server_decodes_utf7_utf8_and_latin1_mailbox_names(self) -> None:
         for wire in (b"Entw&APw-rfe", "Entwürfe".encode(), "Entwürfe".encode("latin-1")):
             self.assertEqual(self.name(wire).name, "Entwürfe")
             self.assertEqual(remote.quote_name(wire), b'"' + wire + b'"')
@@ -261,7 +261,7 @@ class NameTests(SynchronousTestCase):
         with self.assertRaises(RemoteRefused):
             remote.quote_name(b"a\r\nb")
 
-    def test_imap_pull_maps_gmail_mailboxes_by_their_special_use(self) -> None:
+    def test_import_from_gmail_names_mailboxes_after_their_special_use_attributes(self) -> None:
         sent = self.name(b"[Gmail]/Gesendet", "\\sent")
         self.assertEqual((sent.name, sent.special_use, sent.found_by_use), ("Sent", "\\Sent", True))
         self.assertIsNone(self.name(b"[Gmail]/Wichtig", "\\important"))

@@ -24,7 +24,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.addCleanup(os.close, descriptor)
         self.one, self.other = ChangePage(descriptor), ChangePage(descriptor)
 
-    def test_invalidation_through_shared_memory_does_not_affect_other_mailboxes(self) -> None:
+    def test_marking_one_mailbox_as_changed_in_the_change_page_does_not_affect_other_mailboxes(self) -> None:
         before, beside = self.other.read_mark((7, -3)), self.other.read_mark((8,))
         self.assertEqual(self.other.read_mark((7, -3)), before)
         self.one.write_change((-3,))
@@ -33,7 +33,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.one.write_all_changed()
         self.assertNotEqual(self.other.read_mark((8,)), beside)
 
-    def test_modseq_cache_evicts_the_older_entry_if_two_mailboxes_have_the_same_hash(self) -> None:
+    def test_change_page_keeps_only_the_last_written_modseq_if_two_mailboxes_share_a_slot(self) -> None:
         same_cell = 7 + CELLS - 1
         self.one.write_modseq(7, 5)
         self.assertEqual((self.other.find_modseq(7), self.other.find_modseq(same_cell)), (5, 0))
@@ -49,7 +49,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         is_feed_current = False
         self.assertFalse(database.is_modseq_outdated(7, 4))
 
-    def test_each_change_writes_a_unique_cache_version_to_shared_memory(self) -> None:
+    def test_change_page_gives_a_mailbox_a_new_unique_marker_after_each_change(self) -> None:
         seen = {self.one.read_mark((7,))}
         for _ in range(100):
             for board in (self.one, self.other):
@@ -57,7 +57,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
                 self.assertNotIn(board.read_mark((7,)), seen)
                 seen.add(board.read_mark((7,)))
 
-    def test_cached_result_stays_valid_if_it_already_has_the_announced_modseq(self) -> None:
+    def test_cached_mailbox_stays_valid_if_it_already_has_the_modseq_shown_in_the_change_page(self) -> None:
         mark = self.other.read_mark((7, 8))
         self.one.write_modseq(7, 5)
         # Until a mailbox is named its cell has another number.
@@ -85,7 +85,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.other.write_modseq(7, 9)
         self.assertFalse(self.one.is_unchanged_since(mark, ((7, 9),)))
 
-    def test_single_mailbox_change_does_not_invalidate_all_caches(self) -> None:
+    def test_recording_mailbox_changes_on_the_change_page_does_not_mark_everything_as_changed(self) -> None:
         everything = self.one.read_mark(())
         self.one.write_change(range(-CELLS, CELLS))
         self.one.write_change((2**62, -(2**62)))
@@ -105,7 +105,7 @@ class AnswerCacheTests(unittest.SynchronousTestCase):
         for _ in range(2):
             self.known.store(key, tuple((one, 5) for one in about), self.known.mark_scope(key), f"of {key}")
 
-    def test_cached_query_result_is_valid_until_its_account_or_mailbox_changes(self) -> None:
+    def test_cached_query_result_is_dropped_when_an_account_or_mailbox_it_depends_on_changes(self) -> None:
         self.store_answer("a", 1, 2)
         self.board.write_change((3,))
         self.assertEqual(self.known.get("a"), "of a")
@@ -195,7 +195,7 @@ class HeartbeatTests(unittest.SynchronousTestCase):
         self.clock.pump([0.5] * int(2 * (CURRENT_TIME - 1)))
         self.assertFalse(self.feed.is_current)
 
-    def test_listen_connection_to_a_postgres_standby_is_not_trusted(self) -> None:
+    def test_change_feed_is_not_considered_current_if_it_is_connected_to_a_standby(self) -> None:
         self.connection.answer((True,))
         self.assertFalse(self.feed.is_current)
 

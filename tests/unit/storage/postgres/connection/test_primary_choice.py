@@ -35,7 +35,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
     def test_postgres_primary_with_the_latest_timeline_is_chosen(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", timeline=2, is_writable=False)), "b")
 
-    def test_postgres_primary_is_refused_if_a_standby_is_on_a_later_timeline(self) -> None:
+    def test_database_client_refuses_a_primary_if_a_standby_has_a_later_postgresql_timeline(self) -> None:
         self.assertIsNone(self.choose_host(make_status("a"), make_standby("b", timeline=2)))
 
     def test_postgres_primary_on_an_outdated_timeline_is_refused(self) -> None:
@@ -50,7 +50,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
     def test_two_addresses_of_the_same_postgres_server_count_as_one_primary(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", started_at="a")), "a")
 
-    def test_read_only_postgres_primary_is_used_only_if_no_other_is_writable(self) -> None:
+    def test_read_only_postgres_server_is_chosen_as_primary_only_if_none_is_writable(self) -> None:
         first, second = make_status("a", is_writable=False), make_status("b", is_writable=False)
         self.assertEqual(self.choose_host(first, second, make_status("c")), "c")
         self.assertEqual(self.choose_host(first, second), "a")
@@ -60,7 +60,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual(self.choose_host(stranger, make_status("a"), used={"7": 1}), "a")
         self.assertIsNone(self.choose_host(stranger, make_standby("a"), used={"7": 1}))
 
-    def test_database_client_accepts_a_primary_with_a_new_postgres_system_identifier(self) -> None:
+    def test_database_client_accepts_a_primary_whose_system_identifier_changed_in_an_upgrade(self) -> None:
         upgraded = make_status("b", system="8")
         self.assertEqual(self.choose_host(upgraded, used={"7": 5}), "b")
         self.assertEqual(self.choose_host(make_status("a", is_writable=False), upgraded, used={"7": 1}), "b")

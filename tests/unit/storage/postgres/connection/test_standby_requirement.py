@@ -27,7 +27,7 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
         self.clock.advance(seconds)
         return start(self.requirement.confirm_commit(began_at, self.ask))
 
-    def test_postgres_primary_without_standbys_needs_no_replication_checks(self) -> None:
+    def test_replication_is_not_checked_if_postgresql_requires_no_standby(self) -> None:
         requirement = StandbyRequirement(DatabaseSettings(), self.clock)
         requirement.record_state(is_required=False)
         self.assertFalse(requirement.needs_checks)
@@ -35,11 +35,11 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
     def test_slow_commit_succeeds_if_the_standby_confirmed_it(self) -> None:
         self.assertIsNone(self.successResultOf(self.confirm(seconds=30)))
 
-    def test_commit_outcome_is_unknown_if_the_standby_is_removed_during_the_wait(self) -> None:
+    def test_commit_outcome_is_unknown_if_the_standby_is_removed_before_it_confirms_the_commit(self) -> None:
         self.answer = False
         self.failureResultOf(self.confirm(seconds=3), CommitUnknown)
 
-    def test_commit_acknowledgement_is_delayed_right_after_the_standby_is_removed(self) -> None:
+    def test_commit_is_acknowledged_5_seconds_late_if_postgresql_just_stopped_requiring_a_standby(self) -> None:
         self.answer = False
         confirming = self.confirm(seconds=0.01)
         self.clock.advance(4.9)

@@ -32,7 +32,7 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
         record.save_timeline("7", 3)
         self.assertEqual((record.read_timelines(), self.file.exists()), ({"7": 3}, False))
 
-    def test_postgres_timeline_is_not_saved_for_a_server_without_a_system_identifier(self) -> None:
+    def test_postgres_timeline_is_not_saved_if_the_system_identifier_is_empty(self) -> None:
         self.record.save_timeline("", 0)
         self.assertFalse(self.file.exists())
 

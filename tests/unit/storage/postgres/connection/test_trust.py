@@ -49,14 +49,14 @@ class TrustTests(unittest.SynchronousTestCase):
             self.assertIsNone(trust.find_root_certificates(mode))
             self.assertIsNone(trust.find_trust_complaint(mode, HOSTS))
 
-    def test_database_tls_reports_that_no_ca_certificates_are_available(self) -> None:
+    def test_verifying_the_database_certificate_without_any_ca_certificate_is_reported_as_an_error(self) -> None:
         self.assertIn("needs a ca_file", str(trust.find_trust_complaint("verify-ca", HOSTS)))
         self.patch(trust, "BUNDLES", ("/nowhere",))
         self.assertIsNone(trust.find_trust_complaint("verify-full", ["/run/postgresql"]))
         self.assertIn("no certificates to trust", str(trust.find_trust_complaint("verify-full", HOSTS)))
         self.assertIsNone(trust.find_trust_complaint("require", HOSTS))
 
-    def test_database_client_skips_default_certificates_if_the_home_directory_is_unreadable(self) -> None:
+    def test_database_client_looks_for_no_client_certificate_in_an_unreadable_home_directory(self) -> None:
         self.assertNotIn("sslcertmode", make_connection_parameters(DatabaseSettings()))
 
         def refuse(path: str) -> None:

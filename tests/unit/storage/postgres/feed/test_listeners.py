@@ -8,7 +8,7 @@ from sora.storage.postgres.feed.listeners import FeedListeners
 
 
 class UrgencyTests(unittest.SynchronousTestCase):
-    def test_opting_out_of_message_notifications_keeps_all_other_notifications(self) -> None:
+    def test_change_feed_subscriber_that_opts_out_of_message_changes_still_gets_other_events(self) -> None:
         listeners = FeedListeners()
         rare: list[object] = []
         every: list[object] = []

@@ -64,7 +64,7 @@ class StatementTests(unittest.SynchronousTestCase):
         self.assertNotIn("DROP", text)
         self.assertIn(hostile, parameters.values())
 
-    def test_search_escapes_sql_like_wildcards_in_a_short_search_text(self) -> None:
+    def test_search_escapes_percent_signs_and_underscores_in_the_sql_pattern(self) -> None:
         text, parameters = search.compose_search(
             keys.SearchCriteria((keys.TextCriterion(keys.SearchField.BODY, "%_"),)), recent_from=1, uid_max=9
         )
