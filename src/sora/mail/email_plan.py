@@ -11,6 +11,7 @@ from sora.core.ids import MailboxId
 from sora.core.rights import Rights, get_settable_flags
 from sora.mail.mailbox_view import EmailCopy
 
+_RIGHTS_TO_REMOVE: Final = frozenset("te")
 _OF_ANY_COPY: Final = ANSWERED | DRAFT | FLAGGED
 """System flags that an Email has if one of its messages has them. It has \\Seen only if all of them have it."""
 
@@ -26,21 +27,22 @@ class FlagEdit:
 
     def find_needed_edits(self, flags: int, keywords: Iterable[str]) -> "list[FlagEdit]":
         """Return the flags that a message with these flags gets and loses; empty if it needs no change."""
-        old_keywords, edit_keywords = {word.lower() for word in keywords}, set(self.keywords)
-        added, removed = (
-            (self.flags & ~flags, edit_keywords - old_keywords),
-            (flags & ~self.flags, old_keywords - edit_keywords),
-        )
+        old_keywords, named_keywords = {word.lower() for word in keywords}, set(self.keywords)
+        add = _make_edit(FlagChangeMode.ADD, self.flags & ~flags, named_keywords - old_keywords)
         if self.change is FlagChangeMode.ADD:
-            removed = 0, set()
-        elif self.change is FlagChangeMode.REMOVE:
-            added, removed = (0, set()), (self.flags & flags, edit_keywords & old_keywords)
-        steps = ((FlagChangeMode.ADD, *added), (FlagChangeMode.REMOVE, *removed))
-        return [FlagEdit(change, bits, tuple(sorted(words))) for change, bits, words in steps if bits or words]
+            return add
+        if self.change is FlagChangeMode.REMOVE:
+            return _make_edit(FlagChangeMode.REMOVE, flags & self.flags, old_keywords & named_keywords)
+        return add + _make_edit(FlagChangeMode.REMOVE, flags & ~self.flags, old_keywords - named_keywords)
 
     def is_permitted(self, rights: Rights) -> bool:
         """Return whether these rights permit to add or remove the flags."""
         return not self.flags & ~get_settable_flags(rights) and ("w" in rights or not self.keywords)
+
+
+def _make_edit(change: FlagChangeMode, flags: int, keywords: set[str]) -> list[FlagEdit]:
+    """Return a list with one edit, or an empty list if there are no flags and keywords."""
+    return [FlagEdit(change, flags, tuple(sorted(keywords)))] if flags or keywords else []
 
 
 @attrs.frozen
@@ -54,6 +56,11 @@ class EmailChange:
     expected_keywords: frozenset[str] | None = None
     """The keywords that the client expects after the `edits`; the response tells it if they are others."""
 
+    @property
+    def destroys_email(self) -> bool:
+        """Whether the Email is in no mailbox afterwards."""
+        return self.mailboxes == frozenset()
+
 
 class MessageAction(IntEnum):
     """An action on a message. Actions run in this order, so that each still finds the message in its mailbox."""
@@ -62,6 +69,14 @@ class MessageAction(IntEnum):
     COPY = 2
     MOVE = 3
     REMOVE = 4
+
+
+class StatementKey(NamedTuple):
+    """One SQL statement carries out all operations that agree in these values."""
+
+    action: MessageAction
+    mailbox: MailboxId
+    target: MailboxId | None
 
 
 class MessageOperation(NamedTuple):
@@ -76,25 +91,39 @@ class MessageOperation(NamedTuple):
     edit: FlagEdit | None = None
     """The flags, for EDIT_FLAGS."""
 
+    @property
+    def statement_key(self) -> StatementKey:
+        """The statement that carries out this operation."""
+        return StatementKey(self.action, self.mailbox, self.target)
+
+    def is_permitted_in_source(self, rights: Rights) -> bool:
+        """Return whether the rights in the mailbox that has the message permit the operation."""
+        if self.edit is not None:
+            return self.edit.is_permitted(rights)
+        return self.action is MessageAction.COPY or rights >= _RIGHTS_TO_REMOVE
+
 
 def plan_operations(
     messages: Sequence[EmailCopy], change: EmailChange, *, only_differences: bool = False
 ) -> list[MessageOperation]:
     """Return the operations that make a change of the Email that has these messages.
 
-    The Email is never outside all mailboxes, unless the client wants that. Flags that the edits do not name stay those
-    of the Email, also if only a message that is removed has them. With `only_differences`, the operations name no flag
-    that stays as it is, so that the user needs no right for it.
+    With `only_differences`, the operations name no flag that stays as it is, so that the user needs no right for it.
     """
+    # Step 1: copy, move and remove messages.
     transfers = [] if change.mailboxes is None else _plan_mailboxes(change.email, messages, change.mailboxes)
+
+    # Step 2: an Email is flagged if any of its messages is. If that message is removed, the others take its flag.
     removed = {(each.mailbox, each.uid) for each in transfers if each.action is MessageAction.REMOVE}
     staying = [copy for copy in messages if (copy.mailbox.row.id, copy.uid) not in removed]
-    keeping_edits = _plan_kept_flags(messages, staying, change.edits) if removed and staying else []
+    inherited_edits = _plan_inherited_flags(messages, staying, change.edits) if removed and staying else []
+
+    # Step 3: edit the flags of each message that needs it.
     operations = []
     for copy in messages:
         edits = [edit for edit in change.edits if edit.find_needed_edits(copy.flags, copy.keywords)]
         if copy in staying:
-            edits += keeping_edits
+            edits += inherited_edits
         if only_differences:
             edits = [step for edit in edits for step in edit.find_needed_edits(copy.flags, copy.keywords)]
         operations += [
@@ -123,12 +152,13 @@ def _plan_mailboxes(email: int, messages: Sequence[EmailCopy], wanted: frozenset
     return copies + moves + removals
 
 
-def _plan_kept_flags(
+def _plan_inherited_flags(
     messages: Sequence[EmailCopy], staying: Sequence[EmailCopy], edits: Sequence[FlagEdit]
 ) -> list[FlagEdit]:
     """Return the edits for the messages that stay, so that the Email keeps the flags that only removed ones have."""
-    all_flags, rest = _merge_flags(messages, edits), _merge_flags(staying, edits)
-    return FlagEdit(FlagChangeMode.REPLACE, all_flags[0], tuple(all_flags[1])).find_needed_edits(*rest)
+    flags, keywords = _merge_flags(messages, edits)
+    staying_flags, staying_keywords = _merge_flags(staying, edits)
+    return FlagEdit(FlagChangeMode.REPLACE, flags, tuple(keywords)).find_needed_edits(staying_flags, staying_keywords)
 
 
 def _merge_flags(messages: Sequence[EmailCopy], edits: Sequence[FlagEdit]) -> tuple[int, set[str]]:

@@ -16,6 +16,7 @@ from sora.core.rights import WRITE_RIGHTS
 from sora.mail.account_view import AccountView
 from sora.mail.account_view_cache import AccountViewCache
 from sora.mail.email_editor import EmailEditor
+from sora.mail.email_transaction import EmailWritingServices
 from sora.mail.mailbox_view import EmailCopy
 from sora.mail.part_reader import BackgroundRunner
 from sora.mail.quota import QuotaUseCases
@@ -165,8 +166,7 @@ class JmapContext:
     _entered: dict[str, "JmapContext"] = attrs.field(factory=dict, init=False)
     """The contexts for the accounts of others, by the ids of these."""
     _view: AccountView | None = None
-    _is_latest: bool = attrs.field(default=False, init=False)
-    """Whether the view was read from the database in this request, so that reading it again brings nothing."""
+    _is_view_from_database: bool = attrs.field(default=False, init=False)
 
     @property
     def account(self) -> AccountId:
@@ -182,9 +182,8 @@ class JmapContext:
     def email_editor(self) -> EmailEditor:
         """Changes Emails for the caller."""
         services = self.services
-        return EmailEditor(
-            services.store, services.mailbox_states, services.changer, self.user.actor, self.budget.pause
-        )
+        writing = EmailWritingServices(services.store, services.mailbox_states, services.changer, self.user.actor)
+        return EmailEditor(writing, self.budget.pause)
 
     async def enter_account(self, account_id: str, capability: str = MAIL) -> "JmapContext":
         """Return the context for a method that works with an account: the one place that decides who may use it.
@@ -233,23 +232,47 @@ class JmapContext:
         return name if self.shared is None else self.shared.prefix + name
 
     async def get_view(self) -> AccountView:
-        """Return the request's view: a snapshot of the account, which is kept until `forget_view` follows a change.
+        """Return a snapshot of the account, which the request keeps until `forget_view`.
 
-        It may lack what another process has committed a moment ago. `read_latest_view` waits for that too. The other
-        two `get_view_…` methods call it only if the client knows something that the snapshot does not have.
+        It comes from the memory of this process, so it may lack what another process has committed a moment ago.
         """
         if self._view is None:
-            self._is_latest = False
+            self._is_view_from_database = False
             await self.budget.pause()
             self._view = await self.services.views.read_view(self.account, self.user.account)
         return self._view
 
+    def forget_view(self) -> None:
+        """Let the next `get_view` take a new snapshot. Call it after changing the account."""
+        self._view = None
+
+    async def reload_view(self) -> AccountView:
+        """Take a new snapshot from the database, which also has the latest changes of other processes."""
+        self._view = await self.services.views.read_latest_view(self.account, self.user.account)
+        self._is_view_from_database = True
+        return self._view
+
+    async def reload_view_once(self) -> AccountView:
+        """Return the view, after `reload_view` unless it came from there."""
+        if self._view is not None and self._is_view_from_database:
+            return self._view
+        return await self.reload_view()
+
     async def get_view_containing(self, kind: ObjectKind, ids: Iterable[str]) -> AccountView:
-        """Return the view; if it lacks one of these Emails or threads, it is read again from the database."""
+        """Return the view, reloaded if it lacks one of these Emails or threads: the client may be ahead of it."""
         view = await self.get_view()
         for number in {parse_id(kind, id) for id in ids}:
             if number is not None and not await self.find_copies(view, kind, number):
-                return await self.read_latest_view()
+                return await self.reload_view_once()
+        return view
+
+    async def get_view_not_older_than(self, known: Mapping[int, MailboxPosition]) -> AccountView:
+        """Return the view, reloaded if the client knows one of its mailboxes at a later position."""
+        view = await self.get_view()
+        for id, position in known.items():
+            mailbox = view.mailboxes.get(MailboxId(id))
+            if mailbox is None or (mailbox.is_readable and mailbox.version.modseq < position.modseq):
+                return await self.reload_view_once()
         return view
 
     async def find_copies(self, view: AccountView, kind: ObjectKind, number: int | None) -> list[EmailCopy]:
@@ -260,26 +283,6 @@ class JmapContext:
         copies = view.find_thread(number) if by_thread else view.find_email(number)
         await self.budget.spend_work(view.measure_lookup(copies, by_thread=by_thread))
         return copies
-
-    async def get_view_not_older_than(self, known: Mapping[int, MailboxPosition]) -> AccountView:
-        """Return the view; if a client knows a mailbox at a later position, it is read again from the database."""
-        view = await self.get_view()
-        for id, position in known.items():
-            mailbox = view.mailboxes.get(MailboxId(id))
-            if mailbox is None or (mailbox.is_readable and mailbox.version.modseq < position.modseq):
-                return await self.read_latest_view()
-        return view
-
-    async def read_latest_view(self) -> AccountView:
-        """Return a view from the database, with changes whose notification is still on its way."""
-        if self._view is None or not self._is_latest:
-            self._view = await self.services.views.read_latest_view(self.account, self.user.account)
-            self._is_latest = True
-        return self._view
-
-    def forget_view(self) -> None:
-        """Let the next method read the account again."""
-        self._view = None
 
     async def show_content(self, show: Callable[..., Any], data: bytes, *arguments: Any, passes: int = 1) -> Any:
         """Return `show(data, *arguments)` for a response, if the answer has room for it. Raises `BudgetUsedUp`.

@@ -65,7 +65,7 @@ class _EmailCopier:
     async def run(self) -> tuple[dict[str, Any], list[str]]:
         """Return the response, and the ids of the originals of all copies."""
         source, target, command = self._source, self._target, self._command
-        originals = await (source.get_view() if command.if_from_in_state is None else source.read_latest_view())
+        originals = await (source.get_view() if command.if_from_in_state is None else source.reload_view_once())
         before = await target.get_view()
         check_state(originals, command.if_from_in_state)
         check_state(before, command.if_in_state)

@@ -30,7 +30,7 @@ def read_email_patch(context: JmapContext, view: AccountView, id: str, patch: Ma
         raise make_not_found()
     named = {path.partition("/")[0] for path in patch}
     for name in sorted(named - _MUTABLE):
-        if patch.get(name) != {"id": id}.get(name, object()):
+        if name != "id" or patch.get("id") != id:
             raise invalid_properties(f"{name[:100]} cannot be changed", name[:100])
     before = show_mutable_properties(copies)
     resolved = {_resolve_path(context, path): value for path, value in patch.items()}
@@ -66,6 +66,20 @@ async def omit_unchanged_properties(
         for name, value in patch.items()
         if name not in present or not _matches_present_value(value, present[name])
     }
+
+
+def find_unexpected_values(view: AccountView, change: EmailChange) -> dict[str, Any] | None:
+    """Return an Email's entry in `updated`: the patched properties that another client has changed too, or None."""
+    copies = view.find_email(change.email)
+    if not copies:
+        return None
+    expected = {}
+    if change.mailboxes is not None:
+        expected["mailboxIds"] = {write_id(ObjectKind.MAILBOX, mailbox): True for mailbox in change.mailboxes}
+    if change.expected_keywords is not None:
+        expected["keywords"] = dict.fromkeys(change.expected_keywords, True)
+    present = show_mutable_properties(copies)
+    return {name: present[name] for name, value in expected.items() if present[name] != value} or None
 
 
 def show_mutable_properties(copies: Sequence[EmailCopy]) -> dict[str, Any]:

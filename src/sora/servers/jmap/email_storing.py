@@ -95,16 +95,15 @@ class EmailStorer:
         # The copies in the other mailboxes are made from the first one, which has to be read for that.
         first, *others = sorted(destination.mailboxes, key=lambda id: not view.mailboxes[id].is_readable)
         target = view.find_target(first)
-        owner: Any = {"account": user.account, "address": user.address}
         mail = destination.describe(raw)
         self._context.budget.storing.spend(len(raw))
         if others:
             inserted = await self._append_and_copy(mail, first, others)
         elif replaces is None:
-            [inserted] = await services.appender.append_all(target, [mail], **owner)
+            [inserted] = await services.appender.append_all(target, [mail], account=user.account, address=user.address)
         else:
             source = replaces.mailbox.row.id
-            inserted = await services.appender.replace(source, replaces.uid, target, mail, user.actor, **owner)
+            inserted = await services.appender.replace(source, replaces.uid, target, mail, user.actor, account=user.account, address=user.address)
         self._context.progress.record_change()
         await services.changer.record_append([inserted], user.address)
         services.wake_uploader()
@@ -169,7 +168,7 @@ class EmailStorer:
         context, box = self._context, self._view.mailboxes.get(mailbox)
         since = {mailbox: ModSeq(0 if box is None else box.position.modseq)}
         departed = (await context.services.departures.list_departed(context.account, since)).get(mailbox)
-        view = await context.read_latest_view()
+        view = await context.reload_view_once()
         found: dict[int, dict[str, Any]] = {}
         for uid, email in zip(departed.uids, departed.emails, strict=True) if departed else ():
             if uid in uids:

@@ -135,8 +135,7 @@ class _MailboxSetter:
             try:
                 return await change()
             except NoSuchMailbox:
-                self._context.forget_view()
-                await self._context.read_latest_view()
+                await self._context.reload_view()
         await change()
 
     async def _update_together(self, ids: Sequence[str]) -> bool:

@@ -90,7 +90,7 @@ async def send_receipts(context: JmapContext, command: SendReceipts) -> list[Met
     responses = [MethodCall("MDN/send", sent, "")]
     if patches:
         update = SetObjects(account_id=command.account_id, update=patches)
-        responses.append(MethodCall("Email/set", await run_email_set(context, update, before=before), ""))
+        responses.append(MethodCall("Email/set", await run_email_set(context, update, before), ""))
     return responses
 
 

@@ -63,8 +63,7 @@ async def send_email(
         try:
             return await _plan_and_send(context, value, patch, is_removed=is_removed)
         except NoSuchMessage:
-            context.forget_view()
-            await context.read_latest_view()
+            await context.reload_view()
     return await _plan_and_send(context, value, patch, is_removed=is_removed)
 
 

@@ -31,7 +31,7 @@ async def guard_state(context: JmapContext, type_name: str, if_in_state: str | N
     try:
         context.forget_view()
         if type_name in ("Email", "Mailbox"):
-            await context.read_latest_view()
+            await context.reload_view()
         yield
     finally:
         # The lease also ends by itself.

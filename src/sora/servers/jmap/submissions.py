@@ -120,7 +120,8 @@ class SubmissionSetter(ObjectSetter):
             view = await self.context.get_view()
             destroyed_ids = [id for id in removed if not view.find_email(parse_id(ObjectKind.EMAIL, id) or 0)]
             command = SetObjects(account_id=self.command.account_id, update=updates, destroy=tuple(removed))
-            filed = await run_email_set(self.context, command, before=self._view, destroyed=destroyed_ids)
+            before = self._view or await self.context.get_view_containing(ObjectKind.EMAIL, [*updates, *removed])
+            filed = await run_email_set(self.context, command, before, destroyed=destroyed_ids)
             responses.append(MethodCall("Email/set", filed, ""))
         return responses
 
