@@ -14,7 +14,7 @@ from sora.core.criteria import SearchCriteria
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, BodyId, MailboxId, ModSeq, Uid
 from sora.core.uidset import UidSet
-from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName
+from sora.storage.interfaces.model import Actor, FetchWant, FlagChange, MailboxByName, RetryCheck
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests, server
 
@@ -176,8 +176,8 @@ class PlanTests(DatabaseTests):
         bodies = self.store.bodies
         line = "Delivered-To: u1200@example.org"
 
-        def deliver(mailbox: Any, suppress: Any = None) -> "Deferred[Any]":
-            new = new_message(mailbox, trace=line.encode(), suppress=suppress)
+        def deliver(mailbox: Any, retry_check: RetryCheck | None = None) -> "Deferred[Any]":
+            new = new_message(mailbox, trace=line.encode(), retry_check=retry_check)
             return self.store.messages.insert([new])
 
         async def upload() -> None:
@@ -186,7 +186,7 @@ class PlanTests(DatabaseTests):
 
         return {
             "deliver": lambda: deliver(self.inbox),
-            "deliver once": lambda: deliver(self.inbox, (line, 60.0)),
+            "deliver once": lambda: deliver(self.inbox, RetryCheck(line, 60.0)),
             "append": lambda: deliver(MailboxByName(self.account, "INBOX")),
             "upload": upload,
         }

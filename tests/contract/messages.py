@@ -9,7 +9,7 @@ from sora.core.errors import LimitReached, NoSuchMailbox, UidsExhausted
 from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.ids import UID_MAX, MailboxId
 from sora.core.ordering import SortKey
-from sora.storage.interfaces.model import FetchWant, FlagChange, MailboxByName
+from sora.storage.interfaces.model import FetchWant, FlagChange, MailboxByName, RetryCheck
 from tests.contract.base import FIRST, HASH, StoreContract
 from tests.contract.flags import FlagsContract
 from tests.contract.insertions import InsertionContract
@@ -161,8 +161,10 @@ class InsertContract(StoreContract):
     # Covers D3 of docs/develop/promises.md.
     async def test_delivery_repeated_within_the_deduplication_window_is_stored_once(self) -> None:
         raw = message("Once")
-        (first,) = await self.insert(new_message(self.inbox, raw, suppress=(LINE, 3600.0)))
-        (again,) = await self.insert(new_message(self.inbox, raw, suppress=(LINE, 3600.0), trace=b"Received: 2\r\n"))
+        (first,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
+        (again,) = await self.insert(
+            new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0), trace=b"Received: 2\r\n")
+        )
         self.assertTrue(again.is_duplicate)
         self.assertEqual((again.uid, again.uid_validity), (first.uid, first.uid_validity))
         self.assertEqual((await self.read_row()).messages, 1)
@@ -170,7 +172,9 @@ class InsertContract(StoreContract):
     # Covers D3 of docs/develop/promises.md.
     async def test_message_that_occurs_twice_in_one_insert_batch_is_stored_once(self) -> None:
         body = new_body(message("Once"))
-        results = await self.insert(*[new_message(self.inbox, body=body, suppress=(LINE, 3600.0)) for _ in range(2)])
+        results = await self.insert(
+            *[new_message(self.inbox, body=body, retry_check=RetryCheck(LINE, 3600.0)) for _ in range(2)]
+        )
         self.assertEqual([done.is_duplicate for done in results], [False, True])
         self.assertEqual((await self.read_row()).messages, 1)
 
@@ -183,7 +187,9 @@ class InsertContract(StoreContract):
             ("three", (inbox, inbox), [False, True]),
         ):
             body = new_body(message(text))
-            results = await self.insert(*[new_message(box, body=body, suppress=(LINE, 3600.0)) for box in boxes])
+            results = await self.insert(
+                *[new_message(box, body=body, retry_check=RetryCheck(LINE, 3600.0)) for box in boxes]
+            )
             self.assertEqual([done.is_duplicate for done in results], repeated)
             self.assertEqual(len({done.body.id for done in results if done.body is not None}), 1)
         self.assertEqual((await self.read_row()).messages, 1)
@@ -192,7 +198,7 @@ class InsertContract(StoreContract):
     async def test_different_mails_with_one_message_id_are_both_kept(self) -> None:
         for text in ("one", "two"):
             raw = message(text, message_id="<same@example.com>")
-            (done,) = await self.insert(new_message(self.inbox, raw, suppress=(LINE, 3600.0)))
+            (done,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
             self.assertFalse(done.is_duplicate)
         self.assertEqual((await self.read_row()).messages, 2)
 
@@ -201,21 +207,21 @@ class InsertContract(StoreContract):
         bob = await self.store.accounts.create("bob@example.org", HASH, FIRST)
         inbox = (await self.store.mailboxes.find(bob, "INBOX")).id
         raw = message("Once")
-        for where, suppress in (
-            (self.inbox, (LINE, 3600.0)),
-            (self.inbox, ("Delivered-To: alice+list@example.org", 3600.0)),
-            (inbox, (LINE, 3600.0)),
+        for where, retry_check in (
+            (self.inbox, RetryCheck(LINE, 3600.0)),
+            (self.inbox, RetryCheck("Delivered-To: alice+list@example.org", 3600.0)),
+            (inbox, RetryCheck(LINE, 3600.0)),
             (self.inbox, None),
         ):
-            (done,) = await self.insert(new_message(where, raw, suppress=suppress))
+            (done,) = await self.insert(new_message(where, raw, retry_check=retry_check))
             self.assertFalse(done.is_duplicate)
 
     # Covers D3 of docs/develop/promises.md.
     async def test_repeated_delivery_is_suppressed_even_if_the_first_copy_was_moved(self) -> None:
         raw = message("Once")
-        (first,) = await self.insert(new_message(self.inbox, raw, suppress=(LINE, 3600.0)))
+        (first,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
         await self.store.messages.move(self.inbox, [first.uid], self.work, self.actor)
-        (again,) = await self.insert(new_message(self.inbox, raw, suppress=(LINE, 3600.0)))
+        (again,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
         self.assertEqual((again.is_duplicate, again.uid, again.modseq), (True, 0, 0))
         self.assertEqual(await self.read_uids(), [])
 
@@ -309,7 +315,9 @@ class FetchContract(StoreContract):
         row = await self.fetch_row(
             done.uid, FetchWant.ENVELOPE | FetchWant.STRUCTURE | FetchWant.PLAIN_STRUCTURE | FetchWant.PREVIEW
         )
-        self.assertEqual((row.envelope, row.structure, row.body), (held.envelope, held.structure, held.plain_structure))
+        self.assertEqual(
+            (row.envelope, row.structure, row.plain_structure), (held.envelope, held.structure, held.plain_structure)
+        )
         self.assertEqual(row.preview, "Hello there")
         self.assertEqual((row.internal_date, row.size, row.trace, row.header, row.ref), (None,) * 5)
         row = await self.fetch_row(done.uid, FetchWant.INTERNAL_DATE | FetchWant.SAVE_DATE | FetchWant.SIZE)
@@ -385,7 +393,7 @@ class FetchContract(StoreContract):
             self.assertEqual(list(listed.sizes), [row.size for row in rows])
             self.assertEqual(list(listed.envelopes), [row.envelope for row in rows])
             self.assertEqual(list(listed.structures), [row.structure for row in rows])
-            self.assertEqual(list(listed.bodies), [row.body for row in rows])
+            self.assertEqual(list(listed.plain_structures), [row.plain_structure for row in rows])
             blocks = [None if row.header is None else (row.trace or b"") + row.header for row in rows]
             self.assertEqual((list(listed.headers), blocks.count(None)), (blocks, 1))
 
@@ -394,7 +402,9 @@ class FetchContract(StoreContract):
         for _ in range(2):
             listed = await self.store.messages.fetch_columns(self.inbox, [2], FetchWant.SIZE)
             self.assertEqual((list(listed.uids), len(listed.sizes)), ([2], 1))
-            self.assertEqual((listed.internal_dates, listed.envelopes, listed.structures, listed.bodies), ((),) * 4)
+            self.assertEqual(
+                (listed.internal_dates, listed.envelopes, listed.structures, listed.plain_structures), ((),) * 4
+            )
             nothing = await self.store.messages.fetch_columns(self.inbox, [9], FetchWant.LISTED)
             self.assertEqual((list(nothing.uids), list(nothing.envelopes), list(nothing.sizes)), ([], [], []))
             self.assertEqual(

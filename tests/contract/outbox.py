@@ -8,7 +8,7 @@ import attrs
 from sora.core.errors import NoSuchMailbox, OverQuota
 from sora.core.ids import AccountId, MailboxId
 from sora.core.quota import QuotaLimits
-from sora.storage.interfaces.model import FetchWant, NewMailbox
+from sora.storage.interfaces.model import FetchWant, NewMailbox, RetryCheck
 from sora.storage.interfaces.outbox import (
     DeliveryWishes,
     NewOutgoing,
@@ -208,7 +208,7 @@ class OutboxContract(QueueContract, StoreContract):
         body = new_body(raw)
         done = await self.outbox.insert_and_queue(
             [
-                new_message(self.inbox, raw, body=body, suppress=("Delivered-To: a", 60.0)),
+                new_message(self.inbox, raw, body=body, retry_check=RetryCheck("Delivered-To: a", 60.0)),
                 new_message(self.work, raw, body=body),
             ],
             [outgoing(account=self.account, body=body, head=b"X-Loop: 1\r\n")],
@@ -226,7 +226,10 @@ class OutboxContract(QueueContract, StoreContract):
         for _ in range(2):
             raw = message("Again")
             done = await self.outbox.insert_and_queue(
-                [new_message(self.inbox, raw, suppress=("Delivered-To: a", 60.0)), new_message(self.work, raw)],
+                [
+                    new_message(self.inbox, raw, retry_check=RetryCheck("Delivered-To: a", 60.0)),
+                    new_message(self.work, raw),
+                ],
                 [outgoing()],
             )
         self.assertEqual([one.is_duplicate for one in done], [True, True])
@@ -234,7 +237,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual(len(await self.outbox.list_messages()), 1)
 
     async def test_delivery_is_a_duplicate_only_if_body_account_and_recipient_are_the_same(self) -> None:
-        new = new_message(self.inbox, suppress=("Delivered-To: a", 600.0))
+        new = new_message(self.inbox, retry_check=RetryCheck("Delivered-To: a", 600.0))
         new = attrs.evolve(new, trace=b"Delivered-To: a\r\n")
         await self.outbox.insert_and_queue([new], [])
         for account, hash, line, expected in (

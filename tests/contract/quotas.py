@@ -5,7 +5,7 @@ from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import AccountId
 from sora.core.quota import QuotaFillChange, QuotaLimits, QuotaRoom
 from sora.storage.interfaces.accounts import AccountStatus
-from sora.storage.interfaces.model import MailboxByName, NewMailbox
+from sora.storage.interfaces.model import MailboxByName, NewMailbox, RetryCheck
 from tests.contract.base import HASH, StoreContract
 from tests.contract.mail import message, new_message
 
@@ -83,10 +83,14 @@ class QuotasContract(StoreContract):
         raw = message("Again")
         await self.set_account_limits(messages=1)
         await self.insert(
-            new_message(self.inbox, raw, suppress=("Delivered-To: a", 3600.0), trace=b"Delivered-To: a\r\n")
+            new_message(
+                self.inbox, raw, retry_check=RetryCheck("Delivered-To: a", 3600.0), trace=b"Delivered-To: a\r\n"
+            )
         )
         (done,) = await self.insert(
-            new_message(self.inbox, raw, suppress=("Delivered-To: a", 3600.0), trace=b"Delivered-To: a\r\n")
+            new_message(
+                self.inbox, raw, retry_check=RetryCheck("Delivered-To: a", 3600.0), trace=b"Delivered-To: a\r\n"
+            )
         )
         self.assertTrue(done.is_duplicate)
 

@@ -7,7 +7,7 @@ from sora.core.errors import BodyUnavailable, Corrupt, ObjectStoreUnavailable
 from sora.core.events import FeedLost
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.model import BodyRef
+from sora.storage.interfaces.model import BodyRef, RetryCheck
 from sora.storage.interfaces.objects import ObjectStore
 from tests.contract.accounts import AccountsContract
 from tests.contract.annotations import AnnotationsContract
@@ -115,7 +115,7 @@ class MemoryMessagesTests(MemoryStoreSetup, MessagesContract, unittest.TestCase)
         raw = message("Again")
         for moment, duplicate in ((0, False), (3599, True), (2, False), (10, True)):
             self.clock.advance(moment)
-            (done,) = await self.insert(new_message(self.inbox, raw, suppress=("Delivered-To: a", 3600.0)))
+            (done,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck("Delivered-To: a", 3600.0)))
             self.assertEqual(done.is_duplicate, duplicate)
 
 

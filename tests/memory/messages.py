@@ -192,18 +192,18 @@ class MemoryMessages:
             mailbox.recent_from = mailbox.uid_next
         if new.seen_by is not None:
             mailbox.private_seen.setdefault(new.seen_by, {})[message.uid] = SEEN, modseq
-        if new.suppress is not None:
+        if new.retry_check is not None:
             arrival = RememberedDelivery(state.seconds(), mailbox.id, message.uid)
-            state.remembered_deliveries[mailbox.account, body.id, new.suppress[0]] = arrival
+            state.remembered_deliveries[mailbox.account, body.id, new.retry_check.recipient_line] = arrival
         return InsertedMessage(
             mailbox.uid_validity, Uid(uid), ModSeq(modseq), mailbox.id, body=body.ref, quota_fill=filled
         )
 
     def _find_duplicate(self, mailbox: StoredMailbox, new: NewMessage) -> InsertedMessage | None:
         body = self._state.bodies_by_hash.get((new.body.scope, new.body.hash))
-        if new.suppress is None or body is None:
+        if new.retry_check is None or body is None:
             return None
-        line, window = new.suppress
+        line, window = new.retry_check
         earlier = self._state.remembered_deliveries.get((mailbox.account, body.id, line))
         if earlier is None or self._state.seconds() - earlier.at > window:
             return None
@@ -271,7 +271,7 @@ class MemoryMessages:
             internal_dates=[math.floor(message.internal_date.timestamp()) for message in present],
             traces=[row.trace or b"" for row in rows],
             hashes=[ref.hash for ref in refs],
-            bodies=[ref.id for ref in refs],
+            body_ids=[ref.id for ref in refs],
             sizes=[ref.size for ref in refs],
             object_keys=[ref.object_key for ref in refs],
             staged=[ref.staged for ref in refs],
@@ -408,7 +408,7 @@ def _make_columns(messages: Sequence[StoredMessage], want: FetchWant) -> ListedM
     if want & FetchWant.STRUCTURE:
         listed.structures = [message.body.described.structure for message in messages]
     if want & FetchWant.PLAIN_STRUCTURE:
-        listed.bodies = [message.body.described.plain_structure for message in messages]
+        listed.plain_structures = [message.body.described.plain_structure for message in messages]
     if want & FetchWant.SAVE_DATE:
         listed.save_dates = [math.floor(message.save_date.timestamp()) for message in messages]
     if want & FetchWant.EMAIL:
@@ -441,7 +441,7 @@ def _make_fetch_row(message: StoredMessage, want: FetchWant) -> FetchRow:
     if want & FetchWant.STRUCTURE:
         row.structure = described.structure
     if want & FetchWant.PLAIN_STRUCTURE:
-        row.body = described.plain_structure
+        row.plain_structure = described.plain_structure
     if want & FetchWant.HEADER:
         row.trace, row.header = message.trace, described.header
     if want & FetchWant.BODY_REF:

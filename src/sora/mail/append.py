@@ -6,7 +6,7 @@ objects are deleted again if the transaction has certainly failed.
 """
 
 import secrets
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
 from enum import Enum
 from typing import Final
@@ -396,17 +396,18 @@ def _may_refer(key: str, outcome: InsertedMessage | Exception) -> bool:
 class DeliveryBodies:
     """The message as it was received, and as scripts have changed it."""
 
-    def __init__(
-        self, appender: Appender, examined: DescribedBody, owners: Mapping[str, Sequence[str]] | None = None
-    ) -> None:
-        """`owners`: the addresses of the recipients, by dedup scope."""
-        self.original = examined
+    def __init__(self, appender: Appender, original: DescribedBody) -> None:
+        self.original = original
         self._appender = appender
-        self._owners = {} if owners is None else owners
+        self._owners: dict[str, list[str]] = {}
         self._placed: dict[tuple[str, bytes], NewBody | SoraError] = {}
         self._raw: dict[bytes, bytes] = {}
         self._outcomes: dict[int, list[InsertedMessage | Exception]] = {}
         self._queued: set[int] = set()
+
+    def add_owner(self, scope: str, address: str) -> None:
+        """Name a recipient in the label of a dedup scope's object, by which a lost database is rebuilt."""
+        self._owners.setdefault(scope, []).append(address)
 
     async def place_in_scope(self, scope: str, changed: DescribedBody | None = None) -> NewBody:
         """Return a body of a dedup scope that is ready to be inserted. Raises `ObjectStoreUnavailable`."""

@@ -190,11 +190,11 @@ def _find_author_name(message: ScriptMessage, address: str) -> str:
 
 
 def write_vacation_reply(
-    wish: VacationAction, message: ScriptMessage, *, sender: str, to: str, now: datetime, host: str
+    action: VacationAction, message: ScriptMessage, *, sender: str, to: str, now: datetime, host: str
 ) -> bytes:
     """Write an automatic answer (RFC 5230 5)."""
     about = _first_value(message, "subject")
-    subject = wish.subject or (f"Auto: {about}" if about else "Automated reply")
+    subject = action.subject or (f"Auto: {about}" if about else "Automated reply")
     fields = _write_common_fields(
         sender=sender,
         to=to,
@@ -206,10 +206,10 @@ def write_vacation_reply(
     )
     fields.append(b"X-Auto-Response-Suppress: All\r\n")
     fields += _write_thread_fields(message)
-    if not wish.mime:
-        return b"".join(fields) + compose.write_text_entity(wish.reason)
+    if not action.mime:
+        return b"".join(fields) + compose.write_text_entity(action.reason)
     # The user's MIME entity has header fields of its own.
-    written = wish.reason.replace("\r\n", "\n").replace("\n", "\r\n").encode("utf-8", "replace")
+    written = action.reason.replace("\r\n", "\n").replace("\n", "\r\n").encode("utf-8", "replace")
     entity = ScriptMessage(compose.encode_long_lines(written.replace(b"\0", b"")))
     fields += [
         _encode_field(piece) for piece in entity.split_header() if read_field_name(piece).startswith(b"content-")
@@ -226,21 +226,21 @@ def _encode_field(piece: bytes) -> bytes:
 
 
 def write_notification(
-    wish: NotifyAction, target: Mailto, message: ScriptMessage, *, author: str, owner: str, now: datetime, host: str
+    action: NotifyAction, target: Mailto, message: ScriptMessage, *, author: str, owner: str, now: datetime, host: str
 ) -> bytes:
     """Write a notification (RFC 5436 2.7); `owner` is the address of the script's account."""
     uri_headers = dict(target.headers)
     fields = _write_common_fields(
         sender=author,
         to=", ".join(target.to),
-        subject=wish.message or uri_headers.get("subject") or _first_value(message, "subject") or "New mail",
+        subject=action.message or uri_headers.get("subject") or _first_value(message, "subject") or "New mail",
         submitted=f'auto-notified; owner-email="{owner}"',
         now=now,
         host=host,
     )
     if target.cc:
         fields.append(compose.write_address_field("Cc", ", ".join(target.cc)))
-    fields.append(compose.write_text_field("Importance", _IMPORTANCE[wish.importance]))
+    fields.append(compose.write_text_field("Importance", _IMPORTANCE[action.importance]))
     for name, content in target.headers:
         is_name = name.isascii() and name.replace("-", "").isalnum()
         if is_name and name not in _FORBIDDEN and not name.startswith(("content-", "resent-")):

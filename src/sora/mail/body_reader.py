@@ -109,7 +109,7 @@ class CachedBodyReader:
             room -= located.sizes[at]
             if room < 0:
                 break
-            if located.bodies[at] not in self._loading:
+            if located.body_ids[at] not in self._loading:
                 refs.append(located.get_body_ref(at))
         if refs:
             self.read_bodies(refs)

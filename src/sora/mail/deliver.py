@@ -45,7 +45,7 @@ from sora.mail.trace_header import ReceivedFieldWriter, write_trace_header
 from sora.observe import metrics
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
-from sora.storage.interfaces.model import NewMessage
+from sora.storage.interfaces.model import NewMessage, RetryCheck
 from sora.storage.interfaces.outbox import DatabaseOutbox, NewOutgoing, OutgoingReason, RememberedKey
 
 DUPLICATE_WINDOW: Final = 86_400.0
@@ -66,8 +66,7 @@ class _Delivery:
     date: str = ""
     message_id: str = ""
     reasons: dict[str, tuple[str, ...]] = attrs.Factory(dict)
-    owners: dict[str, list[str]] = attrs.Factory(dict)
-    """The addresses of the recipients, by dedup scope. `DeliveryBodies` reads them when it labels an object."""
+    """Why filters decided as they did, by recipient; for the journal."""
     forwarding: MessageForwarding | None = None
     """Set if a recipient has a forward."""
     member_copy: MemberCopy | None = None
@@ -135,7 +134,7 @@ class Deliverer:
             delivery.date = self._received_fields.format_date()
             if raw.find(MEMBER_FIELD, 0, HEADER_READ_MAX) >= 0:
                 delivery.member_copy = await self._member_copies.recognize_copy(targets, raw)
-            bodies = DeliveryBodies(self._appender, message, delivery.owners)
+            bodies = DeliveryBodies(self._appender, message)
             if self._forwarding is None or all(target.recipient.forward is None for target in targets):
                 outcomes = await self._filter_and_store(delivery, targets, bodies)
             else:
@@ -157,11 +156,11 @@ class Deliverer:
         self, delivery: _Delivery, targets: Sequence[DeliveryTarget], bodies: DeliveryBodies
     ) -> list[DeliveryOutcome]:
         """Run the filters of some recipients and store their messages; the outcomes have the recipients' order."""
-        # Step 1: group the recipients that may share a stored body.
+        # Step 1: name the owners of each stored body, and drop repeated recipients.
         distinct: dict[str, DeliveryTarget] = {}
         for target in targets:
             scope = self._appender.find_dedup_scope(target.recipient.account, target.recipient.address)
-            delivery.owners.setdefault(scope, []).append(target.recipient.address)
+            bodies.add_owner(scope, target.recipient.address)
             distinct.setdefault(target.full_address, target)
 
         # Step 2: run each recipient's filters. The usual decision is one plain copy, which waits for step 3.
@@ -268,14 +267,12 @@ class Deliverer:
         trace, delivered_to = write_trace_header(delivery.envelope, target, received)
         messages: list[NewMessage] = []
         for filed in decision.copies:
-            # Only the first copy is checked for a retry; it decides for all.
-            suppress = (delivered_to, self._duplicate_window) if self._duplicate_window > 0 and not messages else None
             body = await bodies.place_in_scope(scope, filed.changed_body)
-            messages.append(
-                NewMessage(
-                    filed.mailbox, body, trace=trace, flags=filed.flags, keywords=filed.keywords, suppress=suppress
-                )
-            )
+            message = NewMessage(filed.mailbox, body, trace=trace, flags=filed.flags, keywords=filed.keywords)
+            if self._duplicate_window > 0 and not messages:
+                # Only the first copy is checked for a retry; it decides for all.
+                message.retry_check = RetryCheck(delivered_to, self._duplicate_window)
+            messages.append(message)
         outgoing: list[NewOutgoing] = []
         for to_send in decision.messages_to_send:
             mail = to_send.mail

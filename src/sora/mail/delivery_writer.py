@@ -114,7 +114,7 @@ class DeliveryWriter:
             mailbox_and_body = placed_message.mailbox, id(placed_message.body)
             # The last flags win (RFC 5232 3). Only the first copy is checked for a retry.
             moved[mailbox_and_body] = attrs.evolve(
-                placed_message, suppress=moved.get(mailbox_and_body, placed_message).suppress
+                placed_message, retry_check=moved.get(mailbox_and_body, placed_message).retry_check
             )
         return list(moved.values())
 

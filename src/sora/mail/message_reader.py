@@ -5,10 +5,10 @@ cannot be read is replaced by its error and does not affect other messages.
 """
 
 from array import array
+from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Iterator, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from itertools import chain
 from typing import Final, TypeVar, cast
 
 import attrs
@@ -19,6 +19,7 @@ from sora.core import limits
 from sora.core.errors import BodyUnavailable
 from sora.core.ids import MailboxId, Uid
 from sora.core.mailbox.version import find_position
+from sora.mail import cached_locations
 from sora.mail.fetch_item_cache import FetchItemCache
 from sora.storage.interfaces.mail_store import BodyReader, MessageStore
 from sora.storage.interfaces.model import BodyRef, FetchRow, FetchWant, ListedMessages, LocatedMessages, MailboxRow
@@ -35,13 +36,6 @@ class ReadMessage:
     row: FetchRow
     data: bytes | Exception | None = None
     """The body without the trace header, the reason why it cannot be read, or None if it was not wanted."""
-
-
-_LOCATION: Final = b"BODY[]"
-"""The key for cached locations. A location is the body's hash, the date, the size and the trace header, joined."""
-_HASH_END: Final = 32
-_DATE_END: Final = _HASH_END + 8
-_SIZE_END: Final = _DATE_END + 8
 
 
 @attrs.define
@@ -115,75 +109,84 @@ class MessageReader:
         `are_present`: the messages exist, so cached ones need no query. `next_uids`: when one message is read, the UIDs
         that the client will probably read next.
         """
-        chunks = [uids[at : at + self._page] for at in range(0, len(uids), self._page)]
-        at = 0
-        while (
-            are_present and at < len(chunks) and (cached := self._find_page_in_memory(mailbox, chunks[at])) is not None
-        ):
+        pages = deque(uids[at : at + self._page] for at in range(0, len(uids), self._page))
+
+        # Step 1: yield the first pages from memory, for as long as they are there.
+        while are_present and pages:
+            cached = self._find_page_in_memory(mailbox, pages[0])
+            if cached is None:
+                break
+            pages.popleft()
             yield cached
-            at += 1
-        if chunks[at:] and len(uids) == 1:
-            located = await self._locate_messages(mailbox, [*uids, *next_uids])
-            positions = [find_position(located.uids, uid) for uid in (*uids, *next_uids)]
-            if (position := positions[0]) >= 0:
-                reading = self._read_located_bodies(located, part := slice(position, position + 1))
-                self._bodies.prefetch(located, [next_position for next_position in positions[1:] if next_position >= 0])
-                yield WholeMessages(
-                    located.uids[part], located.internal_dates[part], located.traces[part], await reading
-                )
+
+        # Step 2: read the others from the store.
+        if pages and len(uids) == 1:
+            message = await self._read_one_and_prefetch(mailbox, uids[0], next_uids)
+            if message is not None:
+                yield message
             return
-        async for _, located in _read_ahead(chunks[at:], partial(self._locate_messages, mailbox)):
+        async for _, located in _read_ahead(list(pages), partial(self._locate_messages, mailbox)):
             portions = split_sizes(located.sizes, self._body_page_max)
             async for part, bodies in _read_ahead(portions, partial(self._read_located_bodies, located)):
                 yield WholeMessages(located.uids[part], located.internal_dates[part], located.traces[part], bodies)
+
+    async def _read_one_and_prefetch(
+        self, mailbox: MailboxRow, uid: int, next_uids: Sequence[int]
+    ) -> WholeMessages | None:
+        """Return one message, or None if it is gone, and begin to load the bodies of `next_uids` into memory."""
+        located = await self._locate_messages(mailbox, [uid, *next_uids])
+        position = find_position(located.uids, uid)
+        if position < 0:
+            return None
+        part = slice(position, position + 1)
+        reading = self._read_located_bodies(located, part)
+        next_positions = [find_position(located.uids, next_uid) for next_uid in next_uids]
+        self._bodies.prefetch(located, [at for at in next_positions if at >= 0])
+        return WholeMessages(located.uids[part], located.internal_dates[part], located.traces[part], await reading)
 
     def find_whole_in_memory(self, mailbox: MailboxRow, uids: "array[int]", *, octets_max: int) -> WholeMessages | None:
         """Return complete messages if all are in memory and none is larger than `octets_max`, else None.
 
         A caller that uses them calls `item_cache.count_hits`.
         """
-        locations = self.item_cache.get_all(mailbox, _LOCATION, uids)
+        locations = self.item_cache.get_all(mailbox, cached_locations.CACHE_KEY, uids)
         if locations is None:
             return None
-        sizes = array("q", b"".join([location[_DATE_END:_SIZE_END] for location in locations]))
+        sizes = cached_locations.read_sizes(locations)
         return self._load_from_memory(uids, locations) if 0 < min(sizes) <= max(sizes) <= octets_max else None
 
     def _find_page_in_memory(self, mailbox: MailboxRow, uids: "array[int]") -> WholeMessages | None:
-        locations = self.item_cache.get_leading(mailbox, _LOCATION, uids)
+        locations = self.item_cache.get_leading(mailbox, cached_locations.CACHE_KEY, uids)
         return None if len(locations) < len(uids) else self._load_from_memory(uids, locations)
 
     def _load_from_memory(self, uids: "array[int]", locations: list[bytes]) -> WholeMessages | None:
         """Return the messages at the cached locations if their bodies are in memory."""
-        bodies = self._bodies.find_each_in_memory([location[:_HASH_END] for location in locations])
+        bodies = self._bodies.find_each_in_memory(cached_locations.read_hashes(locations))
         if None in bodies:
             return None
-        dates = array("q", b"".join([location[_HASH_END:_DATE_END] for location in locations]))
-        return WholeMessages(
-            uids, dates, [location[_SIZE_END:] for location in locations], cast("list[bytes | Exception]", bodies)
-        )
+        dates, traces = cached_locations.read_dates(locations), cached_locations.read_traces(locations)
+        return WholeMessages(uids, dates, traces, cast("list[bytes | Exception]", bodies))
 
     @returns_deferred
     async def _locate_messages(self, mailbox: MailboxRow, uids: Sequence[int]) -> LocatedMessages:
+        """Ask the store where the bodies of messages are, and cache the answer."""
         generation = self.item_cache.generation
         located = await self._messages.locate_bodies(mailbox.id, uids)
-        numbers = array("q", chain.from_iterable(zip(located.internal_dates, located.sizes, strict=True))).tobytes()
-        columns = zip(located.hashes, range(0, len(numbers), _SIZE_END - _HASH_END), located.traces, strict=True)
-        locations = [hash + numbers[at : at + _SIZE_END - _HASH_END] + trace for hash, at, trace in columns]
-        self.item_cache.keep(mailbox, _LOCATION, located.uids, locations, generation=generation)
+        locations = cached_locations.pack_locations(located)
+        self.item_cache.keep(mailbox, cached_locations.CACHE_KEY, located.uids, locations, generation=generation)
         return located
 
     @returns_deferred
-    async def _read_located_bodies(self, located: LocatedMessages, at: slice) -> list[bytes | Exception]:
-        cached = self._bodies.find_each_in_memory(located.hashes[at])
-        refs = [located.get_body_ref(at.start + number) for number, body in enumerate(cached) if body is None]
-        if not refs:
-            return [body for body in cached if body is not None]
-        read, unavailable, remaining_refs = (
-            await self._bodies.read_bodies(refs),
-            BodyUnavailable(_UNREADABLE_TEXT),
-            iter(refs),
-        )
-        return [read.get(next(remaining_refs).id, unavailable) if body is None else body for body in cached]
+    async def _read_located_bodies(self, located: LocatedMessages, part: slice) -> list[bytes | Exception]:
+        """Return the bodies of a part of the messages, or the reasons why they cannot be read."""
+        bodies: list[bytes | Exception | None] = list(self._bodies.find_each_in_memory(located.hashes[part]))
+        missing = {at: located.get_body_ref(part.start + at) for at, body in enumerate(bodies) if body is None}
+        if missing:
+            read = await self._bodies.read_bodies(list(missing.values()))
+            unavailable = BodyUnavailable(_UNREADABLE_TEXT)
+            for at, ref in missing.items():
+                bodies[at] = read.get(ref.id, unavailable)
+        return cast("list[bytes | Exception]", bodies)
 
     async def read_columns(
         self, mailbox: MailboxId, uids: Sequence[int], want: FetchWant, *, page: int | None = None

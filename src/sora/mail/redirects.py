@@ -60,7 +60,7 @@ class RedirectRules:
 
     def make_redirect(
         self,
-        wish: RedirectAction,
+        action: RedirectAction,
         message: ScriptMessage,
         *,
         account: AccountId,
@@ -70,16 +70,16 @@ class RedirectRules:
     ) -> NewOutgoing:
         """Return the message to send; `received` has the Received fields of this delivery."""
         head = b"%bDelivered-To: %b\r\nX-Sora-Loop: %d\r\n" % (received, recipient.encode(), _count_hops(message) + 1)
-        by = None if wish.by_time is None else f"{wish.by_time};{wish.by_mode}{'T' if wish.by_trace else ''}"
+        by = None if action.by_time is None else f"{action.by_time};{action.by_mode}{'T' if action.by_trace else ''}"
         # If the script asks for reports, they go to its owner (RFC 6009 6.1 and 7.1).
-        wants_reports = wish.notify is not None or wish.ret is not None or by is not None
+        wants_reports = action.notify is not None or action.ret is not None or by is not None
         return NewOutgoing(
             account=account,
             reason=OutgoingReason.REDIRECT,
             sender=recipient if sender and wants_reports else sender,
-            recipient=wish.address,
+            recipient=action.address,
             head=head,
-            wishes=DeliveryWishes(notify=wish.notify, ret=wish.ret, by=by),
+            wishes=DeliveryWishes(notify=action.notify, ret=action.ret, by=by),
         )
 
 

@@ -259,7 +259,7 @@ class ScriptOutcomes:
     async def _add_redirects(
         self,
         arrival: ArrivalInfo,
-        wishes: list[actions.RedirectAction],
+        redirects: list[actions.RedirectAction],
         message: ScriptMessage,
         examined: DescribedBody,
         sending: list[MessageToSend],
@@ -267,7 +267,7 @@ class ScriptOutcomes:
         """Add redirects to `sending` and return their rate limit keys; None if the message must be kept instead."""
         recipient = arrival.recipient
         reason = self._find_sending_obstacle(recipient) or self._redirects.find_loop_reason(message, recipient.address)
-        counted = None if reason else await self._redirects.claim_rate_slots(recipient.account, len(wishes))
+        counted = None if reason else await self._redirects.claim_rate_slots(recipient.account, len(redirects))
         if counted is None:
             self.log.warn(
                 "a message for {address} is kept instead of redirected: {why}",
@@ -276,14 +276,14 @@ class ScriptOutcomes:
                 why=reason or "it has sent on too much within an hour",
             )
             return None
-        for wish in wishes:
+        for action in redirects:
             changed = None
-            if wish.changed_message is not None:
+            if action.changed_message is not None:
                 changed = await self._appender.describe_message(
-                    await self._restore_foreign_from(recipient, examined.raw, wish.changed_message)
+                    await self._restore_foreign_from(recipient, examined.raw, action.changed_message)
                 )
             mail = self._redirects.make_redirect(
-                wish,
+                action,
                 message,
                 account=recipient.account,
                 sender=arrival.sender,
@@ -354,7 +354,7 @@ class ScriptOutcomes:
     async def _add_vacation_reply(
         self,
         arrival: ArrivalInfo,
-        wish: actions.VacationAction,
+        action: actions.VacationAction,
         message: ScriptMessage,
         filed: list[FiledCopy],
         sending: list[MessageToSend],
@@ -363,25 +363,25 @@ class ScriptOutcomes:
         is_short = message.body_start <= ADDRESSES_READ_MAX
         if self._find_sending_obstacle(recipient) or not is_short or not may_be_answered(message, to):
             return
-        if not await self._is_personal(arrival, wish, message):
+        if not await self._is_personal(arrival, action, message):
             return
-        key = make_remembered_key("vacation", wish.handle, normalize_address(to))
-        once = RememberedKey(recipient.account, key, float(wish.seconds)) if wish.seconds else None
-        sender = await self._choose_sender(recipient, wish.sender)
+        key = make_remembered_key("vacation", action.handle, normalize_address(to))
+        once = RememberedKey(recipient.account, key, float(action.seconds)) if action.seconds else None
+        sender = await self._choose_sender(recipient, action.sender)
         written = automatic_messages.write_vacation_reply(
-            wish, message, sender=sender, to=to, now=self._now().astimezone(), host=self._hostname
+            action, message, sender=sender, to=to, now=self._now().astimezone(), host=self._hostname
         )
-        if wish.copy is not None:
+        if action.copy is not None:
             if once is not None and await self._scripts.find_remembered_keys(recipient.account, [key]):
                 return
             copy = await self._appender.describe_message(written)
-            filed.append(await self._file_copy(recipient, wish.copy, wish.copy_flags, copy))
+            filed.append(await self._file_copy(recipient, action.copy, action.copy_flags, copy))
         sending.append(self._make_message(arrival, OutgoingReason.VACATION, to, written, once=once))
 
-    async def _is_personal(self, arrival: ArrivalInfo, wish: actions.VacationAction, message: ScriptMessage) -> bool:
+    async def _is_personal(self, arrival: ArrivalInfo, action: actions.VacationAction, message: ScriptMessage) -> bool:
         """Return whether another person wrote the message to an address of the user (RFC 5230 4.5)."""
         own = {normalize_address(address) for address in (arrival.recipient.address, arrival.envelope_recipient)}
-        own.update(map(normalize_address, wish.addresses[:_ADDRESSES_MAX]))
+        own.update(map(normalize_address, action.addresses[:_ADDRESSES_MAX]))
         named = list_named_recipients(message)
         candidates = [arrival.sender, *named[:_ADDRESSES_MAX]]
         account_addresses = await find_own_addresses(
@@ -396,19 +396,19 @@ class ScriptOutcomes:
     async def _add_notifications(
         self,
         arrival: ArrivalInfo,
-        wish: actions.NotifyAction,
+        action: actions.NotifyAction,
         message: ScriptMessage,
         filed: list[FiledCopy],
         sending: list[MessageToSend],
     ) -> None:
-        target = parse_mailto(wish.method)
+        target = parse_mailto(action.method)
         if target is None or self._find_sending_obstacle(arrival.recipient) or is_submitted_automatically(message):
             # Notifications about notifications could go on for ever (RFC 5436 2.7).
             return
         recipient = arrival.recipient
-        author = await self._choose_sender(recipient, wish.sender)
+        author = await self._choose_sender(recipient, action.sender)
         written = automatic_messages.write_notification(
-            wish,
+            action,
             target,
             message,
             author=author,
@@ -416,9 +416,9 @@ class ScriptOutcomes:
             now=self._now().astimezone(),
             host=self._hostname,
         )
-        if wish.copy is not None:
+        if action.copy is not None:
             copy = await self._appender.describe_message(written)
-            filed.append(await self._file_copy(recipient, wish.copy, wish.copy_flags, copy))
+            filed.append(await self._file_copy(recipient, action.copy, action.copy_flags, copy))
         # If the message has no envelope sender, its notification has none either.
         sender = parse_mail_addresses(author)[0] if arrival.sender else ""
         sending += [
@@ -427,18 +427,18 @@ class ScriptOutcomes:
         ]
 
     def _make_refusal(
-        self, arrival: ArrivalInfo, wish: actions.RejectAction, message: ScriptMessage
+        self, arrival: ArrivalInfo, action: actions.RejectAction, message: ScriptMessage
     ) -> Rejected | MessageToSend:
         """Return a refusal in the protocol, whose answers are ASCII, or as a message with the full reason.
 
         `ereject` is always answered in the protocol (RFC 5429 2.1.1).
         """
-        plain = " ".join(unicodedata.normalize("NFKD", wish.reason).encode("ascii", "ignore").decode("ascii").split())
-        is_whole = wish.reason.isascii() or wish.in_protocol
+        plain = " ".join(unicodedata.normalize("NFKD", action.reason).encode("ascii", "ignore").decode("ascii").split())
+        is_whole = action.reason.isascii() or action.in_protocol
         if is_whole or self._find_sending_obstacle(arrival.recipient) or not arrival.sender or is_automatic(message):
             return Rejected("".join(filter(str.isprintable, plain)) or "refused by the recipient")
         written = automatic_messages.write_rejection(
-            wish.reason,
+            action.reason,
             message,
             sender=arrival.recipient.address,
             to=arrival.sender,

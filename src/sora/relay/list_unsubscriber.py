@@ -45,11 +45,15 @@ class ListUnsubscriber:
             raise UnsubscribingFailed(f"the list's server answered {answer.status}")
 
 
-def find_one_click_url(targets: Any, wish: Any) -> str | None:
+def find_one_click_url(targets: Any, post_field: Any) -> str | None:
     """Return the URL for a one-click request; None if a message offers none.
 
-    `targets` are the URLs of List-Unsubscribe, and `wish` is the text of List-Unsubscribe-Post.
+    `targets` are the URLs of List-Unsubscribe, and `post_field` is the text of List-Unsubscribe-Post.
     """
-    if not isinstance(wish, str) or wish.strip().lower() != _ONE_CLICK.lower() or not isinstance(targets, list):
+    if (
+        not isinstance(post_field, str)
+        or post_field.strip().lower() != _ONE_CLICK.lower()
+        or not isinstance(targets, list)
+    ):
         return None
     return next((target for target in targets if isinstance(target, str) and target.lower().startswith("https:")), None)

@@ -219,7 +219,7 @@ class BodyLocationTests(ReaderCase):
         located = LocatedMessages(
             array("I", range(1, 5)),
             hashes=[one.hash for one in refs],
-            bodies=[one.id for one in refs],
+            body_ids=[one.id for one in refs],
             sizes=[one.size for one in refs],
             object_keys=[one.object_key for one in refs],
             staged=[False] * len(refs),

@@ -154,7 +154,7 @@ async def _find_emails(context: JmapContext, ids: Sequence[str]) -> dict[str, li
     bodies: dict[int, int] = {}
     for mailbox, emails in by_mailbox.items():
         located = await context.services.messages.locate_bodies(mailbox, sorted(emails))
-        bodies.update({emails[uid]: body for uid, body in zip(located.uids, located.bodies, strict=True)})
+        bodies.update({emails[uid]: body for uid, body in zip(located.uids, located.body_ids, strict=True)})
     return {id: copies[source.email] for id, source in sources.items() if bodies.get(source.email) == source.body}
 
 

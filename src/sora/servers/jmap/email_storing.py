@@ -103,7 +103,9 @@ class EmailStorer:
             [inserted] = await services.appender.append_all(target, [mail], account=user.account, address=user.address)
         else:
             source = replaces.mailbox.row.id
-            inserted = await services.appender.replace(source, replaces.uid, target, mail, user.actor, account=user.account, address=user.address)
+            inserted = await services.appender.replace(
+                source, replaces.uid, target, mail, user.actor, account=user.account, address=user.address
+            )
         self._context.progress.record_change()
         await services.changer.record_append([inserted], user.address)
         services.wake_uploader()

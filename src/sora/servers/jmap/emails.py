@@ -215,7 +215,7 @@ class _MailboxDetails:
         located = await self._services.messages.locate_bodies(self._mailbox, sorted(self._shown))
         self._keep_only(located.uids)
         blobs = {}
-        for uid, body in zip(located.uids, located.bodies, strict=True):
+        for uid, body in zip(located.uids, located.body_ids, strict=True):
             blobs[uid] = write_message_blob_id(body, parse_id(ObjectKind.EMAIL, self._shown[uid]["id"]) or 0)
             if "blobId" in self._selection.metadata:
                 self._shown[uid]["blobId"] = blobs[uid]

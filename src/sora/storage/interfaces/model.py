@@ -4,7 +4,7 @@ from array import array
 from collections.abc import Sequence
 from datetime import datetime
 from enum import Flag, auto
-from typing import Final
+from typing import Final, NamedTuple
 
 import attrs
 
@@ -173,6 +173,14 @@ TRACE_FIELDS: Final = frozenset(("return-path", "delivered-to", "received"))
 """The header fields that trace headers may contain, in lower case. Other fields are only in the body."""
 
 
+class RetryCheck(NamedTuple):
+    """A delivery is a retry if the account has lately got the same body with the same line in its trace header."""
+
+    recipient_line: str
+    """The line, such as `Delivered-To: ann@example.org`."""
+    window_seconds: float
+
+
 @attrs.define
 class NewMessage:
     """A message to insert into a mailbox."""
@@ -192,12 +200,8 @@ class NewMessage:
     """The account whose private \\Seen is set on the message. That \\Seen is not in `flags`."""
     tells_client: bool = False
     """Whether a read-write session is told of the message at once, so that no later session sees it as \\Recent."""
-    suppress: tuple[str, float] | None = None
-    """A recipient line of the trace header, and a window in seconds.
-
-    If a message with the same body and the same line came to the account within the window, this message is a retry and
-    is not stored again.
-    """
+    retry_check: RetryCheck | None = None
+    """Set if the message must not be stored again when its sender repeats the delivery."""
 
 
 @value
@@ -264,7 +268,9 @@ class FetchRow:
     thread: ThreadId | None = None
     envelope: bytes | None = None
     structure: bytes | None = None
-    body: bytes | None = None
+    """The text of the FETCH item BODYSTRUCTURE."""
+    plain_structure: bytes | None = None
+    """The text of the FETCH item BODY: the structure without extension data."""
     trace: bytes | None = None
     header: bytes | None = None
     """The header of the body. Also None if it is too large to be stored separately: then read the body."""
@@ -283,14 +289,16 @@ class LocatedMessages:
     traces: Sequence[bytes] = ()
     hashes: Sequence[bytes] = ()
     """The hashes of the bodies. The following columns hold the other fields of `BodyRef`."""
-    bodies: Sequence[int] = ()
+    body_ids: Sequence[int] = ()
     sizes: Sequence[int] = ()
     object_keys: Sequence[str] = ()
     staged: Sequence[bool] = ()
 
     def get_body_ref(self, at: int) -> BodyRef:
         """Return the body reference of the message at an index."""
-        return BodyRef(BodyId(self.bodies[at]), self.hashes[at], self.sizes[at], self.object_keys[at], self.staged[at])
+        return BodyRef(
+            BodyId(self.body_ids[at]), self.hashes[at], self.sizes[at], self.object_keys[at], self.staged[at]
+        )
 
 
 @attrs.define
@@ -305,7 +313,7 @@ class ListedMessages:
     """RFC822.SIZE: octets of trace header and body."""
     envelopes: Sequence[bytes] = ()
     structures: Sequence[bytes] = ()
-    bodies: Sequence[bytes] = ()
+    plain_structures: Sequence[bytes] = ()
     save_dates: Sequence[int] = ()
     """Seconds since 1970, UTC."""
     emails: Sequence[int] = ()

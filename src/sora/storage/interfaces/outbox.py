@@ -313,7 +313,7 @@ class DatabaseOutbox(OutgoingQueue, Protocol):
     def has_delivery(
         self, account: AccountId, scope: str, hash: bytes, *, lines: Sequence[str], seconds: float
     ) -> "Deferred[bool]":
-        """Return whether a body would be a duplicate for an account, by one of some lines (`NewMessage.suppress`)."""
+        """Return whether an account has got a body with one of these lines in its trace header (`RetryCheck`)."""
 
     def insert_and_queue(
         self,
@@ -323,6 +323,6 @@ class DatabaseOutbox(OutgoingQueue, Protocol):
     ) -> "Deferred[list[InsertedMessage]]":
         """Store messages, queue outgoing ones and remember keys in one transaction. Returns the stored messages.
 
-        If the first message turns out to be a duplicate (`NewMessage.suppress`), nothing is stored, queued or
+        If the first message turns out to be a duplicate (`NewMessage.retry_check`), nothing is stored, queued or
         remembered. Raises the errors of `MessageStore.insert_all_or_none`.
         """

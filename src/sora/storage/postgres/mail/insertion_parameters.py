@@ -91,7 +91,7 @@ def _make_arrival(number: int, message: NewMessage, body: int) -> dict[str, Any]
     * `line`, `seconds`: a line of the trace header, and for how long another message with it is a repeated delivery.
     * `told`: a session announces the message at once, so that it is not \\Recent for later sessions.
     """
-    line, seconds = message.suppress or (None, None)
+    line, seconds = message.retry_check or (None, None)
     return {
         "n": number,
         "body": body,

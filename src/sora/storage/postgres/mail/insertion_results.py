@@ -40,11 +40,6 @@ class _ResultRow(NamedTuple):
     mailbox: MailboxId
 
 
-def parse_result_rows(answer: str) -> list[_ResultRow]:
-    """Return the rows in an answer of `add_messages`."""
-    return list(map(_ResultRow._make, json.loads(answer)))
-
-
 def read_inserted(messages: Sequence[NewMessage], rows: Rows) -> list[InsertedMessage]:
     """Return the results of a statement that inserts all messages or none."""
     inserted = []
@@ -57,7 +52,7 @@ def read_inserted(messages: Sequence[NewMessage], rows: Rows) -> list[InsertedMe
 
 def read_outcomes(messages: Sequence[NewMessage], answer: str) -> dict[int, InsertOutcome]:
     """Return the results in an answer of `add_messages`, by the ordinals of the messages."""
-    rows = parse_result_rows(answer)
+    rows = list(map(_ResultRow._make, json.loads(answer)))
     arrivals = _list_arrivals_in_selected_mailboxes(messages, rows)
     bodies = choose_bodies(messages)
     outcomes = {}

@@ -90,14 +90,11 @@ COLUMNS: Final[dict[FetchWant, tuple[str, str, _ColumnKind]]] = {
     FetchWant.SIZE: ("m.size", "sizes", _NUMBERS),
     FetchWant.ENVELOPE: ("b.envelope", "envelopes", _OCTETS),
     FetchWant.STRUCTURE: ("b.structure", "structures", _OCTETS),
-    FetchWant.PLAIN_STRUCTURE: ("b.body", "bodies", _OCTETS),
+    FetchWant.PLAIN_STRUCTURE: ("b.body", "plain_structures", _OCTETS),
     FetchWant.PREVIEW: ("b.preview", "previews", _TEXTS),
     FetchWant.HEADER: ("b.header", "headers", _HEADERS),
 }
-"""For each wish: the column, the attribute of `ListedMessages`, and the kind of its values.
-
-`FetchRow` calls its attributes as the columns.
-"""
+"""For each `FetchWant`: the column, the attribute of `ListedMessages`, and the kind of its values."""
 
 
 FEW_MESSAGES_MAX: Final = 50
@@ -240,7 +237,7 @@ class MessageColumnReader(SqlStore):
             internal_dates=_read_seconds(dates),
             traces=[traces[start:end] for start, end in zip((0, *ends), ends, strict=False)],
             hashes=[hashes[at : at + _HASH] for at in range(0, len(hashes), _HASH)],
-            bodies=read_numbers(bodies, "q"),
+            body_ids=read_numbers(bodies, "q"),
             sizes=read_numbers(sizes, "q"),
             object_keys=keys.decode().split("\0"),
             staged=[not is_stored for is_stored in stored],

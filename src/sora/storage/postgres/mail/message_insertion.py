@@ -24,7 +24,7 @@ from sora.storage.postgres.mail.insertion_parameters import (
     make_seen_parameters,
     make_single_parameters,
 )
-from sora.storage.postgres.mail.insertion_results import InsertOutcome, parse_result_rows, read_inserted, read_outcomes
+from sora.storage.postgres.mail.insertion_results import InsertOutcome, read_inserted, read_outcomes
 from sora.storage.postgres.mail.insertion_statements import (
     INSERT,
     INSERT_ALL,
@@ -79,9 +79,7 @@ class MessageInserter(SqlStore):
         else:
             [(answer,)] = await self._database.change(INSERT, self._make_parameters(messages), mailboxes=())
         outcomes = read_outcomes(messages, answer)
-        inserted = [outcome for outcome in outcomes.values() if type(outcome) is InsertedMessage]
-        for mailbox, modseq in {(copy.mailbox, copy.modseq) for copy in inserted if not copy.is_duplicate}:
-            self._database.announce_modseq(mailbox, modseq)
+        self._announce_arrivals([outcome for outcome in outcomes.values() if type(outcome) is InsertedMessage])
         return [
             outcomes.get(ordinal) or CommitUnknown("no answer for a message") for ordinal in range(1, len(messages) + 1)
         ]
@@ -139,9 +137,14 @@ class MessageInserter(SqlStore):
         _check_keywords(messages)
         rows = await self._database.change(statement, parameters, mailboxes=())
         self._database.announce_change(others)
-        for mailbox, modseq in {(row.mailbox, row.modseq) for row in parse_result_rows(rows[0][0])}:
+        inserted = read_inserted(messages, rows)
+        self._announce_arrivals(inserted)
+        return inserted
+
+    def _announce_arrivals(self, inserted: Sequence[InsertedMessage]) -> None:
+        """Tell the sessions of this node which mailboxes have new messages."""
+        for mailbox, modseq in {(copy.mailbox, copy.modseq) for copy in inserted if not copy.is_duplicate}:
             self._database.announce_modseq(mailbox, modseq)
-        return read_inserted(messages, rows)
 
 
 def _has_too_many_keywords(message: NewMessage) -> bool:

@@ -57,17 +57,19 @@ def _make_fetch_statement(want: FetchWant, *, are_few: bool) -> SqlStatement:
     return SqlStatement(write_message_query(columns, are_few=are_few))
 
 
-_OCTETS: Final = frozenset(("trace", "envelope", "structure", "body", "header"))
+_OCTETS: Final = frozenset(("trace", "envelope", "structure", "plain_structure", "header"))
+_ATTRIBUTES: Final = {"b.body": "plain_structure"}
+"""The attributes of `FetchRow` that have other names than their columns."""
 
 
 @cache
 def _find_positions(want: FetchWant) -> tuple[tuple[tuple[str, int], ...], tuple[tuple[str, int], ...], int | None]:
     """Return the positions of plain values, of octets and of the body reference in fetched rows.
 
-    The result is cached for each wish, since testing a `Flag` costs as much as ten columns.
+    The result is cached for each `want`, since testing a `Flag` costs as much as ten columns.
     """
     columns = _choose_columns(want)
-    places = [(column.partition(".")[2], at) for at, column in enumerate(columns)][3:]
+    places = [(_ATTRIBUTES.get(column, column.partition(".")[2]), at) for at, column in enumerate(columns)][3:]
     plain = tuple(position for position in places if position[0] not in _OCTETS)
     octets = tuple(position for position in places if position[0] in _OCTETS)
     return plain, octets, len(columns) if want & FetchWant.BODY_REF else None
@@ -96,7 +98,7 @@ def _copy_summary(summary: BodySummary, row: FetchRow, want: FetchWant) -> None:
     if want & FetchWant.STRUCTURE:
         row.structure = summary.structure
     if want & FetchWant.PLAIN_STRUCTURE:
-        row.body = summary.plain_structure
+        row.plain_structure = summary.plain_structure
     if want & FetchWant.PREVIEW:
         row.preview = summary.preview.decode()
 
