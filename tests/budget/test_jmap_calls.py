@@ -119,7 +119,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
             cost, _ = await self.call((name, given))
             self.assertEqual((name, cost), (name, 0))
 
-    async def test_jmap_flagging_or_moving_500_emails_takes_at_most_three_database_queries(self) -> None:
+    async def test_jmap_needs_at_most_three_database_queries_to_flag_or_move_500_emails(self) -> None:
         for _ in range(3):
             _, [mailboxes, query] = await self.call(("Mailbox/get", {}), ("Email/query", {"limit": 500}))
         archive = next(one["id"] for one in mailboxes["list"] if one["name"] == "Archive")

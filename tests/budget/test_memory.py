@@ -156,7 +156,7 @@ class SilentProtocol(Protocol):
 class DeadlineTests(unittest.SynchronousTestCase):
     """Memory that closed connections leave in the timer wheel, with deadlines up to half an hour ahead."""
 
-    def test_timer_wheel_keeps_no_memory_for_removed_timeouts(self) -> None:
+    def test_timer_wheel_leaks_no_memory_when_timeouts_are_added_and_removed(self) -> None:
         wheel = TimerWheel(Clock())
         members = [Member(wheel, second) for second in range(1_800)]
 

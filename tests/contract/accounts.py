@@ -26,7 +26,7 @@ class AccountsContract(StoreContract):
         await self.store.accounts.add_alias(self.account, "al@example.org")
         self.assertEqual((await self.store.accounts.find_login_account("al@example.org")).address, ADDRESS)
 
-    async def test_login_lookup_of_a_deleted_account_returns_it_marked_as_deleted(self) -> None:
+    async def test_looking_up_a_deleted_account_for_a_login_returns_the_status_deleted(self) -> None:
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertIs((await self.store.accounts.find_login_account(ADDRESS)).status, AccountStatus.DELETED)
 
@@ -83,7 +83,7 @@ class AccountsContract(StoreContract):
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertEqual(await self.store.accounts.find_recipients([ADDRESS]), {})
 
-    async def test_domain_exists_while_an_account_has_an_address_in_it(self) -> None:
+    async def test_domain_exists_only_as_long_as_some_account_has_an_address_in_that_domain(self) -> None:
         await self.store.accounts.add_alias(self.account, "al@example.net")
         for domain, there in (("example.org", True), ("example.net", True), ("org", False), ("ple.org", False)):
             self.assertIs(await self.store.accounts.has_domain(domain), there, domain)

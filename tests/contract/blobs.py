@@ -21,7 +21,7 @@ class UploadedBlobsContract(StoreContract):
         self.assertIsNone(await self.store.blobs.find(AccountId(self.account + 1), "U1"))
         self.assertIsNone(await self.store.blobs.find(self.account, "U2"))
 
-    async def test_expired_blob_is_not_found_and_frees_its_upload_quota(self) -> None:
+    async def test_expired_jmap_blob_disappears_and_no_longer_counts_towards_the_upload_quota(self) -> None:
         await self.add("U1", b"x" * 100, lasts=0.0)
         self.assertIsNone(await self.store.blobs.find(self.account, "U1"))
         await self.add("U2", b"x" * 100)
@@ -32,7 +32,7 @@ class UploadedBlobsContract(StoreContract):
             await self.add("U2", b"x" * 41)
         await self.add("U3", b"x" * 40)
 
-    async def test_empty_jmap_blob_counts_towards_the_upload_quota_with_a_minimum_size(self) -> None:
+    async def test_even_an_empty_jmap_blob_uses_up_some_of_the_upload_quota(self) -> None:
         await self.add("U1", b"")
         blob = UploadedBlob(id="U2", media_type="text/plain", size=0, data=b"")
         with self.assertRaises(LimitReached):

@@ -73,7 +73,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(sorted(claimed + rest), sorted(made))
         self.assertTrue(all(len(claim) <= 2 for claim in claims))
 
-    async def test_upload_queue_returns_the_body_content(self) -> None:
+    async def test_claiming_a_staged_body_for_upload_returns_its_content(self) -> None:
         raw = message("Claimed")
         done = await self.stage(raw)
         (upload,) = await self.store.bodies.claim_uploads(10, LEASE)
@@ -140,7 +140,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.collect(), [done.body.object_key])
         self.assertEqual(await self.list_bodies(), [])
 
-    async def test_garbage_collection_does_not_hide_an_expunge_from_open_sessions(self) -> None:
+    async def test_open_session_learns_of_an_expunge_even_after_the_tombstone_is_deleted(self) -> None:
         done = await self.stage()
         known = (await self.store.mailboxes.read_changes(self.inbox, ModSeq(0))).mailbox.highest_modseq
         await self.expunge_all()
@@ -160,7 +160,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(len(await self.list_bodies()), 1)
 
     # Covers D10 of docs/develop/promises.md.
-    async def test_garbage_collection_keeps_an_unused_body_that_is_delivered_again(self) -> None:
+    async def test_garbage_collection_keeps_an_expunged_body_if_the_same_message_is_delivered_again(self) -> None:
         raw = message("Back again")
         done = await self.stage(raw)
         await self.store.bodies.record_uploads([done.body.id])
@@ -270,7 +270,7 @@ class BodiesContract(StoreContract):
         other = await self.store.accounts.create("other@example.org", None, [])
         self.assertEqual(await self.store.checks.find_bodies_by_hash(other, ref.hash), [])
 
-    async def test_stored_bodies_can_be_listed_by_a_range_of_object_keys(self) -> None:
+    async def test_database_lists_the_bodies_whose_object_keys_are_in_a_given_range(self) -> None:
         keys = sorted([(await self.stage()).body.object_key for _ in range(3)])
         listed = await self.store.checks.list_bodies_by_key(after="", upto=None, limit=2)
         self.assertEqual([ref.object_key for ref in listed], keys[:2])
@@ -283,7 +283,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key, "global/none"})
         self.assertNotIn(key, await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9))
 
-    async def test_storage_check_can_ask_which_of_several_object_keys_the_database_knows(self) -> None:
+    async def test_database_tells_the_storage_check_which_of_the_given_object_keys_it_knows(self) -> None:
         done = await self.stage()
         key = done.body.object_key
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key})

@@ -26,7 +26,7 @@ class CatalogueContract(StoreContract):
         await self.store.catalogue.record_written_state(one.account, one.state)
         return one.is_changed
 
-    async def test_account_is_due_for_an_update_of_the_catalogue_only_once_per_interval(self) -> None:
+    async def test_catalogue_job_claims_an_account_only_once_per_interval(self) -> None:
         (one,) = await self.claim_accounts(age=HOUR)
         self.assertEqual((one.account, one.address, one.is_changed), (self.account, ADDRESS, True))
         self.assertEqual(await self.claim_accounts(age=HOUR), [])

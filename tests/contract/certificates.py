@@ -111,7 +111,7 @@ class CertificatesContract(StoreContract):
         await certificates.save_account_key("https://localhost/", "other", "three")
         self.assertEqual(await certificates.find_account_key("https://localhost/", "me"), "two")
 
-    async def test_acme_challenge_answer_is_served_until_withdrawn(self) -> None:
+    async def test_answer_to_an_acme_challenge_can_be_published_looked_up_and_removed(self) -> None:
         certificates = self.store.certificates
         await certificates.publish_answer("token", NAME, "token.digest")
         await certificates.publish_answer("token", NAME, "token.digest")

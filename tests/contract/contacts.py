@@ -60,7 +60,7 @@ class ContactsContract(StoreContract):
         self.assertEqual(await contacts.list_books(self.account), [attrs.evolve(first, settings=settings)])
         self.assertEqual(await contacts.read_cards(self.account, None), [kept])
 
-    async def test_adding_several_contact_cards_returns_a_separate_reason_for_each_refused_card(self) -> None:
+    async def test_contact_store_gives_a_reason_for_each_card_that_it_refuses_in_a_batch(self) -> None:
         first = await self.add_card("a")
         cards = [
             CardContent(FIRST_BOOK, "a", "{}"),

@@ -37,7 +37,7 @@ class CredentialsContract(StoreContract):
         assert found is not None
         self.assertEqual((found.created, found.updated, found.destroyed), ([f"P{made}"], [], [f"P{gone}"]))
 
-    async def test_account_lookup_for_a_login_returns_the_protocols_and_networks_of_each_app_password(self) -> None:
+    async def test_credentials_of_an_account_include_the_protocols_and_networks_of_each_app_password(self) -> None:
         bounded = {"protocols": ("imap", "smtp"), "networks": NETWORKS, "scram": KEYS}
         one, two = await self.add(**bounded), await self.add("ünd '\\")
         main, *others = await self.read_login_credentials()
@@ -66,7 +66,7 @@ class CredentialsContract(StoreContract):
         self.assertEqual([one.hash for one in await self.read_login_credentials()], [HASH])
         self.assertEqual(len(await self.store.credentials.list_credentials(self.account)), 2)
 
-    async def test_account_lookup_for_a_login_returns_the_time_until_the_first_app_password_expires(self) -> None:
+    async def test_account_lookup_returns_the_seconds_until_the_next_app_password_expires(self) -> None:
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).expires_in, math.inf)
         now = datetime.now(UTC)
         for name, days in (("gone", -1), ("soon", 365), ("late", 3650)):
@@ -85,7 +85,7 @@ class CredentialsContract(StoreContract):
         with self.assertRaises(NoSuchAccount):
             await self.store.credentials.add(AccountId(10**9), NewCredential(hash="x"), count_max=2)
 
-    async def test_app_password_is_revoked_only_by_its_own_account(self) -> None:
+    async def test_account_cannot_revoke_an_app_password_of_another_account(self) -> None:
         added = await self.add()
         bob = await self.store.accounts.create("bob@example.org", HASH, FIRST)
         for account in (bob, AccountId(10**9)):

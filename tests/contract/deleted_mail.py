@@ -37,7 +37,7 @@ class DeletedMailContract(StoreContract):
         """Return the email ids of messages."""
         return [row.email for row in await self.store.messages.fetch(mailbox, uids, FetchWant.EMAIL)]
 
-    async def test_deleted_mail_folder_is_sorted_by_expunge_time(self) -> None:
+    async def test_deleted_view_lists_messages_in_the_order_in_which_they_were_expunged(self) -> None:
         uids = await self.fill(3, flags=SEEN | FLAGGED, keywords=("$Work",))
         emails = await self.read_email_ids(self.inbox, uids)
         self.assertEqual(await self.list_views(), {})
@@ -55,7 +55,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual((now.messages, now.unseen, now.deleted, now.recent), (2, 0, 0, 0))
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_move_to_another_account_lists_the_message_in_the_deleted_mail_folder(self) -> None:
+    async def test_message_appears_in_the_deleted_view_after_it_is_moved_to_another_account(self) -> None:
         first, second = await self.fill(2)
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         other = await self.store.accounts.create("bob@example.org", HASH, ())
@@ -89,7 +89,7 @@ class DeletedMailContract(StoreContract):
         await self.expunge(*await self.read_uids())
         self.assertEqual(list((await self.read_view(row)).uids), [3, 4, 5])
 
-    async def test_deleted_mail_folder_keeps_expunged_messages_after_their_mailbox_is_deleted(self) -> None:
+    async def test_deleted_view_keeps_expunged_messages_after_their_mailbox_is_deleted(self) -> None:
         uids = await self.fill(2, self.work)
         await self.store.messages.remove(self.work, uids[:1], self.actor)
         row = await self.store.deleted_mail.open_view(self.account, self.work, grace=_DAY)
@@ -118,7 +118,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual(await self.store.checks.list_bodies(after=0, limit=9), [])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_legal_hold_keeps_expired_deleted_mail_but_hides_it_from_the_user(self) -> None:
+    async def test_legal_hold_keeps_deleted_mail_past_the_grace_period_but_hides_it_from_the_user(self) -> None:
         await self.expunge(*await self.fill(2))
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         await self.store.recoveries.set_hold(self.account, "a case")
@@ -129,7 +129,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual(list((await self.read_view(row)).uids), [3])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_deleted_mail_list_omits_expired_messages(self) -> None:
+    async def test_deleted_view_omits_messages_whose_grace_period_has_ended(self) -> None:
         await self.expunge(*await self.fill(2))
         self.wait()
         self.assertEqual(await self.store.deleted_mail.list_source_mailboxes(self.account, grace=0.0), [])
@@ -171,7 +171,7 @@ class DeletedMailContract(StoreContract):
             await self.store.messages.copy(row.id, [1, 2], self.work)
         self.assertEqual(len((await self.read_view(row)).uids), 2)
 
-    async def test_deleted_mail_folder_is_private_to_its_account(self) -> None:
+    async def test_user_cannot_list_or_open_the_deleted_mail_of_another_account(self) -> None:
         await self.expunge(*await self.fill(1))
         other = await self.store.accounts.create("bob@example.org", HASH, ())
         self.assertEqual(await self.store.deleted_mail.list_source_mailboxes(other, grace=_DAY), [])

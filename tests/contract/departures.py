@@ -14,7 +14,7 @@ class DeparturesContract(StoreContract):
         """Return the messages that left a mailbox."""
         return (await self.store.departures.list_departed(self.account, {mailbox: ModSeq(since)}))[mailbox]
 
-    async def test_database_lists_the_messages_moved_or_expunged_from_a_mailbox_since_a_modseq(self) -> None:
+    async def test_database_can_list_which_messages_have_left_a_mailbox_since_a_given_modseq(self) -> None:
         uids = await self.fill(4)
         emails = {uid: (await self.fetch_row(uid, FetchWant.EMAIL)).email for uid in uids}
         threads = {uid: (await self.fetch_row(uid, FetchWant.THREAD)).thread for uid in uids}
@@ -37,7 +37,7 @@ class DeparturesContract(StoreContract):
         found = await self.list_departed(self.inbox, before)
         self.assertEqual(sorted(zip(found.uids, found.emails, strict=True)), list(zip(uids, emails, strict=True)))
 
-    async def test_messages_of_a_deleted_mailbox_are_reported_as_removed_since_an_earlier_modseq(self) -> None:
+    async def test_deleting_a_mailbox_records_all_its_messages_as_removed(self) -> None:
         uids = await self.fill(2, self.work)
         before = (await self.read_row("Work")).highest_modseq
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
@@ -64,7 +64,7 @@ class DeparturesContract(StoreContract):
         found = await self.store.departures.list_departed(AccountId(self.account + 1), since)
         self.assertEqual(found, {})
 
-    async def test_only_the_owner_can_read_the_body_of_a_removed_message(self) -> None:
+    async def test_body_of_an_expunged_message_can_be_read_only_by_the_account_that_owned_it(self) -> None:
         [uid] = await self.fill(1)
         row = await self.fetch_row(uid, FetchWant.EMAIL | FetchWant.BODY_REF)
         assert row.ref is not None and row.email is not None

@@ -106,7 +106,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(await self.store.descriptions.replace_descriptions([(done.body.id, better)]), 1)
         self.assertEqual((await self.fetch_row(done.uid, FetchWant.PREVIEW)).preview, "better")
 
-    async def test_storing_the_same_body_again_does_not_overwrite_its_preview_and_thread_id(self) -> None:
+    async def test_storing_a_body_twice_keeps_the_original_preview_and_thread_id(self) -> None:
         raw = message("again")
         first = await self.insert_outdated(raw, preview="old", thread=ThreadId(1))
         new = {"preview": "new", "thread": ThreadId(2)}

@@ -76,7 +76,7 @@ class FeedContract(StoreContract):
         await other.until(lambda event: event == MailboxChanged(self.work, done.modseq))
         self.assertEqual(len(followed.events), count)
 
-    async def test_inserting_into_200_mailboxes_at_once_sends_a_change_notification_for_each(self) -> None:
+    async def test_change_feed_announces_every_mailbox_when_one_insert_changes_200_mailboxes(self) -> None:
         listener = EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(listener))
         await self.wait_for_subscriptions()
@@ -93,7 +93,7 @@ class FeedContract(StoreContract):
         await self.store.sessions.end(self.account, "one")
         await listener.until(lambda event: event == MailboxChanged(get_account_feed_id(self.account), ModSeq(0)))
 
-    async def test_change_feed_does_not_send_mailbox_changes_to_a_subscriber_of_the_outgoing_queue(self) -> None:
+    async def test_change_feed_sends_no_mailbox_changes_to_a_listener_that_watches_the_outgoing_queue(self) -> None:
         sender, follower = (await self.subscribe(OUTGOING_QUEUE))[0], EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(follower))
         (done,) = await self.insert(new_message(self.inbox))

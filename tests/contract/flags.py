@@ -56,7 +56,7 @@ class FlagsContract(StoreContract):
         self.assertEqual((list(stored.columns.uids), stored.refused_uids), ([], tuple(uids)))
         self.assertEqual((await self.read_row()).highest_modseq, before)
 
-    async def test_imap_store_with_unchangedsince_0_can_add_a_keyword_that_the_message_lacks(self) -> None:
+    async def test_unchangedsince_0_allows_adding_a_keyword_only_if_the_message_does_not_have_it_yet(self) -> None:
         none, other = await self.fill(2, flags=SEEN)
         (there,) = await self.fill(1, keywords=("$mdnsent", "Word"))
         for change, flags, words in (
@@ -108,7 +108,7 @@ class FlagsContract(StoreContract):
         self.assertEqual((row.unseen, row.deleted), (0, 5))
 
     # Covers V10 of docs/develop/promises.md.
-    async def test_only_one_of_two_concurrent_flag_changes_succeeds_if_both_use_unchangedsince(self) -> None:
+    async def test_unchangedsince_lets_only_one_of_two_concurrent_flag_changes_succeed(self) -> None:
         (uid,) = await self.fill(1)
         since = (await self.read_row()).highest_modseq
         results = await gather(
@@ -121,7 +121,7 @@ class FlagsContract(StoreContract):
         )
         self.assertEqual(sorted(len(one.refused_uids) for (one,) in results), [0, 1])
 
-    async def test_keyword_keeps_its_first_spelling_when_set_again(self) -> None:
+    async def test_imap_keyword_keeps_its_original_letter_case_when_it_is_set_again_in_upper_case(self) -> None:
         one, two = await self.fill(2)
         await self.change([one], FlagChangeMode.ADD, 0, ["ToDo"])
         stored = await self.change([one, two], FlagChangeMode.ADD, 0, ["TODO"])
@@ -135,7 +135,7 @@ class FlagsContract(StoreContract):
             await self.change([uid], FlagChangeMode.ADD, SEEN, many)
         self.assertEqual(await self.read_flags(uid), (0, set()))
 
-    async def test_distinct_keywords_per_mailbox_are_limited(self) -> None:
+    async def test_mailbox_refuses_a_new_keyword_once_it_has_the_maximum_number_of_keywords(self) -> None:
         count = limits.KEYWORDS_MAX // limits.KEYWORDS_PER_MESSAGE_MAX
         uids = await self.fill(count + 1)
         words = [f"k{number}" for number in range(limits.KEYWORDS_MAX + 1)]

@@ -28,7 +28,7 @@ class InsertionContract(StoreContract):
         self.assertEqual([one.uid for one in done], [1, 2])
         self.assertEqual(await self.read_uids("Work"), [1, 2])
 
-    async def test_all_or_nothing_insert_stores_no_message_if_one_of_them_is_refused(self) -> None:
+    async def test_atomic_insert_of_several_messages_stores_none_if_one_is_refused(self) -> None:
         await self.fill(1)
         inbox, work = await self.read_row(), await self.read_row("Work")
         many = tuple(f"k{number}" for number in range(51))

@@ -79,13 +79,13 @@ class MailboxEventsContract(StoreContract):
         (last,) = await self.claim()
         self.assertEqual(last.touched.uids, (4,))
 
-    async def test_imapsieve_events_are_deleted_with_their_mailbox(self) -> None:
+    async def test_deleting_a_mailbox_also_deletes_its_queued_imapsieve_events(self) -> None:
         await self.set_script_name()
         await self.add(1)
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
         self.assertEqual(await self.claim(), [])
 
-    async def test_change_feed_announces_a_changed_event_script_and_a_queued_imapsieve_event(self) -> None:
+    async def test_change_feed_announces_when_an_imapsieve_script_is_set_or_an_event_is_queued(self) -> None:
         waiting: Deferred[None] = Deferred()
         readers: list[int | None] = []
 

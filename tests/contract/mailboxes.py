@@ -53,7 +53,7 @@ class MailboxesContract(StoreContract):
             with self.assertRaises(NoSuchMailbox):
                 await attempt(self.account, "Nowhere")
 
-    async def test_mailbox_cache_never_returns_an_outdated_row_after_a_delivery(self) -> None:
+    async def test_mailbox_cache_never_returns_outdated_mailbox_data_after_a_delivery(self) -> None:
         mailboxes = self.store.mailboxes
         self.assertIsNone(mailboxes.find_cached_row(self.account, "Nowhere"))
         for flags in (SEEN, 0):
@@ -69,7 +69,7 @@ class MailboxesContract(StoreContract):
 
     # ------------------------------------------------------------ UIDs adopted from another server
 
-    async def test_empty_mailbox_accepts_an_imported_uidvalidity_and_uidnext(self) -> None:
+    async def test_import_can_set_the_uidvalidity_and_uidnext_of_an_empty_mailbox(self) -> None:
         before = await self.read_row()
         heard: list[int] = []
         self.addCleanup(self.store.feed.subscribe(self.inbox, lambda event: heard.append(event.modseq)))
@@ -97,7 +97,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.mailboxes.adopt_uid_numbering(MailboxId(987_654), 7, 1)
 
-    async def test_replacing_uidvalidity_fails_if_mail_has_arrived_since_the_mailbox_was_read(self) -> None:
+    async def test_replacing_the_uidvalidity_of_a_mailbox_fails_if_mail_arrives_concurrently(self) -> None:
         outdated = await self.read_row()
         await self.fill(2)
         validity = outdated.uid_validity + 5_000
@@ -136,7 +136,7 @@ class MailboxesContract(StoreContract):
         await self.store.mailboxes.delete(self.account, "Old", self.actor)
         await self.store.mailboxes.create(self.account, NewMailbox("New", "\\Archive"))
 
-    async def test_special_use_can_be_cleared_and_given_to_another_mailbox(self) -> None:
+    async def test_special_use_attribute_can_be_moved_from_one_mailbox_to_another(self) -> None:
         use = self.store.mailboxes.set_special_use
         with self.assertRaises(SpecialUseTaken):
             await use(self.work, "\\Sent")
@@ -159,7 +159,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.mailboxes.set_sort_order(MailboxId(987_654), 1)
 
-    async def test_default_mailboxes_are_created_only_if_the_account_has_just_an_inbox(self) -> None:
+    async def test_default_mailboxes_are_created_only_if_inbox_is_the_only_mailbox(self) -> None:
         account = await self.store.accounts.create("new@example.org", HASH, FIRST[:1])
         self.assertTrue((await self.store.accounts.find_login_account("new@example.org")).has_only_inbox)
         wanted = [NewMailbox("INBOX", subscribed=True), NewMailbox("Sent", "\\Sent", subscribed=True), NewMailbox("X")]
@@ -264,7 +264,7 @@ class MailboxesContract(StoreContract):
         await self.store.mailboxes.rename(self.account, "Work", "WORK")
         self.assertEqual(await self.list_names(), ["INBOX", "Sent", "WORK"])
 
-    async def test_rename_onto_another_mailbox_is_refused(self) -> None:
+    async def test_mailbox_cannot_be_renamed_to_the_name_of_another_mailbox(self) -> None:
         with self.assertRaises(MailboxExists):
             await self.store.mailboxes.rename(self.account, "Work", "Sent")
         with self.assertRaises(NoSuchMailbox):
@@ -362,7 +362,7 @@ class MailboxesContract(StoreContract):
 
     # ------------------------------------------------------------ changes
 
-    async def test_list_of_mailbox_changes_includes_new_changed_and_expunged_messages(self) -> None:
+    async def test_reading_changes_since_a_modseq_returns_new_changed_and_expunged_messages(self) -> None:
         kept, changed, gone = await self.fill(3)
         since = (await self.read_row()).highest_modseq
         await self.change([changed], FlagChangeMode.ADD, FLAGGED)
@@ -381,7 +381,7 @@ class MailboxesContract(StoreContract):
         changes = await self.store.mailboxes.read_changes(self.inbox, (await self.read_row()).highest_modseq)
         self.assertEqual((list(changes.columns.uids), list(changes.vanished)), ([], []))
 
-    async def test_message_added_and_expunged_since_the_last_sync_is_reported_only_as_vanished(self) -> None:
+    async def test_mailbox_sync_reports_a_new_but_already_expunged_message_only_as_vanished(self) -> None:
         since = (await self.read_row()).highest_modseq
         uids = await self.fill(2, flags=DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -423,7 +423,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual(page.modseqs[0], opened.mailbox.highest_modseq)
 
     # Covers V6 of docs/develop/promises.md.
-    async def test_asking_for_changes_since_a_very_old_modseq_returns_the_whole_mailbox(self) -> None:
+    async def test_mailbox_sync_returns_all_messages_if_the_tombstones_since_the_given_modseq_are_gone(self) -> None:
         uids = await self.fill(3)
         known = (await self.read_row()).highest_modseq
         await self.change(uids[:1], FlagChangeMode.ADD, DELETED)

@@ -411,7 +411,7 @@ class FetchContract(StoreContract):
                 list((await self.store.messages.fetch_columns(MailboxId(0), [1], FetchWant.LISTED)).uids), []
             )
 
-    async def test_looking_up_many_bodies_at_once_gives_the_same_locations_as_fetching_the_messages(self) -> None:
+    async def test_bulk_lookup_returns_the_storage_location_of_each_message_body(self) -> None:
         for number, trace in enumerate((b"", b"X: \0\r\n", b"Y: \xff\r\n" * 9)):
             await self.insert(new_message(self.inbox, message(str(number)), trace=trace))
         for _ in range(3):

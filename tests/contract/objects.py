@@ -42,7 +42,7 @@ class ObjectStoreContract:
         self.assertEqual(await self.objects.get_range(KEY, 8, 50), b"89")
         self.assertEqual(await self.objects.get_range(KEY, 10, 5), b"")
 
-    async def test_object_store_never_understates_the_size_of_an_object(self) -> None:
+    async def test_object_store_reports_a_size_of_at_least_1000_bytes_for_a_1000_byte_object(self) -> None:
         await self.objects.put(KEY, b"x" * 1000)
         self.assertGreaterEqual(await self.objects.read_size(KEY), 1000)
 
@@ -126,7 +126,7 @@ class PackStoreContract(ObjectStoreContract):
         # An empty body needs no request to S3, so it is left out here.
         self.assertEqual((await self.objects.get_packed_bodies(keys[1:5]))[0], None)
 
-    async def test_listing_a_pack_returns_all_200_bodies_even_if_their_object_labels_are_long(self) -> None:
+    async def test_object_store_lists_all_200_bodies_of_a_pack_even_if_their_labels_are_long(self) -> None:
         members = [PackMember(f"a/00/{number}", b"x", "[" + "l" * 1300) for number in range(200)]
         pack = make_pack_key()
         keys = await self.objects.put_pack(pack, members)

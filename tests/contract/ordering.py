@@ -135,7 +135,7 @@ class OrderContract(StoreContract):
         )
         self.assertEqual(await self.search_mailboxes(keys.AllMessages(), among=[]), {})
 
-    async def test_multi_mailbox_search_resolves_sequence_sets_per_mailbox(self) -> None:
+    async def test_search_of_several_mailboxes_applies_sequence_numbers_to_each_mailbox_separately(self) -> None:
         await self.fill(3)
         await self.change([1], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -189,7 +189,7 @@ class OrderContract(StoreContract):
         """Return a cached column of INBOX."""
         return await self.store.messages.read_search_column(self.inbox, name, after=after, uid_max=ALL, limit=limit)
 
-    async def test_reading_the_cc_of_all_messages_tells_whether_each_is_present_absent_or_truncated(self) -> None:
+    async def test_database_reports_for_each_message_whether_the_cc_header_is_present_absent_or_truncated(self) -> None:
         await self.insert_numbered(1, fields={"cc": "zoë\nann", "x": ""})
         await self.insert_numbered(2, fields={})
         await self.insert_numbered(3, fields={"cc": "cut"}, text_complete=False)

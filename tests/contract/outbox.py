@@ -96,7 +96,7 @@ class QueueContract:
         await self.outbox.retry([id])
         self.assertIsNone((await self.outbox.find_message(id)).tried_at)
 
-    async def test_outgoing_message_cannot_be_claimed_again_after_its_lock_is_extended(self) -> None:
+    async def test_extending_the_claim_on_an_outgoing_message_prevents_a_second_claim(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.claim(1, 0.0)
         await self.outbox.extend([id, 10**9], 60.0)
@@ -142,7 +142,7 @@ class QueueContract:
         await self.outbox.record_relay_state(None)
         self.assertEqual(await self.outbox.list_destinations(), [])
 
-    async def test_giving_up_twice_on_an_outgoing_message_queues_only_one_bounce(self) -> None:
+    async def test_only_one_bounce_is_queued_if_an_outgoing_message_is_marked_as_failed_twice(self) -> None:
         (id,) = await self.add(outgoing())
         report = outgoing("a@example.org", sender="", reason=OutgoingReason.REPORT)
         await self.outbox.give_up(id, "550 no", report)

@@ -160,7 +160,7 @@ class PacksContract(StoreContract):
         self.assertEqual(await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [late])
         await self.check_all_readable()
 
-    async def test_bodies_uploaded_by_a_timed_out_attempt_leave_no_garbage_after_the_retry(self) -> None:
+    async def test_retrying_a_timed_out_upload_keeps_all_bodies_readable_and_leaves_no_garbage(self) -> None:
         claims = [await self.store.bodies.claim_uploads(10, 0.0) for _ in range(2)]
         self.assertEqual([{one.attempts for one in claim} for claim in claims], [{0}, {1}])
         for upload in claims[0][:3]:
@@ -169,7 +169,7 @@ class PacksContract(StoreContract):
         await self.check_all_readable()
         self.assertEqual(await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [])
 
-    async def test_storage_repair_finds_a_missing_body_in_another_object(self) -> None:
+    async def test_storage_repair_recovers_the_bodies_of_a_lost_pack_from_another_pack(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()
         await BodyPacker(self.store.bodies, self.objects).pack(

@@ -31,7 +31,7 @@ class QuotasContract(StoreContract):
         self.assertEqual(usage.limits, QuotaLimits(mailboxes=7))
         self.assertEqual((await self.store.quotas.set_limits(self.account, None)).limits, QuotaLimits())
 
-    async def test_quota_of_an_unknown_account_raises_no_such_account(self) -> None:
+    async def test_reading_or_setting_a_quota_raises_an_error_if_the_account_does_not_exist(self) -> None:
         with self.assertRaises(NoSuchAccount):
             await self.store.quotas.read_account_usage(AccountId(10**9))
         with self.assertRaises(NoSuchAccount):
@@ -114,7 +114,7 @@ class QuotasContract(StoreContract):
         moved = await self.store.messages.move(self.inbox, uids, self.work, self.actor)
         self.assertEqual(len(moved.source_uids), 2)
 
-    async def test_copying_to_trash_may_exceed_the_quota_but_a_further_copy_is_refused(self) -> None:
+    async def test_copy_to_trash_is_allowed_at_the_quota_limit_but_refused_above_it(self) -> None:
         trash = (await self.store.mailboxes.create(self.account, NewMailbox("Trash", "\\Trash"))).id
         uids = await self.fill(3)
         full = await self.store.quotas.read_account_usage(self.account)
@@ -129,7 +129,7 @@ class QuotasContract(StoreContract):
                 await self.store.messages.copy(trash, copied.target_uids[:1], self.work)
             await self.store.messages.remove(trash, copied.target_uids, self.actor)
 
-    async def test_account_above_its_quota_may_copy_everything_to_its_trash(self) -> None:
+    async def test_user_can_copy_all_messages_to_the_trash_even_if_the_account_is_over_quota(self) -> None:
         trash = (await self.store.mailboxes.create(self.account, NewMailbox("Trash", "\\Trash"))).id
         uids = await self.fill(5)
         await self.set_account_limits(messages=1, storage=1)
@@ -213,7 +213,7 @@ class QuotasContract(StoreContract):
         await accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertEqual(await quotas.read_rooms(asked), {})
 
-    async def test_message_is_stored_only_if_it_fits_into_the_quota_that_is_reported_as_free(self) -> None:
+    async def test_message_is_stored_if_it_exactly_fills_the_quota_and_refused_if_one_octet_too_large(self) -> None:
         one = new_message(self.inbox, message("One"))
         size = len(message("One"))
         for left, taken in ((size, True), (size - 1, False)):
@@ -253,7 +253,7 @@ class DefaultQuotasContract(StoreContract):
         with self.assertRaises(OverQuota):
             await self.store.mailboxes.create(self.account, NewMailbox("More"))
 
-    async def test_explicit_quota_limits_override_all_defaults(self) -> None:
+    async def test_setting_all_quota_limits_of_an_account_at_once_overrides_every_default_limit(self) -> None:
         await self.store.quotas.update_limits(self.account, {"mailboxes": 9})
         usage = await self.store.quotas.set_limits(self.account, QuotaLimits(mailboxes=8))
         self.assertEqual(usage.limits, QuotaLimits(mailboxes=8))

@@ -99,7 +99,7 @@ class RecoveriesContract(StoreContract):
         self.assertEqual((list(changes.vanished), list(changes.columns.uids)), ([uid], [uid + 1]))
         self.assertGreater(changes.mailbox.highest_modseq, gone)
 
-    async def test_message_moved_to_another_account_can_still_be_restored_in_the_source_account(self) -> None:
+    async def test_moving_a_message_to_another_account_leaves_a_restorable_copy_in_the_old_account(self) -> None:
         first, second = await self.fill(2)
         await self.store.messages.move(self.inbox, [first], self.work, self.actor)
         self.assertEqual(await self.count(), {})
@@ -109,7 +109,7 @@ class RecoveriesContract(StoreContract):
         self.assertEqual(await self.count(), {"INBOX": 1})
         self.assertEqual(await self.store.recoveries.count_by_mailbox(other), [])
 
-    async def test_point_in_time_restore_brings_back_messages_moved_or_expunged_since_then(self) -> None:
+    async def test_restore_to_a_point_in_time_brings_back_messages_that_were_later_moved_or_expunged(self) -> None:
         stays, moved, gone = await self.fill(3)
         self.wait()
         await self.store.messages.move(self.inbox, [moved], self.work, self.actor)

@@ -40,7 +40,7 @@ class SearchContract(StoreContract):
 
     # ------------------------------------------------------------ keys without text
 
-    async def test_search_all_matches_every_message_up_to_the_given_uid(self) -> None:
+    async def test_search_for_all_messages_returns_no_uid_above_the_given_maximum(self) -> None:
         await self.fill(4)
         result = await self.search(keys.AllMessages())
         self.assertEqual((list(result.uids), result.uids.typecode), ([1, 2, 3, 4], "I"))
@@ -145,7 +145,7 @@ class SearchContract(StoreContract):
 
     # ------------------------------------------------------------ text
 
-    async def test_search_keys_such_as_subject_from_and_body_look_only_in_their_own_field(self) -> None:
+    async def test_text_search_looks_only_in_the_requested_field_such_as_subject_or_cc(self) -> None:
         await self.insert(
             new_message(self.inbox, message("Budget", sender="bob@example.com", Cc="carol@example.com")),
             new_message(self.inbox, message("Lunch", to="bob@example.com", text="the budget is tight\r\n")),
@@ -277,18 +277,18 @@ class SearchContract(StoreContract):
         await self.insert_complete_and_truncated()
         self.assertEqual(await self.find_uids(text(keys.SearchField.BODY, "early")), [1, 2])
 
-    async def test_sql_search_leaves_a_message_undecided_if_its_stored_text_is_truncated(self) -> None:
+    async def test_sql_search_reports_undecided_instead_of_no_match_if_the_stored_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"))
         self.assertEqual((list(result.uids), list(result.undecided)), ([], [2]))
         self.assertEqual(result.undecided.typecode, "I")
 
-    async def test_negated_sql_search_leaves_a_message_undecided_if_its_stored_text_is_truncated(self) -> None:
+    async def test_negated_body_search_in_sql_reports_a_message_with_truncated_text_as_undecided(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"), keys.NotOperator())
         self.assertEqual((list(result.uids), list(result.undecided)), ([1], [2]))
 
-    async def test_search_skips_the_rest_of_a_truncated_text_if_other_criteria_decide_the_match(self) -> None:
+    async def test_search_reads_a_long_message_in_full_only_if_other_criteria_do_not_decide_the_match(self) -> None:
         await self.insert_complete_and_truncated()
         late = text(keys.SearchField.BODY, "late")
         self.assertEqual(await self.find_uids(late, uids((1, 1)), keys.AndOperator(2)), [])

@@ -133,7 +133,7 @@ class SeenContract(StoreContract):
             self.assertEqual((stored.is_changed, stored.modseq), (False, before.highest_modseq))
         self.assertEqual(await self.read_row("Work"), before)
 
-    async def test_setting_and_then_clearing_a_private_seen_flag_in_one_batch_leaves_it_cleared(self) -> None:
+    async def test_private_seen_flag_ends_up_cleared_if_one_batch_sets_and_then_clears_it(self) -> None:
         await self.fill(2, self.work)
         asked = [
             FlagChange((1, 2), FlagChangeMode.ADD, SEEN, ()),
@@ -172,14 +172,14 @@ class SeenContract(StoreContract):
         self.assertEqual(await self.read_changed_flags(highest, None), {})
         self.assertEqual((await self.read_row("Work")).highest_modseq, highest + 1)
 
-    async def test_clearing_a_per_user_seen_flag_is_reported_as_a_flag_change(self) -> None:
+    async def test_clearing_a_private_seen_flag_is_reported_as_a_flag_change(self) -> None:
         await self.fill(2, self.work)
         seen = await self.store_as_reader([1, 2])
         await self.store_as_reader([1], SEEN, FlagChangeMode.REMOVE)
         self.assertEqual(await self.read_changed_flags(seen.modseq, self.bob), {1: 0})
         self.assertEqual(await self.list_seen_uids(self.bob), [2])
 
-    async def test_changes_of_a_shared_mailbox_include_both_private_seen_flags_and_shared_flags(self) -> None:
+    async def test_reader_of_a_shared_mailbox_gets_changes_to_both_private_seen_and_shared_flags(self) -> None:
         await self.fill(4, self.work)
         since = (await self.read_row("Work")).highest_modseq
         await self.store_as_reader([1, 2])
@@ -250,7 +250,7 @@ class SeenContract(StoreContract):
         )
         self.assertEqual(await self.list_seen_uids(self.bob), [one.uid, two[1].uid])
 
-    async def test_imap_replace_in_a_shared_mailbox_sets_the_seen_flag_only_for_the_replacing_user(self) -> None:
+    async def test_imap_replace_in_a_shared_mailbox_does_not_mark_the_message_as_seen_for_others(self) -> None:
         await self.fill(1, self.work)
         await self.store_as_reader([1])
         new = await self.store.messages.replace(self.work, 1, new_message(self.work, seen_by=self.bob), self.actor)
@@ -347,7 +347,7 @@ class SeenContract(StoreContract):
         opened = await self.store.mailboxes.open(self.carol, "INBOX", claim_recent=False, reader=self.bob)
         self.assertEqual((list(opened.columns.flags), opened.mailbox.unseen), ([0, SEEN], 1))
 
-    async def test_per_user_seen_flags_survive_copy_and_move_within_a_shared_mailbox(self) -> None:
+    async def test_private_seen_flags_are_kept_when_messages_are_copied_or_moved_in_a_shared_mailbox(self) -> None:
         uids = await self.fill(2, self.work)
         await self.store_as_reader(uids[:1])
         sight = SeenTransfer(self.bob, in_source=True, in_target=True)

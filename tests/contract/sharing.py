@@ -140,7 +140,7 @@ class SharingContract(StoreContract):
         await self.give(BOB, "")
         self.assertEqual(await self.read_bobs_rights("Work/a/b"), "klr")
 
-    async def test_mailbox_created_as_private_inherits_no_acl_and_neither_do_its_new_parents(self) -> None:
+    async def test_creating_a_private_mailbox_copies_no_acl_to_it_or_to_its_new_parent_mailboxes(self) -> None:
         await self.give(BOB, "lr")
         await self.store.mailboxes.create(self.account, NewMailbox("Work/a/b", private=True))
         self.assertEqual([await self.read_bobs_rights(name) for name in ("Work", "Work/a", "Work/a/b")], ["lr", "", ""])
@@ -200,7 +200,7 @@ class SharingContract(StoreContract):
             rights[name] = (await self.store.grants.find_shared_mailbox(self.account, None, name)).rights
         self.assertEqual(rights, {"Sales": frozenset(), "Sales/2026": ALL_RIGHTS, "Sales/2026/May": ALL_RIGHTS})
 
-    async def test_mailbox_shared_with_a_group_is_visible_to_a_member_until_the_owner_is_deleted(self) -> None:
+    async def test_group_member_sees_a_shared_mailbox_until_the_account_of_its_owner_is_deleted(self) -> None:
         async def visible() -> int:
             return len(await self.store.grants.list_shared_mailboxes(self.bob, counted=False))
 
@@ -233,7 +233,7 @@ class SharingContract(StoreContract):
         self.assertEqual([one.identifier for one in directory.principals], [SALES, "alice@example.org", BOB])
         self.assertIn(found[SALES], directory.principals)
 
-    async def test_change_log_of_jmap_principals_records_accounts_and_groups(self) -> None:
+    async def test_jmap_change_log_lists_created_and_deleted_accounts_and_groups_as_principals(self) -> None:
         log = (await self.store.grants.read_directory(self.account)).log_account
 
         async def changes(since: int) -> tuple[int, list[str], list[str]]:
@@ -252,7 +252,7 @@ class SharingContract(StoreContract):
         directory = await self.store.grants.read_directory(self.account)
         self.assertEqual(len(directory.principals), 2)
 
-    async def test_successive_rights_changes_are_merged_into_one_share_notification(self) -> None:
+    async def test_two_acl_changes_in_a_row_produce_one_share_notification(self) -> None:
         grants = self.store.grants
 
         async def give(rights: str, by: AccountId | None = None) -> None:

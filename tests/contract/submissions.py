@@ -105,7 +105,7 @@ class SubmissionsContract(StoreContract):
         await self.submit(filing=EmailFiling(copies=[(self.work, uid, sent)], removals=[(self.work, uid)]))
         self.assertEqual((await self.read_uids("Work"), await self.read_uids("Sent")), ([], [1]))
 
-    async def test_submission_sends_nothing_if_the_draft_cannot_be_moved(self) -> None:
+    async def test_submission_queues_no_mail_if_the_target_mailbox_for_the_draft_does_not_exist(self) -> None:
         uid = (await self.read_row("Work")).uid_next
         with self.assertRaises(NoSuchMailbox):
             await self.submit(filing=EmailFiling(moves=[(self.work, uid, MailboxId(987_654))]))

@@ -258,7 +258,7 @@ class PostgresRetentionTests(PostgresStoreSetup, RetentionContract, unittest.Tes
 class PostgresDeletedMailTests(PostgresStoreSetup, DeletedMailContract, unittest.TestCase):
     """Views of deleted messages in PostgreSQL."""
 
-    async def test_retention_job_skips_the_deleted_mail_folder(self) -> None:
+    async def test_retention_job_does_not_expunge_messages_from_the_deleted_view(self) -> None:
         await self.expunge(*await self.fill(1))
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=86_400.0)
         await self.store.retention.expire(MessageAgeLimits(0.0, ()), after=0, limit=9)

@@ -89,7 +89,7 @@ class TextIndexContract(StoreContract):
 
     # ------------------------------------------------------------ which mailboxes have an index
 
-    async def test_search_index_is_created_only_on_request(self) -> None:
+    async def test_mailbox_gets_no_text_index_until_one_is_requested(self) -> None:
         await self.fill(1)
         self.assertEqual(await self.uids_indexed(), [])
         self.assertIsNone(await self.claim())
@@ -113,14 +113,14 @@ class TextIndexContract(StoreContract):
         self.assertEqual(await self.claim(), (self.inbox, 2))
         self.assertIsNone(await self.claim(2))
 
-    async def test_expunged_messages_do_not_count_towards_the_threshold_for_updating_the_text_index(self) -> None:
+    async def test_expunged_messages_do_not_trigger_an_update_of_the_text_index(self) -> None:
         await self.fill(3)
         await self.request_index(self.inbox)
         await self.change([2], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
         self.assertEqual([await self.claim(3), await self.claim(2)], [None, (self.inbox, 0)])
 
-    async def test_text_index_accepts_a_batch_of_messages_only_if_it_follows_the_last_indexed_uid(self) -> None:
+    async def test_text_index_ignores_a_batch_that_does_not_start_right_after_the_last_indexed_uid(self) -> None:
         await self.fill(5)
         await self.add(0, [1, 2], "", "")
         self.assertEqual(await self.uids_indexed(), [])
@@ -131,7 +131,7 @@ class TextIndexContract(StoreContract):
         self.assertEqual(await self.uids_indexed(), [[1, 2], [4, 5]])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_unused_or_orphaned_search_index_is_deleted(self) -> None:
+    async def test_text_index_is_deleted_if_it_is_unused_or_all_its_messages_are_expunged(self) -> None:
         await self.fill(5)
         await self.request_index(self.inbox)
         await self.request_index(self.work)
@@ -153,7 +153,7 @@ class TextIndexContract(StoreContract):
 
     # ------------------------------------------------------------ the contents of an index
 
-    async def test_search_indexer_receives_headers_and_body_case_folded(self) -> None:
+    async def test_headers_and_body_text_are_case_folded_for_the_text_index(self) -> None:
         await self.fill(1)
         raw = message("Straße", text="Groß\r\n")
         await self.insert(new_message(self.inbox, raw, trace=TRACE % (2, 2)), new_message(self.inbox, raw))

@@ -68,7 +68,7 @@ class ThreadLinksContract(StoreContract):
         self.assertFalse(await self.link())
         self.assertEqual((await self.read_threads(), (await self.read_row()).highest_modseq), (threads, modseq))
 
-    async def test_merging_two_threads_stores_the_former_thread_id_of_the_affected_message(self) -> None:
+    async def test_database_remembers_the_former_thread_id_of_a_message_after_two_threads_merge(self) -> None:
         await self.add_message("a", mailbox=self.work)
         await self.add_reply("c", "b")
         await self.link()
@@ -82,7 +82,7 @@ class ThreadLinksContract(StoreContract):
         self.assertEqual([tuple(move) for move in departed[self.inbox].former_threads], [(1, former)])
         self.assertEqual((await self.read_row()).highest_modseq, since + RETHREADING_STEP)
 
-    async def test_thread_links_are_not_saved_if_another_process_has_already_linked_the_messages(self) -> None:
+    async def test_threading_discards_its_result_if_another_process_has_already_threaded_the_messages(self) -> None:
         for own in ("a", "b"):
             await self.add_message(own)
             page = await self.store.thread_links.list_unlinked(self.account, limit=9)

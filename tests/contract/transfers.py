@@ -50,7 +50,7 @@ class TransfersContract(StoreContract):
         self.assertEqual(tuple(copied.target_uids), (UID_MAX - 1, UID_MAX))
 
     # Covers V12 of docs/develop/promises.md.
-    async def test_failed_move_leaves_the_source_unchanged(self) -> None:
+    async def test_failed_move_of_messages_leaves_the_source_mailbox_unchanged(self) -> None:
         uids = await self.fill(3)
         before = await self.read_row()
         await self.set_uid_next(self.work, UID_MAX - 1)
@@ -77,7 +77,7 @@ class TransfersContract(StoreContract):
     # ------------------------------------------------------------ move
 
     # Covers V12 of docs/develop/promises.md.
-    async def test_move_shows_up_as_a_change_in_both_source_and_target_mailbox(self) -> None:
+    async def test_moved_message_is_listed_as_vanished_in_the_source_mailbox_and_new_in_the_target(self) -> None:
         uids = await self.fill(4, flags=FLAGGED)
         source, target = await self.read_row(), await self.read_row("Work")
         moved = await self.store.messages.move(self.inbox, uids[1:3], self.work, self.actor)
@@ -122,7 +122,7 @@ class TransfersContract(StoreContract):
         )
         self.assertEqual((len(await self.read_uids()), len(await self.read_uids("Work"))), (5, 5))
 
-    async def test_move_of_missing_uids_changes_nothing(self) -> None:
+    async def test_moving_messages_changes_nothing_if_their_uids_do_not_exist(self) -> None:
         before = await self.read_row()
         moved = await self.store.messages.move(self.inbox, [1, 2], self.work, self.actor)
         self.assertEqual(tuple(moved.source_uids), ())

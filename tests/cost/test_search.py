@@ -66,7 +66,7 @@ class SubjectTests(unittest.SynchronousTestCase):
         ):
             self.assertIn(f"sora.{name}", names)
 
-    def test_performance_fuzzer_detects_whether_a_regex_is_used_with_finditer_or_fullmatch(self) -> None:
+    def test_performance_fuzzer_finds_the_regexes_in_the_source_and_the_methods_called_on_them(self) -> None:
         names = {expression.name for expression in find_expressions(("protocols.imap", "mime"))}
         self.assertIn("sora.mime.parameters._PARAMETER.finditer", names)
         self.assertIn("sora.protocols.imap.framer._SIMPLE_COMMAND.fullmatch", names)

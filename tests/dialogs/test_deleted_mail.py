@@ -29,7 +29,7 @@ class DeletedMailTests(unittest.TestCase):
         told, self.told = self.told, len(self.client.heard)
         return bytes(self.client.heard[told:])
 
-    async def test_restored_message_is_reported_as_expunged_from_the_deleted_view(self) -> None:
+    async def test_session_in_the_deleted_view_gets_an_expunge_response_when_a_message_is_restored(self) -> None:
         store = self.world.store
         inbox = (await store.mailboxes.find(self.account, "INBOX")).id
         await store.recoveries.restore(inbox, ExpungedChoice(ids=((inbox, 2),)), inbox, limit=9)
@@ -37,7 +37,7 @@ class DeletedMailTests(unittest.TestCase):
         await store.recoveries.restore(inbox, ALL_EXPUNGED, inbox, limit=9)
         self.assertEqual(self.read_new_responses(), b"* 2 EXPUNGE\r\n* 1 EXPUNGE\r\n")
 
-    async def test_expired_messages_leave_the_deleted_view_even_if_the_account_is_on_hold(self) -> None:
+    async def test_deleted_view_stops_showing_expired_messages_even_if_the_account_is_on_hold(self) -> None:
         store = self.world.store
         await store.recoveries.set_hold(self.account, "a case")
         await store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9)

@@ -62,7 +62,7 @@ class InProgressTests(unittest.TestCase):
         self.world.advance(5)
         self.assertEqual(client.rest(), b"")
 
-    async def test_inprogress_response_to_a_slow_imap_store_counts_the_finished_messages(self) -> None:
+    async def test_slow_imap_store_command_reports_the_number_of_finished_messages_with_inprogress(self) -> None:
         self.patch(limits, "IMAP_CHANGE_PAGE", 2)
         client = await self.begin(messages=5)
         self.hold_back(MessageChanger, "store")
@@ -84,7 +84,7 @@ class InProgressTests(unittest.TestCase):
         self.world.advance(10)
         self.assertEqual(client.rest(), b"")
 
-    async def test_imap_command_that_times_out_gets_the_response_code_limit_and_the_session_continues(self) -> None:
+    async def test_imap_search_fails_after_the_command_timeout_and_the_session_stays_usable(self) -> None:
         client = await self.begin()
         services = self.world.factory.services  # type: ignore[union-attr]
         services.command_timeout = 30.0

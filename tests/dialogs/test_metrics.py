@@ -42,7 +42,7 @@ class MetricsTests(unittest.TestCase):
         self.assertGreater(await self.measure_increase(name, "fetch_over_session_memory_limit", **SERVER), 0)
         self.assertEqual(await self.measure_increase(name, "append_too_big", **SERVER), 0)
 
-    async def test_message_text_too_large_for_search_is_counted_in_a_metric(self) -> None:
+    async def test_metric_counts_messages_whose_text_exceeds_the_size_limit_for_search(self) -> None:
         world = MemoryDialogServer(Dialog("texts", [], {}, (), []))
         name = "sora_large_body_storage_skipped_total"
         for text, more in ((b"short\r\n", 0), (b"word " * (limits.TEXT_MAX // 4), 1)):

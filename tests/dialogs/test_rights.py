@@ -190,7 +190,7 @@ class RightsTests(unittest.TestCase):
             renamed = (await self.send_command(client, f'RENAME {BOX} "Other Users/demo/Elsewhere"'))[-1]
             self.assertTrue(renamed.startswith("t NO"), renamed)
 
-    async def test_imap_store_ignores_flags_that_the_rights_do_not_allow(self) -> None:
+    async def test_imap_store_ignores_flags_that_the_user_has_no_acl_right_to_set(self) -> None:
         world, client = await self.start_server(frozenset("lrs"))
         await self.send_command(client, f"SELECT {BOX}")
         await self.send_command(client, "STORE 1 FLAGS (\\Seen \\Flagged word)")

@@ -54,30 +54,30 @@ class RunnerTests(unittest.TestCase):
         await Run(self.dialog(text), echo).run_steps()
         return echo
 
-    async def test_runner_of_imap_test_scripts_sends_consecutive_commands_in_one_write(self) -> None:
+    async def test_imap_test_runner_sends_consecutive_commands_in_one_write(self) -> None:
         echo = await self.run_over("C: a NOOP\nC~ b\\x00\nC: {{x*3}}\nS: ok\nC: c\n", b"ok\r\n")
         self.assertEqual(echo.heard, [b"a NOOP\r\nb\x00xxx\r\n", b"c\r\n"])
 
-    async def test_runner_of_imap_test_scripts_fails_if_the_server_sends_an_unexpected_line(self) -> None:
+    async def test_imap_test_runner_fails_if_the_server_sends_an_unexpected_line(self) -> None:
         for text in ("S: no\n", "S: ok then\n", "S? no\n", "S* no\n", "S+ 2 ok\n", "X: closed\n", "S! silence\n"):
             with self.assertRaises(DialogMismatch, msg=text):
                 await self.run_over(text, b"ok\r\n")
 
-    async def test_runner_of_imap_test_scripts_fails_if_the_server_sends_more_lines_than_expected(self) -> None:
+    async def test_scripted_imap_test_fails_if_the_server_sends_more_lines_than_expected(self) -> None:
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: ok\n", b"ok\r\nmore\r\n")
 
-    async def test_one_response_cannot_satisfy_two_expected_lines_of_an_imap_test_script(self) -> None:
+    async def test_imap_test_runner_does_not_match_one_response_to_two_expected_lines(self) -> None:
         await self.run_over("S? * a\nS? * b\n", b"* b\r\n* a\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S? * a\nS? * a\n", b"* a\r\n* b\r\n")
 
-    async def test_runner_of_imap_test_scripts_lets_a_wildcard_skip_only_untagged_responses(self) -> None:
+    async def test_wildcard_in_an_imap_test_script_skips_only_untagged_responses(self) -> None:
         await self.run_over("S* a OK\n", b"* 1\r\n* 2\r\na OK\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S* a OK\n", b"b OK\r\na OK\r\n")
 
-    async def test_imap_test_script_fails_if_one_variable_matches_two_different_values(self) -> None:
+    async def test_imap_test_runner_fails_a_script_if_one_variable_matches_two_different_values(self) -> None:
         await self.run_over("S: $a $a $b\nC: $b\n", b"1 1 2\r\n")
         for says in (b"1 2 2\r\n", b"1 1 x y\r\n"):
             with self.assertRaises(DialogMismatch):
@@ -85,7 +85,7 @@ class RunnerTests(unittest.TestCase):
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: $a\nS: x $a\n", b"1\r\nx 2\r\n")
 
-    def test_runner_of_imap_test_scripts_does_not_expand_a_keyword_that_starts_with_a_dollar_sign(self) -> None:
+    def test_scripted_imap_test_does_not_mistake_a_keyword_with_a_dollar_sign_for_a_variable(self) -> None:
         self.assertEqual(Bindings().sent(Step("C", "", ":", "$Forwarded $unknown", 1)), b"$Forwarded $unknown\r\n")
         self.assertFalse(Bindings().matches("$Forwarded", b"anything"))
 
@@ -93,7 +93,7 @@ class RunnerTests(unittest.TestCase):
         self.assertTrue(Bindings().matches("[$#] $*", b"[12] any thing"))
         self.assertFalse(Bindings().matches("[$#]", b"[1x]"))
 
-    def test_parser_of_imap_test_scripts_reads_the_accounts_mailboxes_and_messages_to_create(self) -> None:
+    def test_imap_test_runner_parses_the_setup_of_accounts_and_mailboxes_from_a_script(self) -> None:
         dialog = self.dialog(
             "## remark\n# account a@b.c pw x@b.c\n# mailbox Sent \\Sent subscribed\n# messages INBOX 2 \\Seen\n"
             "# message INBOX <<\nSubject: x\n\ny\n>>\n# setting recent kept\n# begin selected INBOX\nC: hi\n"

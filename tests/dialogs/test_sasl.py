@@ -64,7 +64,7 @@ class PasswordCases(SaslCases):
             self.assert_refused(clear.start(mechanism))
         self.assert_refused(self.connect().start("NTLM"))
 
-    def test_sasl_login_asks_for_the_name_and_the_password(self) -> None:
+    def test_sasl_mechanism_login_prompts_for_the_user_name_and_then_the_password(self) -> None:
         self.client.start("login")
         self.assertEqual(self.client.asked(), b"Username:")
         self.client.answer(b64encode(USER.encode()))
@@ -105,7 +105,7 @@ class PasswordCases(SaslCases):
         self.assert_accepted(self.client.start("PLAIN", plain()))
 
     # Covers A7 of docs/develop/promises.md.
-    def test_truncated_overlong_or_invalid_base64_in_sasl_leaves_the_connection_usable(self) -> None:
+    def test_client_can_still_log_in_after_sending_malformed_sasl_responses(self) -> None:
         whole = plain()
         cut = "\0jö".encode()[:-1] + b"\0x"
         for answer in (
@@ -171,7 +171,7 @@ class TokenCases(SaslCases):
             self.connect().start(mechanism)
             self.assert_accepted(self.client.answer(message))
 
-    def test_login_with_an_expired_oauth_token_fails_after_a_sasl_challenge_with_the_error(self) -> None:
+    def test_expired_oauth_token_gets_a_json_error_as_sasl_challenge_and_then_a_refusal(self) -> None:
         expired = self.messages(self.token(exp=int(time.time()) - 600))
         told = {
             "OAUTHBEARER": {

@@ -24,7 +24,7 @@ class SessionLimitTests(unittest.TestCase):
             await bytes_kept.append(self.client, b"Subject: %d\r\n\r\n%b\r\n" % (number, b"x" * 500))
 
     # Covers L4 of docs/develop/promises.md.
-    async def test_imap_search_refuses_live_updates_if_the_session_would_track_too_many_messages(self) -> None:
+    async def test_imap_search_answers_noupdate_if_the_session_would_track_too_many_messages(self) -> None:
         self.patch(search_contexts, "IMAP_CONTEXT_MESSAGES_MAX", 7)
         for found, followed in ((b"1:3", True), (b"1:4", True), (b"1", False)):
             *refused, answer = await self.client.ok(b"SEARCH RETURN (UPDATE COUNT) " + found)

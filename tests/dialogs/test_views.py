@@ -236,7 +236,7 @@ class OwnWritesTests(unittest.TestCase):
         await self.mailbox.refresh()
         self.assertEqual(list(self.mailbox.version.uids), [1, 2])
 
-    async def test_imap_store_that_changes_no_flags_does_not_hide_new_mail_from_the_session(self) -> None:
+    async def test_session_still_sees_new_mail_after_an_imap_store_that_changes_nothing(self) -> None:
         await self.changer.store(self.mailbox, [FlagChange((1,), FlagChangeMode.REMOVE, SEEN, ())])
         await self.assert_both_messages_visible()
 
@@ -244,6 +244,6 @@ class OwnWritesTests(unittest.TestCase):
         await self.changer.expunge(self.mailbox, None, Actor(self.owner, "demo@example.org", "imap", "s"))
         await self.assert_both_messages_visible()
 
-    async def test_imap_store_does_not_hide_a_message_that_arrived_just_before(self) -> None:
+    async def test_session_sees_a_message_that_arrived_just_before_its_store_command(self) -> None:
         await self.changer.store(self.mailbox, [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])
         await self.assert_both_messages_visible()

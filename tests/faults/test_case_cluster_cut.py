@@ -180,7 +180,7 @@ class ClusterPartitionTests(unittest.TestCase):
             with contextlib.suppress(OSError):
                 self.hosts.run_on(1 + turn % 5, Client, f"user{turn % 50}@example.org", "good").close()
 
-    def test_cluster_still_limits_connections_and_kicks_users_during_a_network_partition(self) -> None:
+    def test_cluster_can_still_limit_and_close_user_connections_during_a_network_partition(self) -> None:
         everybody = (1, 2, 3, 4, 5)
         self.print_duration(
             "all know each other after", self.until(lambda: self.agree_on_members(all=everybody), START_LIMIT)

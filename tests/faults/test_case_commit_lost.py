@@ -84,7 +84,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertTrue((await session.command("NOOP")).ok)
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_interrupted_move_leaves_each_message_in_one_mailbox(self) -> None:
+    async def test_imap_move_leaves_each_message_in_exactly_one_mailbox_if_the_database_connection_breaks(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
         self.add_fault(TRANSFER, direction=Direction.TO_SERVER)
@@ -99,7 +99,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual((session.uids, session.contradictions), ([3], []))
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_noop_shows_the_real_flags_after_an_interrupted_store(self) -> None:
+    async def test_imap_session_shows_the_committed_flags_after_a_database_fault_during_a_store_command(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
         for direction, flagged in ((Direction.TO_SERVER, False), (Direction.TO_CLIENT, True)):
@@ -112,7 +112,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual([b"Flagged" in line for line in lines], [flagged] * 2)
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_noop_shows_the_real_state_after_an_interrupted_expunge(self) -> None:
+    async def test_noop_tells_the_client_which_messages_are_gone_after_an_interrupted_expunge(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
         await self.command_ok(session, "UID STORE 1:2 +FLAGS.SILENT (\\Deleted)")

@@ -66,7 +66,7 @@ class DovecotTests(AdminCase):
         raise AssertionError("it never ends")
 
     # Covers U7 of docs/develop/promises.md.
-    async def test_maildir_survives_a_round_trip_through_interrupted_import_and_export(self) -> None:
+    async def test_maildir_import_and_export_preserve_all_mail_even_if_they_are_killed_and_rerun(self) -> None:
         folder = Path(tempfile.mkdtemp(prefix="sora-dovecot-"))
         self.addCleanup(shutil.rmtree, folder)
         folder.chmod(0o755)

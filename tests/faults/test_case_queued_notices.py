@@ -99,7 +99,7 @@ class QueuedNoticeTests(unittest.TestCase):
         for mailbox in (*self.boxes, get_account_feed_id(self.account)):
             await self.wait_for_notice(mailbox)
 
-    async def test_change_feed_notifies_directly_instead_of_queueing_if_libpq_cannot_be_loaded(self) -> None:
+    async def test_change_notifications_bypass_their_queue_if_libpq_cannot_be_loaded(self) -> None:
         self.patch(BinaryConnection, "library", None)
         store = await self.open_node()
         await store.messages.insert([new_message(self.boxes[0])])

@@ -44,7 +44,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), uids)
 
     # Covers P10 of docs/develop/promises.md.
-    async def test_read_only_database_defers_mail_but_serves_reads(self) -> None:
+    async def test_server_defers_deliveries_but_allows_imap_reads_while_the_database_is_read_only(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
         session = await self.open_imap()

@@ -76,7 +76,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertIn(": 2}", (self.state / "database-timeline").read_text())
 
     # Covers P8 of docs/develop/promises.md.
-    async def test_write_stuck_on_a_frozen_primary_database_fails_once_the_standby_is_promoted(self) -> None:
+    async def test_hanging_database_write_fails_when_the_standby_replaces_the_frozen_primary(self) -> None:
         database = await self.open_client(self.primary, self.standby)
         postmaster = int((self.primary.directory / "data/postmaster.pid").read_text().split()[0])
         for process in (postmaster, *(connection.backend for connection in database.pool.connections)):
@@ -113,7 +113,7 @@ class SplitBrainTests(DatabaseFaultCase):
         (await ConnectionOpener(settings, reactor).open()).close()
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_commit_that_waits_for_a_standby_fails_if_postgresql_stops_requiring_the_standby(self) -> None:
+    async def test_waiting_commit_fails_if_synchronous_replication_is_turned_off_during_a_failover(self) -> None:
         """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
         database = await self.open_client(self.primary)
         await in_thread(self.standby.promote)

@@ -157,7 +157,7 @@ class OctetFramingTests(unittest.TestCase):
         self.assertNotEqual(draw_faults(1), draw_faults(2))
         self.assertEqual({action for action, _, _ in draw_faults(1)}, set(DAMAGING_ACTIONS))
 
-    async def test_random_faults_of_the_test_proxy_never_drop_data_without_a_disconnect(self) -> None:
+    async def test_fault_injection_proxy_always_disconnects_after_it_randomly_drops_data(self) -> None:
         actions = (FaultAction.RESET, FaultAction.TRUNCATE, FaultAction.DELAY)
         proxy, first = await self.start_proxy(random_faults=RandomProxyFaults(7, 1.0, actions, octets=2000))
         first.transport.loseConnection()
@@ -231,7 +231,7 @@ class PostgresFramingTests(DatabaseTests):
         self.assertIsInstance(answer, psycopg2.OperationalError)
         self.assertEqual(self.sql("SELECT n FROM cuts"), [(2,)])
 
-    async def test_sql_statement_dropped_by_the_fault_injection_proxy_is_not_executed(self) -> None:
+    async def test_fault_injection_proxy_can_drop_an_sql_statement_before_postgresql_executes_it(self) -> None:
         self.proxy.add_fault(ProxyFault(FaultAction.RESET, Direction.TO_SERVER, rb"INSERT INTO cuts"))
         self.assertIsInstance(await self.execute("INSERT INTO cuts VALUES (3)"), psycopg2.OperationalError)
         self.assertEqual(self.sql("SELECT n FROM cuts"), [])

@@ -47,7 +47,7 @@ class KillTests(unittest.TestCase):
         self.assertGreater(run.load.counts.acknowledged, 4 * len(plans))
 
     # Covers D1 of docs/develop/promises.md.
-    async def test_killing_server_or_postgresql_loses_no_acknowledged_change(self) -> None:
+    async def test_no_acknowledged_change_is_lost_when_sora_or_postgresql_is_killed(self) -> None:
         run = KillRun(reactor, seed=41, layout=Layout.OWN, workers=0, check_interval=100)
         targets = zip(("server", "postgres", "server", "postgres"), TESTED_POINTS, strict=True)
         plans = [KillPlan(number, target, point, 0.2, 2) for number, (target, point) in enumerate(targets)]
@@ -115,7 +115,7 @@ class KillTests(unittest.TestCase):
 class PlanTests(unittest.SynchronousTestCase):
     """The seed determines the plans."""
 
-    def test_random_plans_for_crash_tests_cover_every_process_and_every_kill_point(self) -> None:
+    def test_crash_test_varies_which_process_it_kills_and_at_which_point(self) -> None:
         def draw_plans(seed: int) -> list[KillPlan]:
             return [draw_plan(seed, number, workers=2, layout=Layout.OWN) for number in range(600)]
 
@@ -124,13 +124,13 @@ class PlanTests(unittest.SynchronousTestCase):
         self.assertEqual({plan.target for plan in draw_plans(1)}, set(TARGETS))
         self.assertEqual({plan.point for plan in draw_plans(1)}, set(POINTS))
 
-    def test_crash_testing_plans_no_kills_of_workers_or_proxies_if_postgresql_is_embedded(self) -> None:
+    def test_crash_test_kills_no_workers_or_proxies_if_postgresql_is_embedded(self) -> None:
         plans = [draw_plan(1, number, workers=0, layout=Layout.EMBEDDED) for number in range(200)]
         self.assertEqual({plan.target for plan in plans}, {"server", "postgres", "ending"})
         self.assertFalse({plan.point for plan in plans} & {*STATEMENT_POINTS, *REQUEST_POINTS})
         self.assertTrue({plan.point for plan in plans} >= set(ACKNOWLEDGEMENT_POINTS))
 
-    def test_crash_test_can_be_restricted_to_killing_the_given_processes(self) -> None:
+    def test_crash_test_plans_to_kill_only_the_processes_given_as_targets(self) -> None:
         plans = [draw_plan(1, n, workers=2, layout=Layout.OWN, targets=("postgres", "reload")) for n in range(50)]
         self.assertEqual({plan.target for plan in plans}, {"postgres", "reload"})
 

@@ -50,24 +50,24 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         problems = find_problems(self.expected, actual, self.writer, now=NOW, lost_since=lost_since)
         return [problem.kind for problem in problems]
 
-    def test_mail_loss_checker_accepts_an_account_with_all_acknowledged_messages(self) -> None:
+    def test_crash_test_reports_no_problem_if_all_acknowledged_messages_are_present(self) -> None:
         self.assertEqual(self.find_kinds(), [])
         self.assertEqual(self.expected.mailboxes["INBOX"][5].number, 5)
         self.assertEqual(self.find_kinds(), [], "the second comparison starts with the new state")
 
-    def test_mail_loss_checker_reports_a_missing_message_as_lost(self) -> None:
+    def test_crash_test_reports_a_missing_message_as_lost(self) -> None:
         self.actual["INBOX"].pop(0)
         self.assertEqual(self.find_kinds(), ["lost"])
 
-    def test_mail_loss_checker_reports_a_missing_acknowledged_delivery_as_lost(self) -> None:
+    def test_crash_test_reports_an_acknowledged_message_as_lost_if_it_is_missing(self) -> None:
         self.actual["INBOX"].pop()
         self.assertEqual(self.find_kinds(), ["lost"])
 
-    def test_mail_loss_checker_reports_a_delivery_that_was_stored_twice(self) -> None:
+    def test_crash_test_detects_a_delivery_that_was_stored_twice(self) -> None:
         self.actual["INBOX"].append((6, 5, NONE))
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_mail_loss_checker_reports_an_unacknowledged_message_only_if_it_is_stored_twice(self) -> None:
+    def test_crash_test_tolerates_an_unacknowledged_message_unless_it_is_stored_twice(self) -> None:
         self.expected.record_sending(6)
         self.assertEqual(self.find_kinds(), [])
         self.actual["INBOX"].append((6, 6, NONE))
@@ -75,23 +75,23 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         self.actual["INBOX"].append((7, 6, NONE))
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_mail_loss_checker_reports_an_unexpected_message_as_a_duplicate(self) -> None:
+    def test_crash_test_reports_an_unexpected_message_as_a_duplicate(self) -> None:
         self.actual["Trash"].append((1, 9, NONE))
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_mail_loss_checker_reports_a_new_message_with_a_lower_uid(self) -> None:
+    def test_crash_test_detects_a_new_message_whose_uid_is_too_low(self) -> None:
         self.actual["INBOX"][2] = (2, 5, NONE)
         self.assertEqual(self.find_kinds(), ["numbers"])
 
-    def test_mail_loss_checker_reports_a_wrong_uidvalidity_or_uidnext(self) -> None:
+    def test_crash_test_reports_a_wrong_uidvalidity_or_uidnext(self) -> None:
         self.assertEqual(self.find_kinds(), [])
         self.assertEqual(self.find_kinds(UIDVALIDITY=8), ["numbers"] * 3)
         self.assertEqual(self.find_kinds(UIDNEXT=1).count("numbers"), 2)
 
-    def test_mail_loss_checker_reports_a_message_with_altered_content(self) -> None:
+    def test_crash_test_reports_a_message_with_altered_content(self) -> None:
         self.assertEqual(self.count_octet_problems(ActualMessage(4, 2, SEEN, b"another digest")), 1)
 
-    def test_checker_for_lost_mail_reports_a_message_that_has_no_content(self) -> None:
+    def test_crash_test_reports_an_error_if_a_message_has_no_content(self) -> None:
         self.assertEqual(self.count_octet_problems(ActualMessage(4, 2, SEEN)), 1)
 
     def count_octet_problems(self, message: ActualMessage) -> int:
@@ -100,7 +100,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         problems = find_problems(self.expected, actual, self.writer, now=NOW)
         return sum(problem.kind == "octets" for problem in problems)
 
-    def test_mail_loss_checker_tolerates_losing_a_flag_change_made_just_before_a_crash(self) -> None:
+    def test_crash_test_tolerates_the_loss_of_a_flag_change_from_just_before_the_crash(self) -> None:
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
         self.assertEqual(self.find_kinds(), ["flags"])
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
@@ -113,7 +113,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         """Set a change without an answer."""
         self.expected.pending = attrs.evolve(AccountChange(kind=kind, mailbox="INBOX"), **fields)
 
-    def test_mail_loss_checker_requires_an_interrupted_move_to_be_all_or_nothing(self) -> None:
+    def test_crash_test_reports_lost_mail_if_an_interrupted_move_was_only_half_applied(self) -> None:
         before = dict(self.actual)
         for made, expected in ((0, []), (1, ["lost"]), (2, [])):
             self.setUp()
@@ -122,26 +122,26 @@ class FindProblemsTests(unittest.SynchronousTestCase):
             self.actual["Trash"] = [(1 + n, 1 + n, SEEN) for n in range(made)]
             self.assertEqual(self.find_kinds()[:1], expected, made)
 
-    def test_mail_loss_checker_reports_a_message_duplicated_by_a_move(self) -> None:
+    def test_crash_test_detects_a_message_that_an_interrupted_move_left_in_both_mailboxes(self) -> None:
         self.set_pending("move", uids=(3,), target="Trash")
         self.actual["Trash"] = [(1, 1, SEEN)]
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_mail_loss_checker_reports_a_partially_applied_copy(self) -> None:
+    def test_crash_test_detects_a_copy_command_that_copied_only_some_messages(self) -> None:
         for made, wrong in ((0, False), (1, True), (2, False), (3, True)):
             self.setUp()
             self.set_pending("copy", uids=(3, 4), target="Trash")
             self.actual["Trash"] = [(1 + n, 1 + n % 2, SEEN) for n in range(made)]
             self.assertEqual(bool(self.find_kinds()), wrong, made)
 
-    def test_checker_for_lost_mail_complains_if_an_interrupted_append_leaves_two_copies(self) -> None:
+    def test_crash_test_reports_an_error_if_an_interrupted_append_leaves_two_copies(self) -> None:
         for made, wrong in ((0, False), (1, False), (2, True)):
             self.setUp()
             self.set_pending("append", number=8, flags=SEEN)
             self.actual["INBOX"] += [(6 + n, 8, SEEN) for n in range(made)]
             self.assertEqual(bool(self.find_kinds()), wrong, made)
 
-    def test_mail_loss_checker_reports_a_flag_change_that_was_only_half_applied(self) -> None:
+    def test_crash_test_detects_a_flag_change_that_reached_only_some_messages(self) -> None:
         for changed, wrong in ((0, False), (1, True), (2, False)):
             self.setUp()
             self.set_pending("store", uids=(3, 4), flags=frozenset({"\\Flagged"}))
@@ -152,7 +152,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
             ]
             self.assertEqual(bool(self.find_kinds()), wrong, changed)
 
-    def test_mail_loss_checker_reports_an_expunge_that_was_only_half_applied(self) -> None:
+    def test_crash_test_reports_an_error_if_an_expunge_removed_only_one_of_two_messages(self) -> None:
         before = self.actual["INBOX"]
         for gone, wrong in ((0, False), (1, True), (2, False)):
             self.setUp()
@@ -164,14 +164,14 @@ class FindProblemsTests(unittest.SynchronousTestCase):
 class ReadingTests(unittest.SynchronousTestCase):
     """The responses that the oracle parses."""
 
-    def test_mail_loss_checker_parses_fetch_appenduid_and_copyuid_responses(self) -> None:
+    def test_crash_test_parses_the_imap_responses_fetch_appenduid_and_copyuid(self) -> None:
         line = b"* 3 FETCH (UID 9 FLAGS (\\Seen \\Recent) BODY[HEADER.FIELDS (X-Letter)] {16}\r\nX-Letter: 12\r\n\r\n)"
         self.assertEqual(parse_fetch(line), ActualMessage(9, 12, SEEN))
         self.assertIsNone(parse_fetch(b"* 3 EXISTS"))
         self.assertEqual(parse_appenduid(b"[APPENDUID 7 12] done"), [12])
         self.assertEqual(parse_copyuid(b"[COPYUID 7 1:3,9 4:6,8] done"), ([1, 2, 3, 9], [4, 5, 6, 8]))
 
-    def test_mail_loss_checker_ignores_headers_added_at_delivery(self) -> None:
+    def test_crash_test_ignores_the_trace_header_when_it_compares_messages(self) -> None:
         message = MessageWriter(1).write()
         self.assertEqual(compute_digest(b"Return-Path: <>\r\n" + message.data), message.digest)
         self.assertNotEqual(compute_digest(message.data + b"x"), message.digest)

@@ -192,7 +192,7 @@ class MoveTestCase(StoreContract, CellTests):
 
 
 class AccountMoveTests(MoveTestCase):
-    async def test_account_can_be_moved_to_another_database_and_back_with_all_its_rows(self) -> None:
+    async def test_moving_an_account_to_another_cell_and_back_preserves_all_its_database_rows(self) -> None:
         await self.furnish_account()
         rows = self.read_rows("one")
         self.assertEqual((await self.move("two", ALIAS)).messages, 6)
@@ -348,7 +348,7 @@ class AccountMoveTests(MoveTestCase):
         ((key,),) = self.sql("two", "SELECT object_key FROM uploaded_blobs JOIN discarded_objects USING (object_key)")
         self.assertEqual(await (await self.cells.open_cell("two")).objects.get(str(key)), b"large")
 
-    async def test_alias_can_be_reused_after_it_is_removed_from_a_moved_account(self) -> None:
+    async def test_alias_becomes_free_in_the_old_cell_when_a_moved_account_gives_it_up(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.move("two")
         await self.two.accounts.remove_alias(self.account, ALIAS)
@@ -387,14 +387,14 @@ class InterruptedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("two", "SELECT count(*) FROM bodies"), [(0,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_move_cannot_be_undone_once_the_account_has_left_its_old_cell(self) -> None:
+    async def test_undoing_a_move_fails_once_the_account_has_left_its_old_cell(self) -> None:
         await self.kill_after(SourceMarks, "leave")
         await self.assert_fails(Impossible, (await self.make_mover("two")).undo(), "has left one already")
         await self.collect_everything(self.one)
         await self.move("two")
         await self.assert_served_by("two")
 
-    async def test_account_move_aborts_if_a_second_command_undoes_or_repeats_the_move(self) -> None:
+    async def test_account_move_aborts_if_another_command_undoes_or_restarts_it_meanwhile(self) -> None:
         async def undo() -> None:
             await (await self.make_mover("two")).undo()
 
@@ -454,7 +454,7 @@ class SharingMoveTests(MoveTestCase):
         self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
         self.assertEqual(self.sql("one", "TABLE move_marks") + self.sql("two", "TABLE accounts"), [])
 
-    async def test_moving_an_account_fails_if_it_starts_to_share_a_mailbox_meanwhile(self) -> None:
+    async def test_moving_an_account_fails_if_the_user_shares_a_mailbox_during_the_move(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         moving = self.move_with_step(SourceMarks, "pause", lambda: self.share(self.inbox, BOB), before=True)
         await self.assert_fails(Impossible, moving, "shares INBOX with")
@@ -484,7 +484,7 @@ class SharingMoveTests(MoveTestCase):
         self.assertEqual(self.read_rows("one"), rows)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_single_account_can_be_moved_back_after_its_whole_domain_moved_to_another_cell(self) -> None:
+    async def test_account_can_return_alone_to_its_old_cell_after_its_whole_domain_was_moved(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", DOMAIN)
         await self.move("one")

@@ -143,7 +143,7 @@ class AdminTests(AdminCase):
         self.config.write_text('[database]\nhosts = ["127.0.0.1"]\nport = 1\nconnect_timeout = "1s"\n')
         await self.admin("accounts", "list", code=75)
 
-    async def test_admin_commands_set_show_and_clear_quotas(self) -> None:
+    async def test_cli_can_set_and_show_and_clear_quotas(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass", "--quota", "64kb")
         out = await self.admin("quota", "show", "--email", USER)
         self.assertIn("storage:    0 octets of 64kb", out)

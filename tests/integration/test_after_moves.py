@@ -29,7 +29,7 @@ CATCH_ALL, OLD, UNKNOWN = "*@example.org", "old@example.org", "nobody@example.or
 
 
 class FiguresAfterMoveTests(MoveTestCase):
-    async def test_quota_usage_of_a_domain_is_correct_right_after_it_is_moved_to_another_database(self) -> None:
+    async def test_moving_a_domain_to_another_cell_preserves_its_quota_usage(self) -> None:
         await self.fill(2)
         before = await self.one.quotas.set_domain_limits(DOMAIN, QuotaLimits(messages=10))
         self.assertEqual(before.messages, 2)
@@ -39,7 +39,7 @@ class FiguresAfterMoveTests(MoveTestCase):
 
 
 class StayingAccountTests(MoveTestCase):
-    async def test_domain_with_accounts_in_two_databases_can_be_moved_into_one_of_them(self) -> None:
+    async def test_domain_can_be_moved_to_a_cell_that_already_has_some_of_its_accounts(self) -> None:
         await place_domain(self.cells, DOMAIN, "two")
         await self.two.accounts.create(BOB, HASH, FIRST)
         self.assertEqual((await self.move("two", DOMAIN)).outcome, "unchanged")
@@ -51,7 +51,7 @@ class StayingAccountTests(MoveTestCase):
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
 
-    async def test_moving_an_account_with_a_catch_all_alias_does_not_reroute_mail_for_other_accounts(self) -> None:
+    async def test_catch_all_alias_does_not_capture_mail_for_other_accounts_when_its_account_moves(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         for alias in (CATCH_ALL, OLD):
             await self.one.accounts.add_alias(self.account, alias)
@@ -98,7 +98,7 @@ class DomainRuleTests(MoveTestCase):
         await self.two.second_factors.set_required("new.example", is_required=True)
         self.assertEqual(await self.cells.router.find_cell("new.example"), "two")
 
-    async def test_cell_still_requires_a_second_factor_for_a_domain_that_moves_away_and_returns(self) -> None:
+    async def test_domain_still_requires_a_second_factor_after_it_moves_to_another_cell_and_back(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two", DOMAIN)
         await place_domain(self.cells, DOMAIN, "one")
@@ -110,7 +110,7 @@ class DomainRuleTests(MoveTestCase):
 class AbandonedMoveTests(MoveTestCase):
     timeout = 300
 
-    async def test_interrupted_account_move_is_undone_or_finished_even_if_the_cell_directory_forgot_it(self) -> None:
+    async def test_interrupted_account_move_is_cleaned_up_even_if_the_cell_directory_has_no_record_of_it(self) -> None:
         await self.fill(1)
         for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):
             await self.kill_after(owner, step)
@@ -156,7 +156,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await let_a_day_pass(), [])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_that_is_purged_after_moving_to_another_cell_is_not_reported_as_lost(self) -> None:
+    async def test_purging_an_account_after_a_move_to_another_cell_does_not_make_it_count_as_lost(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         await self.one.accounts.set_status(bob, AccountStatus.DELETED)

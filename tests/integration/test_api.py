@@ -70,7 +70,7 @@ class ApiTests(ServiceTests):
         for line in lines:
             self.assertTrue(await self.curl(line, place))
 
-    async def test_admin_api_answers_curl_commands_for_listing_accounts_health_and_kicking_a_user(self) -> None:
+    async def test_curl_can_list_accounts_check_health_and_kick_a_user_through_the_admin_api(self) -> None:
         if shutil.which("curl") is None:
             self.skipTest("there is no curl")
         _, place = await self.serve_api()

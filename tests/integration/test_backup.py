@@ -314,7 +314,7 @@ class BackupTests(BackupCase):
             dump.cursor().execute("LOCK TABLE messages IN ACCESS SHARE MODE")
             await migrate.migrate_database(self.settings, reactor)
 
-    async def test_restore_overwrites_a_database_that_has_accounts_only_with_the_replace_option(self) -> None:
+    async def test_restore_needs_the_replace_option_to_overwrite_a_database_that_has_accounts(self) -> None:
         repository = await self.open_repository()
         backup = await self.back_up(repository)
         name = self.create_database()

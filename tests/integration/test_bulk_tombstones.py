@@ -76,7 +76,7 @@ class BulkExpungeTests(PostgresStoreSetup, unittest.TestCase):
         )
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_expunge_writes_no_bulk_tombstone_while_the_schema_supports_older_releases(self) -> None:
+    async def test_expunge_writes_no_bulk_tombstone_while_older_releases_may_still_use_the_database(self) -> None:
         sql = "UPDATE schema_version SET compat_version = {} WHERE version IN (44, 65)"
         server().execute(self.database_name, sql.format(14))
         self.addCleanup(server().execute, self.database_name, sql.format("version"))

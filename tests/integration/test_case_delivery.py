@@ -50,7 +50,7 @@ class DeliveryTests(DatabaseTests):
         return await (store or self.store).messages.fetch(self.inboxes[name], range(1, 100), FetchWant.BODY_REF)
 
     # Covers D2 of docs/develop/promises.md.
-    async def test_uid_exhaustion_in_one_inbox_does_not_fail_the_other_recipients(self) -> None:
+    async def test_other_recipients_still_get_the_mail_if_one_inbox_has_run_out_of_uids(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967296 WHERE id = %s", (self.inboxes[NAMES[1]],))
         answers = await self.deliver(MAIL, *NAMES)
         self.assertEqual([isinstance(one, InsertedMessage) for one in answers], [True, False, True])

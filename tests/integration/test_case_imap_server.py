@@ -165,7 +165,7 @@ class ImapServerTests(unittest.TestCase):
     # ------------------------------------------------------------ L4
 
     # Covers L4 of docs/develop/promises.md.
-    async def test_oversized_imap_arguments_get_the_limit_response_code_and_the_session_continues(self) -> None:
+    async def test_imap_server_refuses_oversized_arguments_and_keeps_the_session_open(self) -> None:
         world = await self.world()
         client = await bytes_kept.signed_in(world)
         await bytes_kept.append(client, b"Subject: x\r\n\r\n")

@@ -90,7 +90,7 @@ class PointInTimeTests(unittest.TestCase):
         return [(finding.kind, finding.where.rpartition("(")[2].rstrip(")")) async for finding in check.list_findings()]
 
     # Covers D14 of docs/develop/promises.md.
-    async def test_point_in_time_recovery_can_get_a_deleted_body_back_from_s3_versioning(self) -> None:
+    async def test_s3_versioning_can_bring_back_a_deleted_body_after_a_point_in_time_recovery(self) -> None:
         directory = Path(tempfile.mkdtemp(prefix="sora-test-archive-"))
         self.addCleanup(shutil.rmtree, directory)
         directory.chmod(0o777)

@@ -149,7 +149,7 @@ class CellPlacementTests(DirectoryTests):
             await one.find_login_account("nobody@a.example")
 
     @returns_deferred
-    async def test_cell_of_an_address_is_taken_from_the_cache_while_the_cell_directory_is_down(self) -> None:
+    async def test_addresses_are_routed_from_the_cache_while_the_cell_directory_is_down(self) -> None:
         await self.create("one", "ann@a.example")
         router = (await self.open_following()).router
         names = ("ann@a.example", "other@a.example", "ben@b.example", "other@unknown.example")
@@ -194,7 +194,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(found, ["one", "two", None])
 
     @returns_deferred
-    async def test_adding_a_cell_frees_addresses_that_it_reserved_long_ago_but_never_used(self) -> None:
+    async def test_cell_directory_frees_old_unused_address_reservations_when_a_cell_is_added_again(self) -> None:
         await self.create("one", "ann@a.example")
         await self.cells.directory.reserve_addresses("one", ["old@a.example"])
         self.sql("directory", "UPDATE addresses SET reserved_at = now() - interval '1 hour'")
@@ -222,7 +222,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertIsNone((await two.read_domain_usage("a.example")).limits.storage)
 
     @returns_deferred
-    async def test_second_request_to_move_a_domain_returns_the_unfinished_move(self) -> None:
+    async def test_cell_directory_starts_no_second_move_of_a_domain_while_the_first_is_unfinished(self) -> None:
         directory = self.cells.directory
         move = await directory.begin_move("a.example", "one", "two", "copying")
         await directory.update_move(move.id, "paused", {"round": 3})

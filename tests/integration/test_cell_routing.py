@@ -186,7 +186,7 @@ class CellRoutingTests(CellTests):
         self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/{BEN}")[0], 409)
 
     @returns_deferred
-    async def test_outage_of_one_database_cell_defers_only_its_own_recipients(self) -> None:
+    async def test_outage_of_one_cell_defers_mail_only_for_the_recipients_in_that_cell(self) -> None:
         self.assertEqual(await in_thread(self.deliver, ANN, BEN), [250, 250])
         self.assertEqual(await in_thread(self.look_up, f"recipients {BEN}"), f"OK {BEN}")
         self.sql("directory", "UPDATE directory_state SET is_ready = false")

@@ -159,7 +159,7 @@ class CachedReadTests(DatabaseTests):
         await opened.refresh()
         self.assertEqual(list(opened.version.uids), [1, 2])
 
-    async def test_change_in_another_account_keeps_the_query_cache_valid(self) -> None:
+    async def test_cached_mailbox_list_stays_valid_when_another_account_receives_mail(self) -> None:
         self.ignore_notifications()
         boss = await self.store.accounts.create("boss@example.org", "x", DEFAULT_MAILBOXES)
         await self.wait_until_cached(lambda: self.store.mailboxes.read_listing(self.account))

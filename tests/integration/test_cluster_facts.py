@@ -56,7 +56,7 @@ class ClusterFactTests(ServiceTests):
         """Send a server a control request, as `sora-admin` does."""
         return await sora.handle_request({"errand": command, **details})
 
-    async def test_block_after_failed_logins_applies_on_all_nodes_until_an_admin_clears_it(self) -> None:
+    async def test_all_nodes_block_a_client_after_failed_logins_until_an_admin_clears_the_block(self) -> None:
         for number in range(3):
             client = await in_thread(signed_in, self.at_one.ports["imap"], f"LOGIN {ANNA} wrong{number}".encode())
             client.close()
@@ -153,7 +153,7 @@ class ProxyFactTests(ProxyTests):
         rows = control_requests.run_request(sora.servers, {"errand": "backends list"})
         return {row["backend"].rpartition(":")[2]: row["state"] for row in rows}
 
-    async def test_all_proxy_nodes_learn_of_drained_backends_and_pinned_users(self) -> None:
+    async def test_proxy_tells_other_nodes_when_an_admin_drains_a_backend_or_pins_a_user_to_one(self) -> None:
         ports = [self.start_scripted_server(b"* OK ready\r\n")[0] for _ in range(2)]
         one, two = await self.nodes(*ports)
         await one.handle_request({"errand": "backends drain", "backend": f"{HOST}:{ports[0]}"})

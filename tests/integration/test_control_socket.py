@@ -55,7 +55,7 @@ class ControlSocketTests(unittest.TestCase):
             with client.makefile("rb") as answer:
                 return answer.readline()
 
-    async def test_cli_shows_the_longest_delay_or_block_that_any_process_has_for_a_throttled_login(self) -> None:
+    async def test_cli_lists_each_throttled_login_with_its_longest_delay_among_all_processes(self) -> None:
         listed = await self.admin("list", "--json")
         self.assertEqual(json.loads(listed.output), [ENTRY, WAITING])
         lines = (await self.admin("list", "192.0.2.0/24")).output.splitlines()
@@ -64,7 +64,7 @@ class ControlSocketTests(unittest.TestCase):
         self.assertTrue(lines[2].endswith("waits 4s"), lines[2])
         self.assertEqual([request.get("network") for request in self.asked], [None, "192.0.2.0/24"])
 
-    async def test_exit_status_of_the_health_command_reflects_the_server_state(self) -> None:
+    async def test_health_command_exits_with_0_if_healthy_1_if_unhealthy_and_75_if_no_server_runs(self) -> None:
         for self.trouble, told, status in (("", "ok\n", 0), ("no worker serves", "no worker serves\n", 1)):
             found = await deferToThread(CliRunner().invoke, main, ["--state", str(self.state), "health"])
             self.assertEqual(found.exit_code, status, found.output)

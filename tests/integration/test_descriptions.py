@@ -65,7 +65,7 @@ class FirstReleaseTests(unittest.TestCase):
         }
         self.assertEqual(self.sql(INSERT, stored), [("inserted",)])
 
-    async def test_message_stored_by_the_first_sora_release_keeps_its_uid_and_modseq_when_reparsed(self) -> None:
+    async def test_reparsing_keeps_the_uid_and_modseq_of_a_message_from_the_first_sora_release(self) -> None:
         self.sql(migrate.CREATE_VERSIONS)
         for delta in migrate.load_deltas()[:RELEASED]:
             self.sql(delta.sql)

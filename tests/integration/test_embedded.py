@@ -57,7 +57,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT current_setting('shared_buffers')"), [("20MB",)])
         await second.stop()
 
-    def test_embedded_postgres_resolves_a_relative_data_path_when_it_is_constructed(self) -> "Deferred[None]":
+    def test_embedded_postgres_keeps_its_data_path_when_the_working_directory_changes(self) -> "Deferred[None]":
         return run(self._check_relative_path())
 
     async def _check_relative_path(self) -> None:
@@ -160,13 +160,13 @@ class EmbeddedTests(StateTests):
         await server.stop()
         self.assertFalse(Path(at["socket_dir"]).exists())
 
-    def test_embedded_postgres_keeps_its_data_elsewhere_if_it_cannot_enter_the_state_directory(
+    def test_embedded_postgres_uses_another_data_directory_if_the_state_directory_is_inaccessible(
         self,
     ) -> "Deferred[None]":
         return run(self._closed_state())
 
     if not ROOT:
-        test_embedded_postgres_keeps_its_data_elsewhere_if_it_cannot_enter_the_state_directory.skip = "needs root"  # type: ignore[attr-defined]
+        test_embedded_postgres_uses_another_data_directory_if_the_state_directory_is_inaccessible.skip = "needs root"  # type: ignore[attr-defined]
 
     async def _closed_state(self) -> None:
         closed = self.base / "closed"
@@ -205,7 +205,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual((self.state / "postgres").stat().st_uid, pwd.getpwnam("nobody").pw_uid)
         self.assertEqual(len(list((self.state / "postgres").glob("binaries-*"))), 1)
 
-    def test_embedded_postgres_names_a_missing_unix_user_in_its_error(self) -> "Deferred[None]":
+    def test_embedded_postgres_reports_that_the_unix_user_does_not_exist(self) -> "Deferred[None]":
         return run(self._no_account())
 
     async def _no_account(self) -> None:

@@ -160,7 +160,7 @@ class KillTests(StateTests):
 class CopyTests(StateTests):
     """A state directory that was copied or belongs to another user."""
 
-    def test_embedded_postgres_starts_from_a_copy_with_a_stale_pid_file_and_no_empty_folders(self) -> Any:
+    def test_embedded_postgres_starts_despite_a_stale_pid_file_and_missing_empty_directories(self) -> Any:
         return run(self._check_copy())
 
     async def _check_copy(self) -> None:
@@ -198,7 +198,7 @@ class CopyTests(StateTests):
         owner = OwnerProcess(self, self.state, nobody=True)
         self.assertEqual((await deferToThread(owner.read_status)).split()[0], "started")
 
-    async def test_server_started_as_root_accesses_the_state_directory_as_the_directorys_owner(self) -> None:
+    async def test_server_drops_root_privileges_to_access_the_state_directory_of_another_unix_user(self) -> None:
         if not ROOT:
             raise unittest.SkipTest("needs root")
         self.state.mkdir()

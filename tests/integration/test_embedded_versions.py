@@ -32,7 +32,7 @@ class MoveTests(VersionTests):
         await server.stop()
         await self.start_and_check(binaries=self.new)
 
-    def test_postgres_upgrade_killed_while_swapping_data_directories_is_finished_at_next_start(self) -> Any:
+    def test_next_start_finishes_a_postgres_upgrade_that_was_killed_between_directory_renames(self) -> Any:
         return run(self._check_kill_between_renames())
 
     async def _check_kill_between_renames(self) -> None:
@@ -54,7 +54,7 @@ class MoveTests(VersionTests):
         await self.start_new_version()
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    def test_prepared_postgres_upgrade_is_discarded_if_the_old_data_changed(self) -> Any:
+    def test_interrupted_postgres_upgrade_starts_over_if_the_old_database_changed_meanwhile(self) -> Any:
         return run(self._check_outdated_upgrade())
 
     async def _check_outdated_upgrade(self) -> None:
@@ -163,7 +163,7 @@ class ProgramsTests(StateTests):
         self.patch(programs, "NEWEST_MAJOR", made_by)
         await self.start_and_check()
 
-    def test_damaged_copy_of_the_postgres_binaries_is_replaced(self) -> Any:
+    def test_embedded_postgres_copies_its_binaries_again_if_the_copy_is_damaged(self) -> Any:
         return run(self._check_damaged_copy())
 
     async def _check_damaged_copy(self) -> None:
@@ -178,7 +178,7 @@ class ProgramsTests(StateTests):
 class SystemPostgresTests(VersionTests):
     """From the wheel to the system's PostgreSQL, which is older."""
 
-    def test_bundled_postgresql_data_can_be_converted_to_an_older_version(self) -> Any:
+    def test_database_of_the_bundled_postgresql_can_be_converted_for_an_older_system_postgresql(self) -> Any:
         system = programs.find_system_binaries()
         if system is None or not programs._is_wheel(self.new):
             raise unittest.SkipTest("needs a system PostgreSQL that is older than that of the wheel")

@@ -67,7 +67,7 @@ class ForwardedFeedTests(DatabaseTests):
         self.addCleanup(mailbox.listen(lambda: None if told.called else told.callback(None)))
         return told
 
-    async def test_changing_a_flag_and_telling_another_worker_takes_only_one_database_query(self) -> None:
+    async def test_flag_change_reaches_another_worker_without_an_extra_database_query(self) -> None:
         here, there = await self.select(self.one), await self.select(self.other)
         heard, before = self.wait_for_change(there), self.one.pool.counters.round_trips
         await MessageChanger(self.one.messages).store(here, [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])

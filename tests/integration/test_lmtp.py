@@ -121,7 +121,7 @@ class LmtpTests(TestCase):
         self.client = socket.create_connection(("127.0.0.1", port), 10)
         return self.client.recv(100)
 
-    def test_lmtp_notes_tls_in_the_received_header_and_refuses_old_tls_versions(self) -> "Deferred[None]":
+    def test_lmtp_server_mentions_tls_in_the_received_header_and_refuses_old_tls_versions(self) -> "Deferred[None]":
         return run(self._tls())
 
     async def _tls(self) -> None:

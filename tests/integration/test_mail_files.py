@@ -49,7 +49,7 @@ class FilesTests(AdminCase):
                 found[row.name] = list(opened.columns.flags)
         return found
 
-    async def test_thunderbird_folder_is_imported_with_its_mailboxes(self) -> None:
+    async def test_import_reads_the_mbox_files_and_subfolders_of_a_thunderbird_directory(self) -> None:
         (self.mail / "Inbox").write_bytes(
             FROM + b"X-Mozilla-Status: 0005\r\n" + mail("One") + b"\r\n" + FROM + mail("Two")
         )

@@ -151,7 +151,7 @@ class RoundTripTests(MaildirCase):
         names = [row.name for row in (await self.store.mailboxes.read_listing(self.account)).mailboxes]
         self.assertNotIn("Old", names)
 
-    async def test_export_to_the_original_maildir_writes_back_the_changes_since_the_import(self) -> None:
+    async def test_maildir_export_updates_the_original_maildir_with_changes_made_since_the_import(self) -> None:
         for uid in (3, 4, 5):
             self.made.add("", mail(f"Number {uid}"), uid, "Sa", pop3="old-3" if uid == 3 else "")
         unlisted = self.made.add("", mail("Dovecot has not seen it"), None, "")
@@ -268,7 +268,7 @@ class RoundTripTests(MaildirCase):
         await self.store.accounts.create("other@example.com", "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
         self.assertEqual((await self.run_import(user="other@example.com")).messages, 1)
 
-    async def test_maildir_import_copies_a_message_even_if_a_legacy_progress_file_already_lists_it(self) -> None:
+    async def test_maildir_import_copies_a_message_even_if_an_old_format_sqlite_file_lists_it(self) -> None:
         file = self.made.add("", mail("One"), 1, "S")
         database = sqlite3.connect(self.made.path / "sora-maildir.db")
         database.execute(
@@ -374,7 +374,7 @@ class LateMailTests(MaildirCase):
         files = [file.read_text() for name in ("cur", "new") for file in (self.made.path / name).iterdir()]
         self.assertEqual(sorted("Late" in text for text in files), [False, True])
 
-    async def test_migration_back_to_dovecot_transfers_newly_arrived_mail_even_without_maildir(self) -> None:
+    async def test_migration_back_to_dovecot_transfers_new_mail_even_if_dovecot_does_not_use_maildir(self) -> None:
         for number in range(2):
             self.assertEqual((await self.fetch_late(copied=True)).messages, 1)
             self.assertEqual(len(self.saved), number + 1)
@@ -458,7 +458,7 @@ class PublicNamespaceTests(MaildirCase):
         self.assertEqual((await self.run_import(path=made.path, public=True)).known, 2)
         self.assertEqual(await self.mailboxes(), {"Plans", "Notes"})
 
-    async def test_directory_of_user_maildirs_is_not_imported_as_public_folders(self) -> None:
+    async def test_import_refuses_a_directory_that_holds_the_maildirs_of_several_users(self) -> None:
         for folders in (("ann", "bob"), (".maildir",), ("ann/Maildir", "bob/Maildir"), ("carl", "carl/Work", "dora")):
             made = MaildirBuilder(self.folder / folders[0].replace("/", "_"))
             for folder in folders:
@@ -515,7 +515,7 @@ class BadInputTests(MaildirCase):
             b"Subject: =?x?q?=FF?=\r\nDate: yesterday\r\n\r\n\xff\xfe\r\n",
         ]
 
-    async def test_maildir_import_with_a_damaged_uidlist_loses_some_uids_but_no_message(self) -> None:
+    async def test_maildir_import_stores_every_message_even_if_the_dovecot_uidlist_is_damaged(self) -> None:
         made = self.made
         for uid in (1, 2, 3):
             made.add("", mail(f"Number {uid}"), uid, "S")

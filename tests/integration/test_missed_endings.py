@@ -7,7 +7,7 @@ from tests.integration.serving import ServiceTests, in_thread
 
 
 class MissedEndingTests(ServiceTests):
-    async def test_late_request_to_disconnect_a_user_spares_connections_that_were_opened_after_it(self) -> None:
+    async def test_delayed_kick_of_a_user_closes_only_connections_that_are_older_than_the_kick(self) -> None:
         node, running = await self.serve()
         assert isinstance(node.servers, MailListeners)
         feed = node.servers.storage.store.feed

@@ -47,7 +47,7 @@ class SealedMoveTests(MoveTestCase):
         return text + SEALING
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_to_another_bucket_keeps_its_message_bodies_encrypted(self) -> None:
+    async def test_message_bodies_stay_encrypted_when_their_account_moves_to_another_s3_bucket(self) -> None:
         await self.furnish_account()
         with mock.patch.object(objects, "encode_label", wraps=objects.encode_label) as encode:  # type: ignore[attr-defined]
             await self.move("two")
@@ -61,7 +61,7 @@ class SealedMoveTests(MoveTestCase):
 
 
 class MoveDetailTests(MoveTestCase):
-    async def test_push_subscriptions_become_active_in_the_new_database_after_an_account_move(self) -> None:
+    async def test_moving_an_account_activates_its_push_subscriptions_in_the_new_cell(self) -> None:
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         message = new_message((await self.one.mailboxes.find(carol, "INBOX")).id)
         await self.insert(message)

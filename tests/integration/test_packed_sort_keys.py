@@ -58,7 +58,7 @@ class PackedSortKeyTests(DatabaseTests):
             pass
         return int(self.sql("SELECT count(*) FROM packed_sort_keys")[0][0])
 
-    async def test_precomputed_sort_keys_match_the_values_in_the_message_rows(self) -> None:
+    async def test_sort_keys_stay_the_same_after_a_background_job_has_packed_them(self) -> None:
         self.assertFalse(await self.store.messages.pack_sort_keys(messages_min=COUNT + 1))
         before = await self.read()
         self.assertEqual(await self.pack(), 2)
@@ -73,7 +73,7 @@ class PackedSortKeyTests(DatabaseTests):
         )
         self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[PER_PAGE].subjects)
 
-    async def test_stored_sort_keys_are_rebuilt_if_those_for_sender_and_recipients_are_missing(self) -> None:
+    async def test_packed_sort_keys_are_rebuilt_if_their_address_columns_are_null(self) -> None:
         before = await self.read()
         await self.pack()
         self.sql("UPDATE packed_sort_keys SET sort_from = NULL, sort_to = NULL, sort_cc = NULL WHERE page = 1")
@@ -83,7 +83,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
         self.assertEqual(await self.read(), before)
 
-    async def test_job_that_packs_sort_keys_does_not_repeat_a_uid_range_without_messages(self) -> None:
+    async def test_packing_of_sort_keys_finishes_even_if_a_uid_range_has_no_messages(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant
         before = await self.read()
         self.assertEqual(await self.pack(), 2)

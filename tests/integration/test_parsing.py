@@ -182,7 +182,7 @@ class ParsingTests(unittest.TestCase):
             self.assertEqual(await self.pool.run(return_result_or_input, LARGE, result), result)
         self.assertIs(await self.pool.run(return_result_or_input, LARGE, None), LARGE)
 
-    async def test_passing_many_arguments_to_a_parser_subprocess_does_not_block_the_event_loop(self) -> None:
+    async def test_event_loop_keeps_running_while_many_arguments_are_sent_to_a_parsing_process(self) -> None:
         pages = [bytes([number]) * (COPY_PIECE_MAX // 4) for number in range(40)]
         self.assertEqual(await self.pool.run(hash_arguments, LARGE, *pages), hash_arguments(LARGE, *pages))
         self.assertEqual(self.reactor.pause_count, 10 + 10)
@@ -218,7 +218,7 @@ class ParsingTests(unittest.TestCase):
         self.assertEqual(await self.pool.run_with_lowest_priority(scheduling_of, LARGE), os.SCHED_IDLE)
         self.assertEqual(await self.pool.run(scheduling_of, LARGE), os.SCHED_OTHER)
 
-    async def test_parsing_process_lowers_its_cpu_priority_only_after_unpickling_the_first_request(self) -> None:
+    async def test_parsing_process_reads_the_first_request_before_lowering_its_cpu_priority(self) -> None:
         own = os.nice(0)
         lowered = min(own + 10, 19)
         for expected in ((own, lowered), (lowered, lowered)):
@@ -236,7 +236,7 @@ class ParsingTests(unittest.TestCase):
         self.assertEqual(read_value(given_up), before + 1)
         self.assertEqual(await pool.run(process_of, LARGE), self.starter.started[-1])
 
-    async def test_parsing_job_over_memory_limit_is_aborted_and_next_job_runs(self) -> None:
+    async def test_parsing_pool_aborts_a_job_that_exceeds_the_memory_limit_and_runs_the_next_job(self) -> None:
         pool = self.make(max_memory=1 << 28)
         with self.assertRaisesRegex(TooCostly, "octets of memory"):
             await pool.run(take_memory, LARGE)
@@ -245,7 +245,7 @@ class ParsingTests(unittest.TestCase):
     async def test_parsing_job_is_retried_after_its_process_is_killed(self) -> None:
         self.assertEqual(await self.pool.run(die_until, LARGE, 1, self.mktemp()), len(LARGE))
 
-    async def test_parsing_job_is_given_up_if_it_crashes_its_subprocess_every_time(self) -> None:
+    async def test_parsing_job_fails_as_too_costly_if_every_attempt_crashes_the_parsing_process(self) -> None:
         with self.assertRaisesRegex(TooCostly, "the end of its process"):
             await self.pool.run(die_until, LARGE, 9, self.mktemp())
 

@@ -156,7 +156,7 @@ class AdapterTests(DatabaseTests):
         )
 
     # Covers D6 of docs/develop/promises.md.
-    async def test_database_pool_reuses_a_connection_after_rolling_it_back(self) -> None:
+    async def test_database_pool_reuses_a_connection_after_rolling_back_its_open_transaction(self) -> None:
         store = await self.open(max_connections=1)
         await store.pool.run(lambda c: c.query("BEGIN"))
         self.assertEqual(await store.database.fetch("SELECT 1"), [(1,)])
@@ -413,7 +413,7 @@ class HostResolutionTests(unittest.SynchronousTestCase):
     async def resolved(self, host: str) -> list[DatabaseAddress]:
         return await resolve_host(host, _Resolver({"db.example.org": ["192.0.2.1", "2001:db8::1"]}))
 
-    def test_database_client_keeps_the_host_name_alongside_each_resolved_address(self) -> None:
+    def test_database_client_resolves_a_host_to_pairs_of_host_name_and_ip_address(self) -> None:
         self.assertEqual(
             self.successResultOf(self.resolved("db.example.org")),
             [("db.example.org", "192.0.2.1"), ("db.example.org", "2001:db8::1")],

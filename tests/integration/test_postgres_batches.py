@@ -82,7 +82,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched, [[1], [2]])
 
-    def test_cancelling_one_request_of_an_sql_batch_does_not_affect_the_others(self) -> None:
+    def test_sql_batch_still_runs_the_other_requests_if_one_is_cancelled(self) -> None:
         before, other = self.add(1, 2)
         before.cancel()
         self.failureResultOf(before, CancelledError)
@@ -132,7 +132,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched, [[1], [2, 3, 4, 5]])
 
-    def test_small_batch_of_sql_requests_is_not_sent_while_more_requests_keep_arriving(self) -> None:
+    def test_small_batch_of_sql_requests_waits_as_long_as_more_requests_keep_arriving(self) -> None:
         turns = SteppedReactor()
         self.batches = RequestBatcher(self.send, reactor=turns, in_flight_max=1, count_max=9, gathered_min=4)
         self.add(1)
@@ -208,7 +208,7 @@ class FailureTests(unittest.SynchronousTestCase):
         for code, kind in ERRORS_BY_SQLSTATE.items():
             self.assertIs(type(translate_error(error(code), changes=True)), kind)
 
-    def test_sql_syntax_error_is_not_translated_into_another_exception(self) -> None:
+    def test_database_client_passes_an_sql_syntax_error_to_the_caller_unchanged(self) -> None:
         wrong = error("42601")
         self.assertIs(translate_error(wrong, changes=True), wrong)
 
@@ -216,7 +216,7 @@ class FailureTests(unittest.SynchronousTestCase):
 class StatementTests(unittest.SynchronousTestCase):
     """Named parameters become numbers, in the order they are first met."""
 
-    def test_repeated_sql_parameter_is_sent_only_once(self) -> None:
+    def test_sql_statement_sends_a_parameter_only_once_even_if_it_is_used_twice(self) -> None:
         statement = SqlStatement("SELECT %(b)s + %(a)s + %(b)s, '%%'")
         self.assertIn("AS SELECT $1 + $2 + $1, '%%'$text$", statement.prepare)
         self.assertTrue(statement.execute.endswith("(%(b)s, %(a)s)"))

@@ -134,7 +134,7 @@ class SettingsTests(unittest.SynchronousTestCase):
             len(server_checks.find_complaints({**zfs, "fsync": "off"}, may_be_off=("full_page_writes",))), 1
         )
 
-    def test_startup_check_gives_only_a_hint_if_postgresql_data_checksums_are_off(self) -> None:
+    def test_startup_check_gives_advice_if_postgresql_data_checksums_are_off(self) -> None:
         self.assertEqual(len(server_checks.find_advice({**GOOD, "data_checksums": "off"})), 1)
 
 
@@ -251,7 +251,7 @@ class AuditTests(DatabaseTests):
     async def test_consistency_check_finds_nothing_in_a_consistent_database(self) -> None:
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_consistency_check_can_list_all_bodies_in_several_pages(self) -> None:
+    async def test_consistency_check_can_read_the_list_of_bodies_page_by_page(self) -> None:
         first = await self.store.checks.list_bodies(after=BodyId(0), limit=2)
         rest = await self.store.checks.list_bodies(after=first[-1].id, limit=2)
         self.assertEqual((len(first), len(rest)), (2, 1))
@@ -375,5 +375,5 @@ class CoverageTests(unittest.SynchronousTestCase):
     def test_every_query_of_the_database_consistency_check_has_a_test_case(self) -> None:
         self.assertEqual(set(BREAKS), {kind for queries in consistency_checks.QUERIES.values() for kind in queries})
 
-    def test_every_fault_that_the_storage_check_can_find_has_a_repair_test(self) -> None:
+    def test_repair_tests_cover_every_kind_of_fault_that_the_storage_check_reports(self) -> None:
         self.assertEqual(set(BREAKS), set(REPAIRABLE) | NOT_REPAIRABLE | {"staged-late"})

@@ -24,7 +24,7 @@ FOLDING = re.compile(r"(?<![.\w])(?:lower|upper)\((?!run\)|s\.lost\)|.*COLLATE \
 class TurkishTests(unittest.TestCase):
     """A database in which the lower case of I is not i."""
 
-    async def test_keyword_search_ignores_the_case_of_the_letter_i_in_a_turkish_database(self) -> None:
+    async def test_keyword_search_is_case_insensitive_even_in_a_database_with_a_turkish_locale(self) -> None:
         name = "test_turkish"
         try:
             server().execute("postgres", TURKISH.format(name))

@@ -109,7 +109,7 @@ class EpochTests(FlagTests):
         self.fail_over()
         self.assertEqual((await self.read_inbox()).uid_next, before.uid_next + 200_000)
 
-    async def test_uidnext_jump_after_a_failover_is_visible_to_older_releases(self) -> None:
+    async def test_older_release_sees_the_raised_uidnext_after_a_failover(self) -> None:
         known = (await self.read_inbox()).highest_modseq
         self.fail_over(2)
         present = await self.read_inbox()
@@ -124,7 +124,7 @@ class EpochTests(FlagTests):
         self.assertEqual(self.sql(ROW_VERSIONS), versions)
         self.assertTrue(await self.can_continue_from(known + 1_000_000))
 
-    def test_all_sql_that_assigns_uids_or_modseqs_checks_for_a_failover(self) -> None:
+    def test_sql_code_never_assigns_uids_or_modseqs_without_checking_the_epoch(self) -> None:
         texts = {function.name: function.sql for function in load_functions()}
         texts |= {path.name: path.read_text() for path in Path(sora.storage.postgres.__file__).parent.rglob("*.py")}
         writers = {name for name, text in texts.items() if ASSIGNS_NUMBERS.search(text)}

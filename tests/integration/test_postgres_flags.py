@@ -179,7 +179,7 @@ class BatchedFlagTests(FlagTests):
         await second
         self.assertEqual(self.flags(self.inbox)[1], (2, SEEN))
 
-    async def test_small_flag_changes_are_batched_but_bulk_changes_are_sent_alone(self) -> None:
+    async def test_flag_changes_share_a_database_round_trip_unless_they_affect_many_messages(self) -> None:
         single = [(self.boxes[n % 3], (1,), n % 2) for n in range(BATCH_MAX * IN_FLIGHT_MAX)]
         self.assertEqual(
             await self.count_round_trips(lambda: [self.store_flags(*one) for one in single]), IN_FLIGHT_MAX
@@ -243,7 +243,7 @@ class DiskTests(FlagTests):
                     await store.messages.store_flags(self.inbox, [FlagChange(uids, change, SEEN, ("word",))])
                     self.assertEqual(self.read_commit_modes(), {expected}, (wait, len(uids)))
 
-    async def test_asynchronous_commit_of_flag_changes_does_not_apply_to_other_database_writes(self) -> None:
+    async def test_delivery_and_expunge_commit_synchronously_even_if_flag_changes_do_not(self) -> None:
         self.settings = attrs.evolve(self.settings, min_connections=1, max_connections=1)
         store = await self.open_with_policy(flags_wait_for_disk=False)
         messages, actor = store.messages, Actor(self.account, "alice@example.org", "imap", "s")

@@ -149,7 +149,7 @@ class MigrateTests(unittest.TestCase):
             [(["$Important"], 8), (["b", "$Important"], 8), (["$Important", "$I"], 7), (None, 7)],
         )
 
-    async def test_older_release_does_not_see_restricted_passwords_after_a_schema_migration(self) -> None:
+    async def test_older_release_still_reads_only_the_main_password_after_a_schema_migration(self) -> None:
         await self.run_with(migrate.load_deltas()[:19], *definitions.load_functions())
         self.sql("INSERT INTO accounts (id) VALUES (1)")
         self.sql(OLDER_ADD, ("first",))
@@ -217,7 +217,7 @@ class MigrateTests(unittest.TestCase):
         await self.run_with(STEPS[:1], make_function("old"))
         self.assertEqual(self.sql("SELECT told(), other()"), [("new", "new")])
 
-    async def test_obsolete_sql_function_is_kept_while_older_releases_may_call_it(self) -> None:
+    async def test_schema_migration_keeps_an_obsolete_sql_function_that_older_releases_may_still_call(self) -> None:
         await self.run_with(STEPS, make_function("one"), make_function("kept", name="other"))
         await self.run_with([*STEPS, SchemaDelta(3, 2, "SELECT 1")], make_function("kept", name="other"))
         self.assertEqual(sorted(self.bodies()), ["other", "told"])

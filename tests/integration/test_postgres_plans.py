@@ -64,7 +64,7 @@ class StaleStatisticsTests(DatabaseTests):
         self.assertLess(self.rows_read([700], times=8), 10)
         self.assertLess(self.rows_read([700], times=8, unchanged_since=10**9), 10)
 
-    def test_changing_flags_of_all_messages_reads_a_linear_number_of_database_rows(self) -> None:
+    def test_changing_the_flags_of_all_messages_reads_fewer_than_ten_rows_per_message(self) -> None:
         self.assertLess(self.rows_read(list(range(1, COUNT + 1)), times=1), 10 * COUNT)
 
     def test_flagging_every_second_message_reads_few_database_rows(self) -> None:
@@ -116,7 +116,7 @@ class KeptPlanTests(DatabaseTests):
             self.assertEqual(set(await self.store.accounts.find_recipients([*known, "x@example.org"])), set(known))
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 2)
 
-    async def test_fetching_a_few_messages_reuses_its_query_plans(self) -> None:
+    async def test_postgresql_reuses_query_plans_for_repeated_fetches_of_single_messages(self) -> None:
         self.create_many_accounts()
         messages, small, large = self.store.messages, MailboxId(1), MailboxId(2)
         await messages.insert([new_message(small) for _ in range(20)] + [new_message(large)])

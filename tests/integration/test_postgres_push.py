@@ -45,7 +45,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
             self.sql("UPDATE accounts SET status = %s", (status,))
             self.assertEqual(await self.claim_accounts(), expected, status)
 
-    async def test_adding_a_second_factor_keeps_push_subscriptions_of_app_passwords_and_this_session(self) -> None:
+    async def test_enabling_totp_keeps_the_push_subscriptions_of_app_passwords_and_the_current_session(self) -> None:
         app = await self.store.credentials.add(self.account, NewCredential(hash="hash", name="phone"), count_max=9)
         await self.subscribe("app", app, None)
         await self.subscribe("page", self.credential, "enrolling")

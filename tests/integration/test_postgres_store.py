@@ -169,7 +169,7 @@ class ScriptUploadTests(StoreTests):
             await broken
         self.assertEqual(await self.store.scripts.read_script(self.account, "a"), b"keep;")
 
-    async def test_simultaneous_sieve_uploads_of_one_account_use_separate_transactions(self) -> None:
+    async def test_two_sieve_scripts_of_one_account_are_stored_in_separate_transactions(self) -> None:
         scripts = self.store.scripts
         before = self.store.pool.counters.round_trips
         await gather([scripts.store_script(self.account, name, b"keep;", count_max=2) for name in "ab"])
@@ -398,7 +398,7 @@ class ReadingTests(StoreTests):
         changes = await self.store.mailboxes.read_changes(self.inbox, since)
         self.assertEqual(list(changes.columns.uids), list(range(4, 104)))
 
-    async def test_delivery_accepts_characters_that_postgresql_rejects(self) -> None:
+    async def test_message_is_stored_even_if_its_text_contains_a_nul_or_a_lone_surrogate(self) -> None:
         strange = "a\0b\udc80c"
         body = new_body(message("strange"), subject=strange, fields={"subject": strange}, body_text=strange)
         ((inserted),) = await self.store.messages.insert([new_message(self.inbox, body=body)])

@@ -7,7 +7,7 @@ from tests.integration.database import DatabaseTests
 
 
 class LinkCleanUpTests(DatabaseTests):
-    async def test_thread_links_of_removed_messages_are_deleted_after_many_new_links_were_added(self) -> None:
+    async def test_threading_deletes_the_links_of_removed_messages_after_10000_new_links(self) -> None:
         account = await self.store.accounts.create("ann@example.org", "hash", DEFAULT_MAILBOXES)
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id
         counts = []

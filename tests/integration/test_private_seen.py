@@ -45,7 +45,7 @@ class PrivateSeenTests(DatabaseTests):
         return int(stored.modseq) if stored.is_changed else 0
 
     # Covers V11 of docs/develop/promises.md.
-    async def test_concurrent_per_user_seen_changes_keep_counters_correct(self) -> None:
+    async def test_unseen_counts_stay_correct_when_private_seen_flags_change_concurrently(self) -> None:
         chance = random.Random(11)  # noqa: S311  the same work each time
         everyone = [None, *self.readers]
         for _ in range(4):
@@ -94,7 +94,7 @@ class PrivateSeenTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(*), sum(seen) FROM private_readers"), [(2, 40)])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_garbage_collection_removes_per_user_seen_flags_after_the_owner_is_deleted(self) -> None:
+    async def test_garbage_collection_removes_private_seen_flags_in_the_mailboxes_of_a_deleted_account(self) -> None:
         await self.change_flags(tuple(range(1, 21)), SEEN, FlagChangeMode.ADD, self.readers[0])
         await self.store.accounts.set_status(self.owner, AccountStatus.DELETED)
         self.assertEqual((await self.collect())[-1], 0)

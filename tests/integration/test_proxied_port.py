@@ -145,7 +145,7 @@ class OptionalHeaderCase(ProxiedPortCase):
 
     proxies = TrustedProxies(networks=LOOPBACK, is_required=False, timeout=0.2)
 
-    def test_port_with_optional_proxy_protocol_loses_no_data_from_a_direct_client(self) -> None:
+    def test_listener_loses_no_data_if_a_client_omits_the_optional_proxy_header(self) -> None:
         if self.secure:
             self.assert_echo(self.connect_and_send())
         else:
@@ -153,13 +153,13 @@ class OptionalHeaderCase(ProxiedPortCase):
             self.assertEqual(self.read(client, 7), b"PRIVATE")
         self.assertEqual(self.server.origin, None)
 
-    def test_port_with_optional_proxy_protocol_greets_a_client_that_sends_nothing(self) -> None:
+    def test_server_greets_a_silent_client_if_the_proxy_protocol_is_optional(self) -> None:
         self.server.on_made = lambda server: server.transport.write(b"hello")
         client = self.connect_and_send()
         self.until(lambda: self.more)
         self.assertEqual(self.read(self.handshake(client) if self.secure else client, 5), b"hello")
 
-    def test_tls_port_with_optional_proxy_header_disconnects_a_plaintext_client(self) -> None:
+    def test_tls_port_disconnects_a_client_that_starts_with_neither_tls_nor_a_proxy_header(self) -> None:
         if self.secure:
             self.assert_closed(self.connect_and_send(b"P", b"ASS"))
             self.assertIn("neither with a PROXY header nor with TLS", self.lines[0])

@@ -49,7 +49,7 @@ class ImapProxyTests(ProxyTests):
         await self.wait_until_disconnected(sora)
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_imap_proxy_forwards_commands_pipelined_after_login_once_and_in_order(self) -> None:
+    async def test_imap_proxy_forwards_in_order_all_commands_that_are_pipelined_after_login(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
 
@@ -312,7 +312,7 @@ class ImapProxyTests(ProxyTests):
             )
             self.assertTrue((await in_thread(talk, port)).endswith(large))
 
-    async def test_imap_proxy_with_the_stock_transport_answers_a_client_that_has_half_closed(self) -> None:
+    async def test_imap_proxy_answers_a_half_closed_connection_when_using_the_twisted_transport(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], transport="stock")
 

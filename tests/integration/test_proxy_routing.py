@@ -65,7 +65,7 @@ class MasterTests(ProxyTests):
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), client.greeting)
 
-    async def test_proxy_answers_unavailable_if_the_backend_refuses_its_master_login(self) -> None:
+    async def test_proxy_answers_unavailable_if_it_cannot_log_in_to_the_backend_as_master_user(self) -> None:
         backend = await self.backend()
         client = await in_thread(signed_in, await self.proxy_with_database(backend.ports["imap"]))
         self.addCleanup(client.close)
@@ -195,7 +195,7 @@ class LookupTests(ProxyTests):
             client.close()
         self.assertFalse([line for line in heard if b"LOGIN" in line])
 
-    async def test_proxy_http_lookup_can_route_a_user_to_a_pool(self) -> None:
+    async def test_proxy_routes_a_user_to_the_backend_pool_that_the_http_lookup_returns(self) -> None:
         backend = await self.backend()
         elsewhere, heard = self.start_scripted_server(
             b"* OK [CAPABILITY IMAP4rev1] ready\r\n", {b"LOGIN": b"A NO wrong\r\n"}

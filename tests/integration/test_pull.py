@@ -68,7 +68,7 @@ class PullTests(PullCase):
         row, columns = opened.mailbox, opened.columns
         return row.uid_validity, row.uid_next, list(columns.uids), list(columns.flags), columns.keywords, row.size
 
-    async def test_imap_import_preserves_uids_and_its_second_run_fetches_only_new_mail(self) -> None:
+    async def test_import_from_an_imap_server_preserves_uids_and_fetches_only_new_mail_when_repeated(self) -> None:
         await in_thread(self.fill)
         self.assertEqual((await self.run_pull(dry_run=True)).messages, 63)
         report = await self.run_pull(preserve_uids=True)
@@ -86,7 +86,7 @@ class PullTests(PullCase):
         self.assertEqual((report.messages, report.known), (1, 0))
         self.assertEqual(await self.read_mailbox(BOB, "INBOX"), await self.read_mailbox(ANNA, "INBOX"))
 
-    async def test_imap_import_subscribes_to_the_mailboxes_if_the_source_has_no_subscriptions(self) -> None:
+    async def test_import_subscribes_the_user_to_mailboxes_if_the_old_imap_server_has_no_subscriptions(self) -> None:
         def prepare() -> None:
             with self.answers.connect() as client:
                 client.create("Clients")
@@ -158,7 +158,7 @@ class PullTests(PullCase):
         with self.assertRaises(CancelledError):
             await going
 
-    async def test_imap_import_reports_a_refused_login_and_an_untrusted_certificate(self) -> None:
+    async def test_import_from_an_imap_server_reports_a_refused_login_and_an_untrusted_certificate(self) -> None:
         report = await self.run_pull(secret=Secret("wrong"))
         self.assertRegex(report.problems[0], f"{HOST} does not let {ANNA} in: ")
         report = await self.run_pull(tls="implicit", port=self.answers.ports["imaps"])

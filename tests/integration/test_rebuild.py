@@ -365,7 +365,7 @@ class RebuildTests(RebuildCase):
         total, _ = await self.rebuild()
         self.assertEqual((total.messages, total.recovered, total.deleted), (0, 0, 1))
 
-    async def test_database_rebuild_finds_the_owner_of_unlabelled_mail_by_its_recipient_headers(self) -> None:
+    async def test_database_rebuild_takes_the_owner_from_recipient_headers_if_s3_metadata_is_missing(self) -> None:
         await self.append("INBOX", make_message("For Anna", to="Anna <A@example.org>"))
         await self.append("INBOX", make_message("For both", to=f"{ANNA}, {BOB}"))
         await self.append("INBOX", make_message("For a list", to="list@example.com"))
@@ -407,7 +407,7 @@ class SealedRebuildTests(RebuildTests):
         inner = PackingObjectStore(await super().make_objects())
         return SealedObjectStore(inner, KeyRing([b"k" * 32]), reactor=reactor)
 
-    async def test_encrypted_bucket_reveals_no_addresses_mailbox_names_or_headers(self) -> None:
+    async def test_sealed_objects_in_s3_reveal_no_addresses_mailbox_names_or_headers(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()
@@ -427,11 +427,11 @@ class PackedRebuildTests(SealedRebuildTests):
         self.patch(upload, "PACK_MIN", 1)
         await super()._set_up()
 
-    async def test_database_rebuild_finds_the_owner_of_unlabelled_mail_by_its_recipient_headers(self) -> None:
+    async def test_database_rebuild_takes_the_owner_from_recipient_headers_if_s3_metadata_is_missing(self) -> None:
         self.packs = False
-        await super().test_database_rebuild_finds_the_owner_of_unlabelled_mail_by_its_recipient_headers()
+        await super().test_database_rebuild_takes_the_owner_from_recipient_headers_if_s3_metadata_is_missing()
 
-    async def test_rebuild_of_a_lost_database_finds_bodies_repacked_after_the_catalogue_was_written(self) -> None:
+    async def test_database_rebuild_finds_bodies_even_if_the_catalogue_still_names_their_old_pack(self) -> None:
         await self.fill()
         await self.catalogue()
         await self.upload()
@@ -459,5 +459,5 @@ class DirectoryRebuildTests(RebuildTests):
         self.addCleanup(objects.close)
         return objects
 
-    async def test_database_rebuild_finds_the_owner_of_unlabelled_mail_by_its_recipient_headers(self) -> None:
+    async def test_database_rebuild_takes_the_owner_from_recipient_headers_if_s3_metadata_is_missing(self) -> None:
         raise SkipTest("the test removes the labels in the S3 server; bodies without labels are read by the same code")

@@ -89,7 +89,7 @@ class RunningNodeTests(MoveTestCase):
         await self.assert_fails(Impossible, self.move("two"), "a node of the target lacks a key of storage.sealing")
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_doctor_reports_a_proxy_backend_in_the_wrong_pool(self) -> None:
+    async def test_doctor_reports_a_proxy_backend_that_is_listed_in_the_pool_of_another_cell(self) -> None:
         self.assertEqual(await self.examine(), [])
         await self.pretend_node("one", RunningNode(addresses=["127.0.0.1", "127.0.0.2"]))
         self.assertEqual(await self.examine(), ["error: the backend 127.0.0.2 of the pool two is a node of one"])

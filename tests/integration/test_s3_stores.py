@@ -71,7 +71,7 @@ class UploadTests(StoreCase):
         await store.put("a", DATA)
         self.assertEqual(await store.get("a"), DATA)
 
-    async def test_s3_client_reports_an_unknown_400_error_without_changing_its_request_format(self) -> None:
+    async def test_s3_client_reports_an_unknown_400_error_and_tries_no_workaround(self) -> None:
         self.s3.refuse = lambda _: Refusal(400, "KMS.DisabledException")
         store = self.store()
         error = await self.refused(store.put("a", DATA), S3Refused)
@@ -90,7 +90,7 @@ class UploadTests(StoreCase):
         await self.store().put("a", DATA)
         self.assertEqual(self.verbs(), ["PUT"])
 
-    async def test_s3_client_reads_an_upload_back_if_the_etag_is_not_md5(self) -> None:
+    async def test_s3_client_downloads_an_object_to_verify_the_upload_if_the_etag_is_not_an_md5_hash(self) -> None:
         self.s3.peculiarities = {Quirk.OTHER_TAGS}
         self.s3.echo_checksum = False
         store = self.store()
@@ -347,7 +347,7 @@ class CredentialTests(StoreCase):
         self.assertEqual(await store.get("a"), DATA)
         self.assertEqual(self.verbs(), ["PUT", "PUT", "GET"])
 
-    async def test_s3_client_refreshes_expired_credentials_only_once(self) -> None:
+    async def test_s3_client_retries_only_once_after_an_expiredtoken_error(self) -> None:
         self.following = "old"
         self.environ("old")
         self.s3.refuse = self.expire
@@ -492,7 +492,7 @@ class ClockAndEndpointTests(StoreCase):
 class ThrottlingTests(StoreCase):
     """A store that wants fewer requests, or has trouble with writers, still serves readers."""
 
-    async def test_s3_slow_down_response_does_not_open_the_circuit_breaker(self) -> None:
+    async def test_circuit_breaker_stays_closed_when_s3_answers_with_slowdown(self) -> None:
         store = self.store(attempts_max=1, breaker_failures=2)
         self.s3.objects = {"a": (DATA, 0.0)}
         self.s3.faults = lambda _: Fault.SLOW_DOWN

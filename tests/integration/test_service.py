@@ -238,7 +238,7 @@ class LifecycleTests(ServiceTests):
         await self.wait_for_uploads()
         self.assertEqual(await in_thread(first.inbox), await in_thread(second.inbox))
 
-    async def test_port_in_use_is_named_in_the_startup_error(self) -> None:
+    async def test_startup_error_names_the_port_that_is_already_in_use(self) -> None:
         _, answers = await self.serve()
         text = self.text().replace(f'"{HOST}:0"', f'"{HOST}:{answers.ports["imap"]}"', 1)
         with self.assertRaises(ConfigurationInvalid) as caught:
@@ -250,7 +250,7 @@ class LifecycleTests(ServiceTests):
         with self.assertRaises(DatabaseUnavailable):
             await self.start(text)
 
-    async def test_server_refuses_to_start_on_a_database_with_unsafe_settings(self) -> None:
+    async def test_server_refuses_to_start_if_fsync_is_off_in_postgresql(self) -> None:
         with self.assertRaises(ConfigurationInvalid) as caught:
             await self.start(self.text().replace("allow_unsafe = true", ""))
         self.assertIn("fsync is off", str(caught.exception))

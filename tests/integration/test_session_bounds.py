@@ -59,7 +59,7 @@ class CommandTimeTests(ServiceTests):
 class ConnectionsTests(ServiceTests):
     """Many connections of one account."""
 
-    async def test_client_in_imap_idle_is_still_told_of_new_mail_after_many_other_sessions_end(self) -> None:
+    async def test_imap_idle_still_reports_new_mail_after_many_other_sessions_have_ended(self) -> None:
         sora, answers = await self.serve()
         idlers: list[Idler] = [await self.idle(answers) for _ in range(WATCHED)]
         for _ in range(VISITS):

@@ -50,7 +50,7 @@ class StateDirectoryTests(ProcessTests):
         self.assertTrue((self.directory / "var" / "demo-password").exists())
         self.assertEqual(os.listdir(self.work), [])
 
-    def test_server_warns_if_it_finds_its_state_only_under_the_current_working_directory(self) -> None:
+    def test_server_warns_if_it_falls_back_to_a_state_directory_in_the_working_directory(self) -> None:
         kept = self.work / "var"
         self.stop(self.serve(self.directory, "--state", str(kept)))
         made = (kept / "demo-password").read_text()

@@ -60,7 +60,7 @@ class PackJobCase(test_text_packs.TextPackCase):
 
 
 class SecondNodeTests(PackJobCase):
-    async def test_search_text_that_is_queued_twice_is_kept_in_only_one_text_pack(self) -> None:
+    async def test_only_one_text_pack_keeps_the_text_of_a_message_that_was_queued_twice(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.sql("INSERT INTO waiting_texts SELECT min(body_id), 0, now() FROM packed_texts")
@@ -85,7 +85,7 @@ class SecondNodeTests(PackJobCase):
         subjects = await self.store.messages.read_search_column(self.inbox, "subject", after=0, uid_max=2, limit=9)
         self.assertEqual([text.strip() for text in subjects.texts], ["number 0", "number 1"])
 
-    async def test_message_that_a_newer_sora_version_parsed_is_left_out_of_the_text_pack(self) -> None:
+    async def test_text_pack_omits_a_message_that_was_parsed_by_a_newer_version_of_sora(self) -> None:
         await self.add_uploaded(3)
         self.sql("UPDATE bodies SET description = description + 1 WHERE id = (SELECT min(id) FROM bodies)")
         job = self.make_job()
@@ -110,7 +110,7 @@ class SecondNodeTests(PackJobCase):
 
 
 class RaceTests(PackJobCase):
-    async def test_text_pack_keeps_no_text_of_a_message_that_is_deleted_while_the_pack_is_built(self) -> None:
+    async def test_text_pack_omits_a_message_that_is_deleted_while_the_pack_is_being_built(self) -> None:
         await self.add_uploaded(2)
 
         async def delete_first() -> None:
@@ -122,7 +122,7 @@ class RaceTests(PackJobCase):
         await self.settle()
         self.assertEqual(await self.list_packed_texts(), [b"secret word1."])
 
-    async def test_message_that_is_reparsed_while_its_text_pack_is_written_is_found_by_its_new_text(self) -> None:
+    async def test_search_finds_the_new_text_if_a_message_is_reparsed_while_a_text_pack_is_written(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=False)
         self.sql("UPDATE bodies SET description = 0; UPDATE body_texts SET body_text = 'outdated'")
         [(body,)] = self.sql("SELECT min(id) FROM bodies")
@@ -135,7 +135,7 @@ class RaceTests(PackJobCase):
         await self.settle(converts=True)
         self.assertEqual([await self.search_word(word) for word in ("secret", "outdated")], [([1], []), ([2], [])])
 
-    async def test_new_text_pack_is_not_recorded_if_garbage_collection_may_already_have_deleted_it(self) -> None:
+    async def test_database_does_not_record_a_new_text_pack_that_is_already_due_for_deletion(self) -> None:
         await self.add_uploaded(2)
 
         async def expire_announcement() -> None:
@@ -145,7 +145,7 @@ class RaceTests(PackJobCase):
         await self.make_job().step()
         self.assertEqual(self.sql("SELECT count(*) FROM text_packs"), [(0,)])
 
-    async def test_search_texts_are_not_marked_as_failed_if_s3_is_down_while_they_are_packed(self) -> None:
+    async def test_s3_outage_does_not_make_the_text_pack_job_mark_messages_as_failed(self) -> None:
         await self.add_uploaded(2)
         self.empty_caches()
         self.stop_object_store()
@@ -193,7 +193,7 @@ class UnreadableTests(PackJobCase):
             await self.settle()
             self.assertEqual(self.sql("SELECT object_key FROM text_packs"), packs)
 
-    async def test_parser_crash_on_one_message_does_not_keep_the_others_out_of_the_text_pack(self) -> None:
+    async def test_text_pack_gets_the_other_messages_if_the_parser_crashes_on_one(self) -> None:
         await self.add_uploaded(3)
         self.empty_caches()
         self.reader.run_parsing = lambda parse, raw: (
@@ -220,7 +220,7 @@ class LoadTests(PackJobCase):
         listed = await self.store.messages.fetch_columns(self.inbox, range(1, 5), FetchWant.PREVIEW)
         self.assertEqual((listed.previews[3], len(pauses)), (b"secret word3.", 2))
 
-    async def test_search_stops_querying_the_object_store_after_it_proves_unavailable(self) -> None:
+    async def test_search_sends_no_more_requests_to_the_object_store_after_the_first_one_fails(self) -> None:
         self.patch(text_packing, "PACK_BODIES_MAX", 1)
         self.patch(text_packing, "ENOUGH_BODIES", 1)
         await self.add(self.inbox, make_numbered_mail(3), packed=True)
@@ -242,7 +242,7 @@ class LoadTests(PackJobCase):
         self.stop_object_store()
         self.assertEqual(await self.search_word("secret"), ([1, 2], []))
 
-    async def test_slow_search_in_a_text_pack_frees_the_thread_after_each_search_term(self) -> None:
+    async def test_slow_search_in_a_text_pack_lets_other_work_run_between_search_terms(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.patch(text_reader, "_SLICE_SECONDS", -1.0)

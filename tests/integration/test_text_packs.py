@@ -200,7 +200,7 @@ class AnswerTests(TextPackCase):
         self.empty_caches()
         await self.assert_same_answers(expected)
 
-    async def test_search_finds_the_new_text_of_a_reparsed_message_instead_of_the_one_in_the_text_pack(self) -> None:
+    async def test_search_ignores_the_outdated_text_in_a_text_pack_after_a_message_is_reparsed(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         await self.settle()
         self.sql("UPDATE bodies SET description = 0")
@@ -214,7 +214,7 @@ class AnswerTests(TextPackCase):
         await self.settle()
         self.assertEqual([await self.search_word(word) for word in ("better", "secret")], [([], []), ([1, 2], [])])
 
-    async def test_expunged_message_is_listed_with_its_envelope_even_if_text_packs_are_used(self) -> None:
+    async def test_expunged_message_is_listed_with_its_envelope_even_if_its_header_is_in_a_text_pack(self) -> None:
         await self.add(self.inbox, MAIL[:2], packed=True)
         await self.change([1], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)

@@ -145,7 +145,7 @@ class ClientCertificateCase(TwoCertificateCase):
 class NoTlsCase(TwoCertificateCase):
     """Failure messages for clients that do not speak TLS."""
 
-    def test_plain_text_on_a_tls_port_is_reported_as_a_client_that_does_not_speak_tls(self) -> None:
+    def test_tls_handshake_error_explains_that_the_client_sent_plaintext(self) -> None:
         for said in (b"a1 CAPABILITY\r\n", b"PROXY TCP4 192.0.2.1 192.0.2.2 1 2\r\n", b"GET / HTTP/1.1\r\n\r\n"):
             self.more.clear()
             with socket.create_connection(self.listening.getsockname()) as plain:

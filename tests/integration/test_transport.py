@@ -480,7 +480,7 @@ class TlsContract(TransportContract):
 
         self.until(refused)
 
-    def test_client_gets_the_bye_even_if_the_server_starts_closing_before_the_tls_handshake(self) -> None:
+    def test_tls_client_gets_the_bye_even_if_the_server_sends_it_before_the_handshake(self) -> None:
         def refuse(server: Recorder) -> None:
             server.transport.write(b"* BYE too many\r\n")
             server.transport.loseConnection()

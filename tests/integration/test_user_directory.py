@@ -184,7 +184,7 @@ class LdapDirectoryTests(DirectoryCase):
         former = await self.accounts.read_account(f"former-{old.id}@example.org")
         self.assertEqual((former.id, former.status, former.aliases), (old.id, AccountStatus.SUSPENDED, ()))
 
-    async def test_new_owner_of_an_ldap_address_cannot_log_in_to_the_old_owners_account(self) -> None:
+    async def test_ldap_user_cannot_log_in_to_the_account_of_the_previous_owner_of_their_address(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
         old = await self.sign_in_with_token(BEN, "first")
@@ -222,7 +222,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(await self.sign_in_with_token(ANNA, "second"), self.account)
         self.assertNotIn("127.0.0.1", await self.assert_deferred(self.sign_in_with_token(BEN, "third")))
 
-    async def test_mandatory_two_factor_login_restricts_an_ldap_password_to_the_webmail(self) -> None:
+    async def test_ldap_password_works_only_in_the_webmail_once_the_domain_requires_a_second_factor(self) -> None:
         self.add_person("ben")
         await self.attach(self.make_text())
         account = await self.sign_in(BEN, "ben's wörd")
@@ -337,7 +337,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).changed, 1)
         self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
 
-    async def test_ldap_sync_creates_accounts_for_members_of_a_group_that_mail_is_forwarded_to(self) -> None:
+    async def test_forwarding_to_an_ldap_group_makes_the_sync_create_accounts_for_its_members(self) -> None:
         for name, uid in (("sales", "ben"), ("other", "cy")):
             self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
         await self.attach(self.make_text(group_base=self.base))
@@ -422,7 +422,7 @@ class SqlDirectoryTests(DirectoryCase):
         self.assertEqual(await self.sync(), DirectorySyncReport(people=1, suspended=1))
         self.assertIsNone(await self.sign_in(CY, password))
 
-    async def test_sql_user_lookup_treats_an_address_outside_the_database_encoding_as_unknown(self) -> None:
+    async def test_sql_user_directory_finds_no_user_if_its_database_cannot_encode_the_address(self) -> None:
         server, name = database.server(), f"{self.settings.name}_latin"
         server.execute("postgres", f"CREATE DATABASE {name} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
         self.addCleanup(server.drop, name)
@@ -439,7 +439,7 @@ class SqlDirectoryTests(DirectoryCase):
 class OtherCellDirectoryTests(CellTests):
     """Postfix and verifying proxies sign in the accounts of all cells."""
 
-    async def test_user_directory_confirms_who_owns_an_address_even_if_the_account_is_in_another_cell(self) -> None:
+    async def test_sql_user_directory_confirms_the_owner_of_an_address_in_another_cell(self) -> None:
         name = self.databases["directory"]
         self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
         query = "SELECT *, NULL::text[] AS aliases, '' AS password_hash FROM people"

@@ -164,7 +164,7 @@ SCRIPT = """Promise.all([%s]).then(async (modules) => {
 
 
 class HostileInputTests(WebmailTests):
-    async def test_webmail_keeps_hostile_html_inside_the_quotation_when_the_user_replies(self) -> None:
+    async def test_webmail_does_not_let_hostile_html_break_out_of_the_quoted_text_in_a_reply(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.wait_for_text("No messages here.")

@@ -159,7 +159,7 @@ SCRIPT = """Promise.all([%s]).then(async (modules) => {
 
 @skipIf(SKIP_LONG, SKIP_LONG)
 class InterruptedActionTests(WebmailTests):
-    async def test_webmail_deletes_and_undoes_correctly_despite_other_clients_and_lost_responses(self) -> None:
+    async def test_delete_and_undo_work_in_the_webmail_even_if_other_clients_change_the_same_mail(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.wait_for_text("No messages here.")

@@ -47,7 +47,7 @@ LIST_SUBSCRIPTIONS = f"""{write_import("jmap/connection.js")}
 class WebPushPageTests(WebmailTests):
     tables = f'{TABLE}\n[web_push]\nallowed_hosts = ["{PUSH_HOST}"]\n'
 
-    async def test_push_notifications_announce_new_mail_while_the_webmail_is_closed(self) -> None:
+    async def test_browser_shows_a_push_notification_for_new_mail_while_the_webmail_is_closed(self) -> None:
         sent: queue.Queue[Mapping[str, Any]] = queue.Queue()
 
         async def push(_: object, subscription: PushSubscription, message: Mapping[str, Any]) -> None:

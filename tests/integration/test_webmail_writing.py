@@ -535,7 +535,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_user_can_start_a_message_before_the_sender_identities_have_loaded(self) -> None:
+    async def test_webmail_user_can_begin_writing_a_message_before_the_jmap_identities_have_loaded(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Identity/get")
             user.sign_in()

@@ -350,7 +350,7 @@ class CrashTests(WorkerTests):
         self.serve()
         self.assertEqual(self.inbox(), [])
 
-    def test_server_can_restart_immediately_after_its_parent_process_was_killed(self) -> None:
+    def test_server_can_start_again_immediately_after_sigkill_and_keeps_its_mail(self) -> None:
         for number in range(2):
             process = self.serve()
             with smtplib.LMTP(HOST, self.lmtp) as sender:
@@ -378,7 +378,7 @@ class TemplateTests(WorkerTests):
         self.assertEqual(len(common), 1, found)
         self.assertEqual(sum(len(one - common) for one in found), len(set.union(*found) - common), found)
 
-    def test_helper_process_that_parses_large_mail_exits_when_the_server_stops(self) -> None:
+    def test_parsing_process_exits_when_the_server_stops(self) -> None:
         process = self.serve()
         self.assertEqual(parsers(process.pid), [])
         with smtplib.LMTP(HOST, self.lmtp) as sender:
@@ -662,7 +662,7 @@ class OneProcessTests(MetricsTests):
 
 
 class ApiTests(WorkerTests):
-    def test_admin_api_is_served_by_the_process_for_background_jobs(self) -> None:
+    def test_admin_api_is_served_by_the_jobs_process(self) -> None:
         [port] = free_ports(1)
         self.configure(f'[servers.http_api]\naddr = "{HOST}:{port}"\napi_key = "sesame"\n')
         process = self.serve()

@@ -149,7 +149,7 @@ class MailRuleTests(unittest.SynchronousTestCase):
         read = self.write({"header:Subject:asText:all": ["a"], "header:Comments:asText:all": ["b", "c"]})
         self.assertEqual((read.get_all("Subject"), read.get_all("Comments")), (["a"], ["b", "c"]))
 
-    def test_part_of_type_message_partial_with_8bit_data_becomes_octet_stream_in_a_jmap_draft(self) -> None:
+    def test_jmap_changes_the_type_message_partial_to_octet_stream_if_the_part_has_8bit_data(self) -> None:
         blob = "Subject: a\r\n\r\nü\r\n".encode()
         for type in ("message/partial", "message/external-body"):
             email = {"bodyStructure": {"blobId": "U1", "type": type}}

@@ -114,7 +114,9 @@ class RoundTripTests(unittest.SynchronousTestCase):
     # Covers T7 of docs/develop/promises.md.
     @settings(deadline=None, max_examples=100)
     @given(text=st.text(max_size=40), keywords=st.lists(st.text(max_size=5), max_size=3))
-    def test_no_text_can_inject_a_line_break_into_an_imap_response(self, text: str, keywords: list[str]) -> None:
+    def test_imap_response_stays_on_one_line_despite_arbitrary_mailbox_names_and_keywords(
+        self, text: str, keywords: list[str]
+    ) -> None:
         for line in (
             responses.no(b"a", text),
             responses.list_line(b"LIST", ("\\Noselect",), text),

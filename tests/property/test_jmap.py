@@ -83,7 +83,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertEqual(error.type, "invalidArguments")
 
     @given(JSON, JSON)
-    def test_jmap_accepts_a_random_filter_and_sort_order_or_refuses_them_with_a_method_error(
+    def test_jmap_query_parser_raises_only_standard_method_errors_on_random_filters_and_sorts(
         self, filter: Any, sort: Any
     ) -> None:
         try:
@@ -113,9 +113,7 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(json.dumps(value), before)
 
     @given(JSON, some.lists(NAMES | some.text(max_size=5), max_size=4).map(lambda words: "/" + "/".join(words)))
-    def test_random_path_in_a_jmap_back_reference_is_resolved_or_gives_invalidresultreference(
-        self, value: Any, path: str
-    ) -> None:
+    def test_jmap_resolves_any_result_reference_or_answers_invalidresultreference(self, value: Any, path: str) -> None:
         try:
             evaluate_path(value, path)
         except MethodError as error:
@@ -141,18 +139,18 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(read_mailbox_state(write_mailbox_state(mailboxes)), mailboxes)
 
     @given(some.text(max_size=60) | some.text("sABCDEFGHIJabcdefghij0123456789_-", max_size=60).map("s".__add__))
-    def test_parsing_arbitrary_text_as_a_jmap_state_or_blob_id_never_raises(self, text: str) -> None:
+    def test_parsers_of_jmap_state_strings_and_blob_ids_raise_no_exception_on_arbitrary_text(self, text: str) -> None:
         read_email_state(text)
         read_mailbox_state(text)
         read_blob_id(text)
 
     @given(JSON)
-    def test_arbitrary_jmap_keywords_are_lowercased_or_refused_with_value_error(self, value: Any) -> None:
+    def test_jmap_parser_lowercases_random_keywords_or_raises_value_error(self, value: Any) -> None:
         with contextlib.suppress(ValueError):
             self.assertLessEqual(read_keywords(value), {name.lower() for name in value})
 
     @given(JSON, OBJECTS)
-    def test_jmap_parses_any_submission_envelope_or_refuses_it_with_a_standard_error(
+    def test_jmap_envelope_parser_raises_only_standard_errors_on_arbitrary_input(
         self, value: Any, parameters: dict[str, Any]
     ) -> None:
         sender = {"mailFrom": {"email": "a@b", "parameters": parameters}, "rcptTo": [value]}

@@ -59,7 +59,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
         self.assertLessEqual(len(preview.encode()), PREVIEW_SIZE_MAX)
 
     @given(JSON | PARTS | some.lists(PARTS, max_size=3).map(lambda parts: {"data": parts}))
-    def test_jmap_parser_accepts_random_blob_upload_arguments_or_answers_invalidproperties(self, value: Any) -> None:
+    def test_jmap_blob_upload_parser_raises_only_invalidproperties_for_random_input(self, value: Any) -> None:
         assume(isinstance(value, dict))
         try:
             read_new_blob(value)

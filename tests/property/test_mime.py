@@ -166,7 +166,7 @@ class FastPathTests(unittest.SynchronousTestCase):
             self.assertEqual(AddressList(found.addresses, value).find_unwritten(), [])
 
     @given(st.lists(st.tuples(st.sampled_from([b"subject", b"x" * 80, b"\xdc", b"to"]), st.sampled_from(FIELD_VALUES))))
-    def test_search_text_of_a_header_consists_of_the_texts_of_its_fields_joined_by_newlines(
+    def test_header_fields_are_joined_with_newlines_to_form_the_text_for_search(
         self, fields: list[tuple[bytes, bytes]]
     ) -> None:
         values, text = make_header_texts(fields, {}, None)

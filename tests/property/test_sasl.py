@@ -64,7 +64,7 @@ class ProtocolPropertyTests(SynchronousTestCase):
         st.integers(1, 9),
     )
     @example("pop3", "PLAIN", [b"*"], 1)
-    def test_arbitrary_sasl_responses_split_at_any_point_leave_the_connection_usable(
+    def test_client_can_still_log_in_after_sending_random_sasl_responses(
         self, kind: str, mechanism: str, lines: list[bytes], piece: int
     ) -> None:
         client = CLIENTS[kind](self.factories[kind], piece=piece)

@@ -136,7 +136,7 @@ def run(script: bytes, message: bytes) -> ScriptResult:
 class SieveTests(SynchronousTestCase):
     @settings(deadline=None, max_examples=150)
     @given(st.lists(_COMMAND, min_size=1, max_size=3), st.sampled_from([MESSAGE, MIXED, b"", b"\r\n", b"x"]))
-    def test_every_valid_sieve_script_stores_discards_redirects_or_rejects_the_message(
+    def test_every_valid_sieve_script_results_in_keep_fileinto_discard_redirect_or_reject(
         self, commands: list[str], message: bytes
     ) -> None:
         # Each command is compiled alone, so that an invalid one does not hide the others.
@@ -162,7 +162,7 @@ class SieveTests(SynchronousTestCase):
             ).map(lambda words: " ".join(words).encode()),
         )
     )
-    def test_sieve_compiler_accepts_arbitrary_bytes_or_reports_errors_with_line_and_column(self, octets: bytes) -> None:
+    def test_sieve_compiler_reports_every_error_in_random_input_with_line_and_column(self, octets: bytes) -> None:
         try:
             compile_script(octets)
         except ScriptInvalid as error:
@@ -171,7 +171,7 @@ class SieveTests(SynchronousTestCase):
 
     @settings(deadline=None, max_examples=100)
     @given(_REQUIRED, st.lists(_RULE, min_size=1, max_size=5), st.lists(_RULE, max_size=2))
-    def test_incremental_sieve_check_agrees_with_the_full_compiler(
+    def test_sieve_checker_gives_the_same_result_as_the_compiler_even_with_cached_rules(
         self, required: list[str], rules: list[str], others: list[str]
     ) -> None:
         checker = ScriptChecker()

@@ -39,7 +39,7 @@ class ClusterFileTests(unittest.SynchronousTestCase):
     def test_patroni_template_sets_wal_keep_size_to_the_documented_20_gb(self) -> None:
         self.assertIn(" wal_keep_size: 20GB\n", (TEMPLATES / "database/patroni.yml").read_text())
 
-    def test_cluster_generator_refuses_invalid_hosts_before_it_writes_any_file(self) -> None:
+    def test_generator_of_cluster_config_files_writes_nothing_if_a_host_is_invalid(self) -> None:
         for changed, complaint in (
             ({"database": {"db1": "10.0.0.11", "db2": "10.0.0.12"}}, "needs three hosts"),
             ({"node": {"node1": "10.0.0.11"}}, "used twice"),
@@ -54,7 +54,7 @@ class ClusterFileTests(unittest.SynchronousTestCase):
         self.patch(shutil, "which", lambda name: None if name == "etcd" else f"/usr/bin/{name}")
         self.assertEqual(list_missing_programs(), ["etcd is missing: apt-get install etcd-server"])
 
-    def test_checker_for_cluster_failure_tests_detects_lost_duplicated_and_altered_mail(self) -> None:
+    def test_cluster_failure_test_detects_lost_duplicated_and_altered_mail(self) -> None:
         record = AccountRecord(digests={1: b"a", 2: b"b"}, acknowledged={1}, uids={(1, 7)}, uid_validities={5})
         first, unacknowledged = StoredLetter(7, 1, b"a"), StoredLetter(8, 2, b"b")
         for inbox, problems in (

@@ -37,7 +37,7 @@ class CurlTests(ClientTestCase):
             self.curl(f"INBOX;{key}={number}", "--output", f"{number}.eml", *self.make_trust_options(), tls=tls)
             self.assertEqual((self.directory / f"{number}.eml").read_bytes(), data)
 
-    def test_curl_fetches_a_body_section(self) -> None:
+    def test_curl_can_fetch_only_the_subject_header_of_a_message_over_imap(self) -> None:
         oracle.append(self.lab, self.account, corpus.messages(1))
         said = self.curl("INBOX;UID=1;SECTION=HEADER.FIELDS%20(SUBJECT)")
         self.assertIn("Subject: message 00000", said)

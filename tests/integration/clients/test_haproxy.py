@@ -127,7 +127,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
         client.starttls(self.make_tls_context())
         self.sign_in(client)
 
-    def test_proxy_v2_header_works_with_implicit_tls(self) -> None:
+    def test_imaps_login_works_through_haproxy_with_proxy_protocol_v2(self) -> None:
         client = imaplib.IMAP4_SSL("localhost", self.front.second, ssl_context=self.make_tls_context(), timeout=60)
         self.sign_in(client)
         # HAProxy's unique ID of the connection.

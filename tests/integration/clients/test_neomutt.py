@@ -81,7 +81,7 @@ class NeomuttTests(ClientTestCase):
     def flags(self) -> list[frozenset[str]]:
         return [one.flags for one in oracle.fetch_messages(self.lab, self.account)]
 
-    def test_neomutt_saves_every_kind_of_message_unchanged(self) -> None:
+    def test_neomutt_downloads_varied_sample_messages_unchanged(self) -> None:
         sent = corpus.messages(messages_wanted(21))
         oracle.append(self.lab, self.account, sent)
         saved = self.directory / "saved"

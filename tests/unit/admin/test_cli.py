@@ -125,7 +125,7 @@ class UsageTests(CliTestCase):
 class HelpTests(CliTestCase):
     """The list of commands."""
 
-    def test_cli_help_shows_the_same_summaries_whether_or_not_the_commands_are_loaded(self) -> None:
+    def test_cli_help_is_the_same_before_and_after_the_command_modules_are_imported(self) -> None:
         context = click.Context(main)
         listed, loaded = context.make_formatter(), context.make_formatter()
         main.format_commands(context, listed)
@@ -170,7 +170,7 @@ class AccountsTests(CliTestCase):
         for name in ("SORA_CONFIG", "SORA_STATE"):
             self.assertIn(name, self.run_ok("accounts", "--help"))
 
-    def test_accounts_create_normalizes_the_address_and_refuses_an_invalid_one(self) -> None:
+    def test_cli_lowercases_the_address_of_a_new_account_and_refuses_an_invalid_address(self) -> None:
         self.create("USER@Example.COM")
         self.assertIn(USER, self.run_ok("accounts", "show", "--email", USER))
         for wrong in ("nonsense", "a@b@", "user+tag@example.com"):
@@ -198,7 +198,7 @@ class AccountsTests(CliTestCase):
         self.assertEqual(result.exit_code, 2)
         self.assertIn("--password-stdin", result.stderr)
 
-    def test_accounts_list_shows_all_accounts_or_those_of_one_domain(self) -> None:
+    def test_cli_lists_all_accounts_or_only_the_accounts_of_one_domain(self) -> None:
         for address in ("b@example.com", "a@example.com", "c@example.net"):
             self.create(address)
         shown = [json.loads(line)["address"] for line in self.run_ok("accounts", "list", "--json").splitlines()]

@@ -45,7 +45,7 @@ class HashOrGenerateTests(unittest.SynchronousTestCase):
         stored, made_up = hash_or_generate(SECTION, password_hash=hash)
         self.assertEqual((stored.hash, made_up), (hash, None))
 
-    def test_generated_password_matches_the_stored_hash(self) -> None:
+    def test_cli_generates_a_password_together_with_a_matching_hash(self) -> None:
         stored, made_up = hash_or_generate(SECTION)
         assert made_up is not None
         self.assertTrue(verify_password(made_up.encode(), stored.hash))

@@ -55,7 +55,7 @@ class TerminalTests(unittest.SynchronousTestCase):
                 self.assertFalse([one for one in written if not one.isprintable() and one != "\n"], written)
             self.assertIn("\\u001b", out.written)
 
-    def test_colours_are_used_only_on_terminals_that_allow_them(self) -> None:
+    def test_cli_prints_colours_only_to_a_terminal_that_allows_them(self) -> None:
         plain = "a\nb\n", "sora-admin: warning: c\n"
         for is_terminal, environment, coloured in (
             (True, {"TERM": "xterm"}, True),

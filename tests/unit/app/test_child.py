@@ -92,7 +92,7 @@ class SignInTests(unittest.SynchronousTestCase):
 
 
 class OperationTests(unittest.SynchronousTestCase):
-    def test_worker_replaces_an_oversized_reply_with_an_error(self) -> None:
+    def test_worker_sends_the_parent_an_error_if_the_result_of_an_admin_operation_is_too_large(self) -> None:
         async def run_operation(request: dict[str, Any]) -> dict[str, Any]:
             return {"status": 200, "value": "x" * request["size"]}
 

@@ -16,7 +16,7 @@ from sora.tap import Options
 class PortsTests(unittest.SynchronousTestCase):
     """`--ports`."""
 
-    def test_ports_option_overrides_the_port_of_each_named_server(self) -> None:
+    def test_command_line_can_override_the_imap_and_lmtp_ports_without_changing_the_imaps_port(self) -> None:
         configuration = apply_ports(parse_configuration(""), parse_ports("imap=1144, lmtp=2004"))
         addresses = {name: server.addr for name, server in configuration.servers.items()}
         self.assertEqual((addresses["imap"], addresses["lmtp"]), ("127.0.0.1:1144", "127.0.0.1:2004"))
@@ -29,7 +29,7 @@ class PortsTests(unittest.SynchronousTestCase):
             error = self.assertRaises(ConfigurationInvalid, apply_ports, parse_configuration(text), {name: 5})
             self.assertEqual(error.complaints, [f"there is no server {name} with a port; there are a"])
 
-    def test_ports_option_refuses_an_invalid_value_and_names_it(self) -> None:
+    def test_invalid_entry_in_the_ports_option_is_refused_and_shown_in_the_error(self) -> None:
         for wrong in ("1144", "imap=", "imap=0", "imap=65536", "=5", "imap=x"):
             error = self.assertRaises(usage.UsageError, Options().parseOptions, ["--ports", f"lmtp=5 {wrong}"])
             self.assertIn(f"--ports: {wrong} is not a server name with a port", str(error))
@@ -49,7 +49,7 @@ class PortsTests(unittest.SynchronousTestCase):
 
 
 class OptionalServerTests(unittest.SynchronousTestCase):
-    def test_startup_skips_an_optional_listener_if_it_may_not_bind_the_port(self) -> None:
+    def test_server_skips_an_optional_listener_if_it_lacks_permission_to_bind_the_port(self) -> None:
         text = """
             [servers.imap]
             addr = ":143"

@@ -11,12 +11,12 @@ ANN = "ann@example.org"
 class ClaimTests(unittest.SynchronousTestCase):
     """`parse_claim`."""
 
-    def test_login_name_is_normalized_regardless_of_case_and_subaddress(self) -> None:
+    def test_login_name_is_converted_to_lower_case_and_stripped_of_its_subaddress(self) -> None:
         for login in (ANN, "Ann@EXAMPLE.org", "ann+x@example.org"):
             for acting_for in ("", ANN, "ANN@example.org"):
                 self.assertEqual(parse_claim(login, acting_for), SignInClaim(ANN))
 
-    def test_master_user_can_be_named_after_a_star_in_the_login_or_as_the_sasl_authcid(self) -> None:
+    def test_master_login_accepts_both_the_star_separator_and_the_sasl_authzid(self) -> None:
         forms = (
             (f"{ANN}*admin", ""),
             (f"{ANN}@ADMIN", ""),

@@ -68,7 +68,7 @@ class PoolTests(unittest.TestCase):
         await defer.gatherResults(waits)
         self.assertEqual(done, ["home", "a0", "b0", "a1", "b1", "a2"])
 
-    async def test_password_hashing_job_from_a_new_network_overtakes_the_backlog_of_other_networks(self) -> None:
+    async def test_password_hashing_queue_lets_a_new_network_overtake_networks_with_a_backlog(self) -> None:
         pool, gate, done = await self.make_busy_pool(100, ANY_REQUESTER)
         waits = [pool.run(HashingRequester(f"n{number % 10}"), done.append, "old") for number in range(50)]
         waits[10].addCallback(lambda _: pool.run(HashingRequester("new"), done.append, "new"))
@@ -76,7 +76,7 @@ class PoolTests(unittest.TestCase):
         await defer.gatherResults(waits)
         self.assertLess(done.index("new"), 14)
 
-    async def test_network_that_fills_the_password_hashing_queue_does_not_block_other_networks(self) -> None:
+    async def test_password_hashing_pool_still_serves_other_networks_when_one_network_floods_it(self) -> None:
         pool, gate, done = await self.make_busy_pool(10, ANY_REQUESTER)
         taken = [pool.run(HashingRequester("greedy"), done.append, "greedy") for _ in range(12)]
         self.assertEqual([one.called for one in taken], [False] * 10 + [True] * 2)

@@ -355,7 +355,7 @@ class AppPasswordTests(LoginTestCase):
         self.assertEqual(self.refusal(), REFUSAL_TEXT)
         self.successResultOf(self.sign_in(password="app"))
 
-    def test_app_password_used_for_the_wrong_protocol_is_hashed_before_it_is_refused(self) -> None:
+    def test_login_with_an_app_password_for_the_wrong_protocol_still_computes_a_hash(self) -> None:
         self.add(protocols=("smtp",))
         self.successResultOf(self.store.accounts.set_password(self.account, None))
         self.refusal(password="app")
@@ -389,7 +389,7 @@ class AppPasswordTests(LoginTestCase):
         assert first is not None
         self.assertEqual(self.listed()[""].last_used, first + timedelta(seconds=RECORD_INTERVAL + BATCH_DELAY))
 
-    def test_login_succeeds_even_if_its_time_cannot_be_recorded(self) -> None:
+    def test_login_succeeds_even_if_the_database_cannot_record_when_the_password_was_used(self) -> None:
         self.patch(self.authenticator._use_recorder, "_store", lambda _: fail(DatabaseUnavailable("read only")))
         self.successResultOf(self.sign_in())
         self.clock.advance(BATCH_DELAY)
@@ -418,7 +418,7 @@ class SharingTests(LoginTestCase):
             self.successResultOf(one)
         self.failureResultOf(other, AuthenticationFailed)
 
-    def test_cancelling_a_login_does_not_cancel_a_shared_password_check(self) -> None:
+    def test_login_succeeds_even_if_a_concurrent_login_with_the_same_password_is_cancelled(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(), self.sign_in()
         first.cancel()
@@ -474,7 +474,7 @@ class CachedAccountTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 3)
 
-    def test_login_to_a_cached_account_fails_with_a_wrong_password_or_after_suspension(self) -> None:
+    def test_login_cache_does_not_admit_a_wrong_password_or_a_suspended_account(self) -> None:
         self.successResultOf(self.sign_in())
         self.refusal(password="secre")
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
@@ -521,7 +521,7 @@ class PasswordInUseTests(LoginTestCase):
         self.sign_in_repeatedly(interval=900, days=0.25)
         self.assertEqual(self.hashing.verified, 6)
 
-    def test_newly_configured_login_cache_ttl_expires_older_entries(self) -> None:
+    def test_shortening_the_ttl_of_the_login_cache_invalidates_existing_entries(self) -> None:
         self.successResultOf(self.sign_in())
         self.cache.ttl = 300.0
         self.successResultOf(self.sign_in())
@@ -612,7 +612,7 @@ class ProcessesTests(LoginTestCase):
         self.successResultOf(second)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_two_processes_that_get_the_same_wrong_password_each_check_it_themselves(self) -> None:
+    def test_wrong_password_is_checked_twice_if_two_processes_receive_it_at_the_same_time(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(password="wrong"), self.sign_in_there("wrong")
         self.hashing.release()
@@ -631,7 +631,7 @@ class ProcessesTests(LoginTestCase):
         self.hashing.release()
         self.successResultOf(second)
 
-    def test_login_gets_a_temporary_error_if_its_worker_stops_while_another_checks_the_password(self) -> None:
+    def test_stopping_a_worker_gives_a_busy_error_to_a_login_that_waits_for_another_worker(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(), self.sign_in_there()
         self.successResultOf(start(self.there.stop()))
@@ -758,7 +758,7 @@ class DelayTests(LoginTestCase):
         self.hashing.busy = False
         self.successResultOf(self.sign_in())
 
-    def test_password_hashing_prefers_known_networks_to_clients_that_keep_failing(self) -> None:
+    def test_password_hashing_queue_gives_priority_to_logins_from_known_networks(self) -> None:
         self.successResultOf(self.sign_in())
         self.refusal(password="wrong", peer="192.0.2.8")
         self.refusal(password="wrong", peer="192.0.2.8")
@@ -768,7 +768,7 @@ class DelayTests(LoginTestCase):
             [HashingPriority.NEXT, HashingPriority.NEXT, HashingPriority.LAST, HashingPriority.FIRST],
         )
 
-    def test_client_with_failed_logins_is_refused_without_a_query_while_hashing_is_overloaded(self) -> None:
+    def test_login_is_refused_at_once_if_password_hashing_is_busy_and_the_client_failed_before(self) -> None:
         self.refusal(password="wrong")
         self.patch(self.store.accounts, "find_login_account", None)
         self.hashing.busy = True
@@ -803,20 +803,20 @@ class UnfinishedGuessTests(LoginTestCase):
         self.abandon_guesses([self.OTHER] * 20)
         self.assert_needs_hash(self.OTHER)
 
-    def test_login_cache_is_bypassed_after_attackers_on_many_networks_hang_up_during_login(self) -> None:
+    def test_login_cache_is_bypassed_after_clients_from_many_addresses_cancel_their_logins(self) -> None:
         self.abandon_guesses([f"203.0.113.{number}" for number in range(20)])
         self.assert_needs_hash(self.OTHER)
 
-    def test_login_cache_is_bypassed_after_a_client_on_a_known_network_hangs_up_during_many_logins(self) -> None:
+    def test_login_cache_is_bypassed_after_20_abandoned_logins_even_on_a_known_network(self) -> None:
         self.abandon_guesses([PEER] * 20)
         self.assert_needs_hash(PEER)
 
-    def test_login_is_refused_as_busy_after_many_guesses_even_if_the_right_password_is_cached(self) -> None:
+    def test_cached_password_does_not_bypass_a_full_hashing_queue_after_20_wrong_guesses(self) -> None:
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "secret"):
             self.failureResultOf(self.sign_in(password=password, peer=self.OTHER), Busy)
 
-    def test_login_cache_is_bypassed_for_an_account_after_many_guesses_that_were_abandoned(self) -> None:
+    def test_login_cache_is_bypassed_after_a_client_cancels_many_logins_to_the_same_account(self) -> None:
         login = self.successResultOf(self.store.accounts.find_login_account(USER))
         self.patch(self.authenticator, "_find_cached_login", lambda _: login)
         self.abandon_guesses([self.OTHER] * 20)
@@ -830,7 +830,7 @@ class UnfinishedGuessTests(LoginTestCase):
     def guess_many_names(self, count: int = 101) -> "list[Deferred[SignedIn]]":
         return [self.sign_in(f"user{number}@example.org", peer=self.OTHER) for number in range(count)]
 
-    def test_login_cache_is_not_used_for_a_client_with_many_pending_password_guesses(self) -> None:
+    def test_login_cache_is_bypassed_while_a_client_has_many_password_checks_in_progress(self) -> None:
         attempts = [*self.guess_many_names(), self.sign_in(peer=self.OTHER)]
         self.hashing.release()
         for attempt in attempts:
@@ -884,7 +884,7 @@ class SimultaneousGuessTests(LoginTestCase):
             self.failureResultOf(guess, AuthenticationFailed)
         return right
 
-    def test_blocking_a_user_also_fails_a_queued_login_with_the_right_password(self) -> None:
+    def test_right_password_is_refused_if_it_is_queued_behind_20_wrong_guesses(self) -> None:
         right = self.sign_in_behind([self.sign_in(password=f"guess {number}") for number in range(20)])
         self.failureResultOf(right, AuthenticationFailed)
 
@@ -895,7 +895,7 @@ class SimultaneousGuessTests(LoginTestCase):
     def test_right_password_is_accepted_if_only_a_few_wrong_guesses_are_queued_before_it(self) -> None:
         self.successResultOf(self.sign_in_behind([self.sign_in(password=f"guess {number}") for number in range(19)]))
 
-    def test_right_password_is_accepted_despite_queued_guesses_from_another_network(self) -> None:
+    def test_login_succeeds_while_password_guesses_from_another_network_are_queued(self) -> None:
         guesses = [self.sign_in(password=f"guess {number}") for number in range(20)]
         self.successResultOf(self.sign_in_behind(guesses, "198.51.100.9"))
 
@@ -905,11 +905,11 @@ class SimultaneousGuessTests(LoginTestCase):
         for guess in guesses:
             self.failureResultOf(guess, AuthenticationFailed)
 
-    def test_queued_passwords_are_not_hashed_after_a_previously_trusted_network_is_blocked(self) -> None:
+    def test_queued_guesses_of_a_blocked_client_are_not_hashed_even_if_it_logged_in_before(self) -> None:
         self.successResultOf(self.sign_in_behind([]))
         self.test_queued_password_guesses_are_not_hashed_once_the_client_is_blocked()
 
-    def test_user_can_log_in_while_a_blocked_attacker_sends_the_same_correct_password(self) -> None:
+    def test_user_can_log_in_even_if_a_blocked_attacker_guesses_the_password_at_the_same_time(self) -> None:
         guesses = [*(self.sign_in(password=f"guess {number}") for number in range(20)), self.sign_in()]
         owner = self.sign_in(peer="198.51.100.9")
         self.hashing.release_wanted()
@@ -971,7 +971,7 @@ class SimultaneousGuessTests(LoginTestCase):
         self.throttle.clear_entries(USER)
         self.successResultOf(self.sign_in_behind([]))
 
-    def test_clearing_the_throttle_also_forgets_logins_that_clients_left_unfinished(self) -> None:
+    def test_clearing_the_login_throttle_also_forgets_abandoned_login_attempts(self) -> None:
         self.abandon_guesses_from_many_networks()
         self.throttle.clear_entries()
         self.successResultOf(self.sign_in_behind([]))

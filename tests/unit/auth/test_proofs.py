@@ -40,7 +40,7 @@ class ProofsTests(SynchronousTestCase):
     def claimant(self, name: str = USER, protocol: str = "imap", peer: str = "192.0.2.1") -> ProofClaimant:
         return self.successResultOf(start(self.proofs.find_claimant(name, protocol, peer)))
 
-    def test_scram_uses_the_keys_of_the_main_password(self) -> None:
+    def test_scram_login_is_checked_against_the_main_password_and_not_an_app_password(self) -> None:
         account = self.create(scram=MAIN)
         self.add(account, "phone")
         for name in (USER, USER.upper(), "user+phone@example.org"):
@@ -59,7 +59,7 @@ class ProofsTests(SynchronousTestCase):
         self.assertIsNone(self.claimant().credential)
 
     # Covers A1 of docs/develop/promises.md.
-    def test_scram_gives_stable_realistic_fake_salts_for_users_without_keys(self) -> None:
+    def test_scram_always_gives_an_unknown_user_the_same_fake_salt(self) -> None:
         self.create(scram=None)
         again = ProofVerifier(self.store.accounts, iterations=DEFAULT_ITERATIONS)
         salts = set()
@@ -73,7 +73,7 @@ class ProofsTests(SynchronousTestCase):
             salts.add(found.keys.salt)
         self.assertEqual(len(salts), 5)
 
-    def test_scram_ignores_a_password_whose_stored_keys_are_malformed(self) -> None:
+    def test_scram_finds_no_credential_if_the_stored_scram_keys_are_malformed(self) -> None:
         self.create(scram="{SCRAM-SHA-256}nonsense")
         self.assertIsNone(self.claimant().credential)
 
@@ -133,7 +133,7 @@ class GuessingTests(LoginTestCase):
         for attempt in attempts:
             self.failureResultOf(attempt, AuthenticationFailed)
 
-    def test_scram_login_with_a_correct_proof_still_waits_for_its_database_query(self) -> None:
+    def test_correct_scram_proof_is_accepted_only_after_the_database_has_answered(self) -> None:
         queries = self.hold_queries()
         right = self.send_proof("first")
         self.assertNoResult(right)
@@ -160,7 +160,7 @@ class GuessingTests(LoginTestCase):
             self.assertFalse(self.is_accepted(f"guess {number}", "nobody@example.org"))
         self.assertEqual([entry.name for entry in self.authenticator.throttle.list_entries()], ["nobody@example.org"])
 
-    def test_client_that_repeats_an_old_password_over_scram_is_not_blocked(self) -> None:
+    def test_throttle_does_not_block_a_scram_client_that_keeps_trying_an_old_password(self) -> None:
         self.change("second")
         for _ in range(20):
             self.assertFalse(self.is_accepted("first"))

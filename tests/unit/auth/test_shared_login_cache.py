@@ -24,7 +24,7 @@ class SharedLoginCacheTests(unittest.SynchronousTestCase):
         for other in (digest(1, 2), digest(2, 1)):
             self.assertEqual(self.cache.find(other), (0.0, 0))
 
-    def test_full_login_cache_bucket_evicts_the_entry_that_expires_first(self) -> None:
+    def test_login_cache_evicts_the_entry_that_expires_first_when_a_hash_bucket_is_full(self) -> None:
         for number in range(9):
             for _ in range(2):
                 self.store_entry(1, number, NOW + 100 - number)

@@ -73,7 +73,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.throttle.record_failure(USER, PEER, "mistyped again")
         self.assertEqual(self.throttle.find_delay(USER, PEER, "new"), 2.0)
 
-    def test_device_that_retries_an_old_password_does_not_throttle_its_network(self) -> None:
+    def test_network_is_not_throttled_when_a_device_keeps_retrying_an_old_password(self) -> None:
         names = [f"user{number}@example.org" for number in range(FREE_FAILURES_PER_NETWORK)]
         for _ in range(100):
             # As often as mail is looked for: some within the window, some after it.
@@ -129,7 +129,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
             self.throttle.record_failure(f"user{number}@example.org", PEER)
         self.assertEqual(self.throttle.find_delay("fresh@example.org", PEER), 2.0)
 
-    def test_login_throttle_groups_ipv6_by_prefix_and_treats_mapped_addresses_as_ipv4(self) -> None:
+    def test_login_throttle_treats_all_ipv6_addresses_of_one_prefix_as_one_client(self) -> None:
         for number in range(3):
             self.throttle.record_failure(USER, f"2001:db8:0:1::{number:x}")
             self.throttle.record_failure("other@example.org", PEER)
@@ -175,7 +175,7 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.throttle.find_delay(USER, PEER)
         self.assertEqual((len(self.throttle._failed_passwords), len(self.throttle._failing_names)), (0, 0))
 
-    def test_login_throttle_hashes_a_password_with_a_secret_key(self) -> None:
+    def test_login_throttle_uses_a_keyed_hash_to_recognize_a_repeated_password(self) -> None:
         one, same, other = self.make(key=b"k" * 32), self.make(key=b"k" * 32), self.make()
         self.assertEqual(one.make_digest(b"secret"), same.make_digest(b"secret"))
         self.assertNotEqual(one.make_digest(b"secret"), one.make_digest(b"secreT"))
@@ -227,7 +227,7 @@ class BlockTests(unittest.SynchronousTestCase):
     def blocked(self, name: str = USER, peer: str = PEER) -> bool:
         return self.throttle.find_delay(name, peer) == math.inf
 
-    def test_wrong_passwords_block_only_that_pair_of_user_and_ip_address(self) -> None:
+    def test_wrong_passwords_block_a_user_only_at_the_ip_address_that_sent_them(self) -> None:
         self.assertEqual(self.guess(4), [])
         self.assertFalse(self.blocked())
         self.assertEqual(self.guess(5), [ThrottleFact(ThrottleEvent.BLOCKED, USER, PEER, seconds=900.0)])
@@ -244,7 +244,7 @@ class BlockTests(unittest.SynchronousTestCase):
             self.clock.advance(60)
         self.assertEqual(self.throttle.find_delay(USER, PEER, "new"), 0.0)
 
-    def test_returning_user_can_still_log_in_from_a_blocked_network(self) -> None:
+    def test_user_can_log_in_from_a_blocked_network_after_an_earlier_successful_login_there(self) -> None:
         self.throttle.record_success("resident@example.org", PEER)
         names = [f"user{number}@example.org" for number in range(30)]
         blocks = [block for name in names for block in self.throttle.record_failure(name, PEER, "spring2026")]
@@ -253,7 +253,7 @@ class BlockTests(unittest.SynchronousTestCase):
         self.assertEqual(self.throttle.find_delay("resident@example.org", PEER), 0.0)
         self.assertFalse(self.blocked("fresh@example.org", "192.0.2.8"))
 
-    def test_blocked_network_may_still_connect_if_it_has_had_a_successful_login(self) -> None:
+    def test_throttle_still_accepts_connections_from_a_blocked_network_that_had_a_successful_login(self) -> None:
         for peer in (PEER, "2001:db8::1"):
             for number in range(30):
                 self.throttle.record_failure(f"user{number}@example.org", peer, "spring2026")
@@ -356,7 +356,7 @@ class BlockTests(unittest.SynchronousTestCase):
             [len(table) for table in (self.throttle._failed_passwords, self.throttle._failed_attempts)], [0, 0]
         )
 
-    def test_login_throttle_stores_a_limited_number_of_blocks_and_of_successful_logins(self) -> None:
+    def test_login_throttle_limits_how_many_blocks_and_successful_logins_it_remembers(self) -> None:
         throttle = SignInThrottle(
             clock=self.clock.seconds, rules=ThrottleRules(max_attempts_per_ip_username=1), entries_max=10
         )
@@ -428,7 +428,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.here.record_success("anna@example.org", "192.0.2.1")
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1"), 0)
 
-    def test_same_wrong_password_in_two_processes_counts_as_one_failure(self) -> None:
+    def test_login_throttle_counts_one_failure_if_two_processes_report_the_same_wrong_password(self) -> None:
         self.here.record_failure("anna@example.org", "192.0.2.1", "old")
         self.other.record_failure("anna@example.org", "192.0.2.1", "old")
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "new"), 0)
@@ -459,7 +459,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.assertEqual(later.find_delay("bert@example.org", "192.0.2.2"), math.inf)
         self.assertEqual(later.find_delay("carl@example.org", "192.0.2.3"), 2.0)
 
-    def test_repeated_successful_login_is_reported_to_other_processes_only_once_a_day(self) -> None:
+    def test_throttle_tells_other_processes_about_a_users_successful_logins_only_once_a_day(self) -> None:
         self.here.record_failure("anna@example.org", "192.0.2.1", "old")
         for _ in range(3):
             self.here.record_success("bert@example.org", "192.0.2.1")

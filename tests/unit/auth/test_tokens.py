@@ -83,7 +83,7 @@ class SignedTokensTests(TokensCase):
             self.assertIn(words, self.refused(self.issuer.token(**flaw)), flaw)
         self.assertEqual(self.good(self.issuer.token(exp=now - 10, nbf=now + 10)).name, NAME)
 
-    def test_token_from_microsoft_entra_is_refused_unless_its_email_domain_is_verified(self) -> None:
+    def test_microsoft_entra_token_is_refused_if_the_domain_of_its_email_claim_is_unverified(self) -> None:
         tenant = {"tid": "72f988bf-86f1-41af-91ab-2d7cd011db47"}
         self.assertIn("xms_edov", self.refused(self.issuer.token(**tenant)))
         for unverified in (False, "false", 0, "0"):
@@ -93,7 +93,7 @@ class SignedTokensTests(TokensCase):
         self.tokens = self.make_verifier(account_claim="upn")
         self.assertEqual(self.good(self.issuer.token("else@example.org", **tenant, upn=NAME)).name, NAME)
 
-    def test_token_with_a_disallowed_algorithm_is_refused(self) -> None:
+    def test_jwt_with_a_disallowed_signature_algorithm_is_refused(self) -> None:
         claims = {"iss": ISSUER, "aud": AUDIENCE, "exp": int(time.time()) + 600, "email": NAME}
         unsigned = jwt.encode(claims, None, algorithm="none", headers={"kid": "first"})
         public = self.issuer.keys["first"].public_key()

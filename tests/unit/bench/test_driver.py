@@ -49,7 +49,7 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(len(LoadDriver().run([(connection, [[envelope, content]])], seconds=5).latencies), 1)
 
-    def test_refused_recipient_fails_the_benchmark(self) -> None:
+    def test_benchmark_fails_if_the_server_refuses_a_recipient(self) -> None:
         envelope, content = make_delivery(b"Hi\r\n", "a@example.org")
         connection = self.connect((envelope.request, [b"250 a\r\n550 no such user\r\n503 no\r\n"]))
         self.assertRaises(ClientScriptFailed, LoadDriver().run, [(connection, [[envelope, content]])], seconds=5)
@@ -92,7 +92,7 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         self.assertEqual(result.latencies, [])
         self.assertLess(result.seconds, 5)
 
-    def test_benchmark_repeats_a_periodic_callback_while_its_clients_run(self) -> None:
+    def test_benchmark_calls_a_function_at_regular_intervals_while_it_generates_load(self) -> None:
         calls: list[int] = []
         connection = ScriptedConnection(("127.0.0.1", 1), reconnects=True)
         periodic_call = PeriodicCall(0.02, lambda: calls.append(1))

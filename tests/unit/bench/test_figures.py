@@ -25,7 +25,7 @@ class ComputePercentileTests(unittest.SynchronousTestCase):
     def test_benchmark_takes_the_largest_of_three_values_as_their_99th_percentile(self) -> None:
         self.assertEqual(compute_percentile([1.0, 5.0, 2.0], 0.99), 5.0)
 
-    def test_zeroth_percentile_is_the_smallest_value(self) -> None:
+    def test_benchmark_computes_the_smallest_value_as_the_0th_percentile(self) -> None:
         self.assertEqual(compute_percentile([4.0, 1.0], 0.0), 1.0)
 
     def test_percentile_of_no_values_is_nan(self) -> None:
@@ -35,7 +35,7 @@ class ComputePercentileTests(unittest.SynchronousTestCase):
 class RoundFiguresTests(unittest.SynchronousTestCase):
     """Rates and costs of a round, and the medians of several rounds."""
 
-    def test_benchmark_reports_cpu_time_per_operation_and_process_group(self) -> None:
+    def test_benchmark_reports_the_cpu_time_per_operation_separately_for_python_and_postgres(self) -> None:
         figures = RoundFigures(items=100, seconds=2.0)
         figures.add_cpu({"python": 0.1, "postgres": 0.05})
         figures.add_cpu({"python": 0.1})
@@ -51,7 +51,7 @@ class RoundFiguresTests(unittest.SynchronousTestCase):
         figures = RoundFigures(items=10, cpu={"a": 0.01}, background_cpu={"a": 0.02, "b": 0.01})
         self.assertAlmostEqual(figures.total_cpu_per_item, 4.0)
 
-    def test_benchmark_summary_uses_the_median_of_per_round_results(self) -> None:
+    def test_benchmark_reports_the_median_of_all_rounds(self) -> None:
         rounds = [
             RoundFigures(items=10, seconds=1.0, latencies=[0.001] * 9, values={"KiB": 3.0}),
             RoundFigures(items=20, seconds=1.0, latencies=[0.002], values={"KiB": 1.0}),
@@ -75,7 +75,7 @@ class CompareRoundsTests(unittest.SynchronousTestCase):
         self.assertIsNone(compare_rounds([1.0], [0.0]))
         self.assertIsNone(compare_rounds([], []))
 
-    def test_benchmark_spread_is_the_relative_difference_of_maximum_and_minimum(self) -> None:
+    def test_benchmark_computes_the_spread_as_the_relative_gap_between_minimum_and_maximum(self) -> None:
         self.assertAlmostEqual(compute_spread([1.0, 1.1, 1.05]), 0.1)
         self.assertEqual(compute_spread([]), float("inf"))
 
@@ -88,10 +88,10 @@ class FitSlopeTests(unittest.SynchronousTestCase):
         self.assertAlmostEqual(slope.per_hour, 360.0)
         self.assertAlmostEqual(slope.error, 0.0)
 
-    def test_linear_regression_gives_zero_slope_and_a_large_error_for_values_that_rise_then_fall(self) -> None:
+    def test_benchmark_computes_a_slope_of_zero_for_values_that_rise_and_then_fall(self) -> None:
         slope = fit_slope([0.0, 1.0, 2.0, 3.0], [1.0, 2.0, 2.0, 1.0])
         self.assertAlmostEqual(slope.per_hour, 0.0)
         self.assertGreater(slope.error, 100.0)
 
-    def test_linear_regression_of_two_samples_has_an_infinite_error(self) -> None:
+    def test_benchmark_reports_infinite_uncertainty_for_a_slope_fitted_to_only_two_samples(self) -> None:
         self.assertEqual(fit_slope([0.0, 1.0], [0.0, 9.0]).error, float("inf"))

@@ -48,7 +48,7 @@ class ProcessTreeTests(unittest.SynchronousTestCase):
     def test_benchmark_finds_no_descendants_of_an_exited_process(self) -> None:
         self.assertEqual(find_descendants({1: 0}, [7]), set())
 
-    def test_benchmark_never_computes_a_negative_cpu_time_between_two_readings(self) -> None:
+    def test_benchmark_counts_zero_cpu_time_if_the_second_reading_is_lower_than_the_first(self) -> None:
         used = subtract_cpu({"a": 1.5, "b": 1.5, "c": 0.5}, {"a": 2.0, "b": 1.0})
         self.assertEqual(used, {"a": 0.0, "b": 0.5, "c": 0.5})
 
@@ -58,7 +58,7 @@ class ProcessTreeTests(unittest.SynchronousTestCase):
         self.assertGreater(subtract_cpu(self.tree.read_cpu(), before)["tests"], 0.0)
         self.assertGreater(self.tree.read_memory()["tests"], 1_000_000)
 
-    def test_benchmark_finds_the_server_process_of_a_connection_by_its_ports(self) -> None:
+    def test_benchmark_finds_which_server_process_owns_a_tcp_connection(self) -> None:
         with socket.create_server(("127.0.0.1", 0)) as listener:
             port = listener.getsockname()[1]
             with socket.create_connection(("127.0.0.1", port)) as client, listener.accept()[0]:

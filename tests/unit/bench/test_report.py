@@ -13,7 +13,7 @@ class CompareRunsTests(unittest.SynchronousTestCase):
         dovecot = RoundFigures(items=100, seconds=1.0, latencies=[0.1], cpu={"server": 0.2})
         return {"append": {"sora": [sora], "dovecot": [dovecot]}}
 
-    def test_comparing_two_benchmark_results_within_the_tolerance_reports_no_difference(self) -> None:
+    def test_benchmark_reports_no_difference_between_two_runs_within_the_tolerance(self) -> None:
         self.assertEqual(compare_runs([self.make_run(100), self.make_run(105)], 0.1)[1], [])
 
     def test_benchmark_comparison_names_each_workload_whose_results_differ(self) -> None:
@@ -37,7 +37,7 @@ class ReportTests(unittest.SynchronousTestCase):
     def read_cells(self, table: str, row: int) -> list[str]:
         return [cell.strip() for cell in table.splitlines()[row + 2].split("|")[1:-1]]
 
-    def test_row_of_the_benchmark_table_shows_rate_latency_cpu_time_and_ratios(self) -> None:
+    def test_benchmark_report_shows_the_rate_latency_and_cpu_time_in_one_row(self) -> None:
         expected = ["append", "sora", "300", "4.00", "4.00", "1,000", "667", "333", "0", "1.50", "0.50", ""]
         self.assertEqual(self.read_cells(format_results(self.make_results()), 0), expected)
 
@@ -73,7 +73,7 @@ class ReportTests(unittest.SynchronousTestCase):
         self.assertEqual(ratios, [("dovecot-mdbox", 0.25), ("dovecot", 2.0)])
         self.assertIsNone(workloads["store"]["dovecot"]["rate_ratio"])
 
-    def test_benchmark_summary_shows_workloads_that_repeat_a_query_in_a_separate_row(self) -> None:
+    def test_benchmark_summary_has_a_separate_row_for_workloads_that_repeat_a_query(self) -> None:
         rates = {"store": 50, "append": 90, "copy": 300, "sort": 20_000}
         results = {name: self.make_rounds(sora=rate, dovecot=100) for name, rate in rates.items()}
         table = format_overview({**results, "size": self.make_rounds(sora=0, dovecot=0)}, ["sort"])

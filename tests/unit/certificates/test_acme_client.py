@@ -65,7 +65,7 @@ class ErrorTests(unittest.TestCase):
         error = self.assertRaises(AuthorityUnavailable, self.request_account, wrapped)
         self.assertIn("cannot be verified: CA cert does not include key usage extension; see `ca_file`", str(error))
 
-    def test_acme_client_treats_errors_such_as_unauthorized_as_a_refusal(self) -> None:
+    def test_acme_client_raises_authorityrefused_if_the_ca_answers_unauthorized_or_ratelimited(self) -> None:
         for code in ("unauthorized", "rateLimited", "malformed"):
             with self.subTest(code=code), self.assertRaises(AuthorityRefused):
                 self.request_account(code)

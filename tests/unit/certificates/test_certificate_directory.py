@@ -47,7 +47,7 @@ class MirrorTests(unittest.TestCase):
         self.objects.is_unavailable = True
         await self.mirror.copy_new_certificates()
 
-    async def test_node_keeps_its_certificate_if_the_new_one_is_missing(self) -> None:
+    async def test_node_keeps_the_old_certificate_if_the_new_one_is_missing_from_the_object_store(self) -> None:
         await self.store_certificate("first\n")
         await self.mirror.copy_new_certificates()
         await self.store.certificates.replace_certificate(CertificateRow(name=NAME, object_key="certificates/gone"))

@@ -59,7 +59,7 @@ class OrderPollingTests(unittest.SynchronousTestCase):
         self.failureResultOf(found, AuthorityUnavailable)
         self.assertEqual(pauses, [60.0])
 
-    def test_polling_stops_at_once_for_an_invalid_acme_order(self) -> None:
+    def test_acme_client_stops_polling_as_soon_as_the_order_is_invalid(self) -> None:
         found, pauses = self.poll_order(("invalid", None))
         self.failureResultOf(found, AuthorityRefused)
         self.assertEqual(pauses, [])

@@ -29,7 +29,7 @@ class ScheduleTests(unittest.SynchronousTestCase):
             found = schedule.plan_renewal(NOW, NOW + days * DAY, before * 86_400.0)
             self.assertEqual(found - NOW, expected * DAY, (days, before))
 
-    def test_certificate_is_ordered_only_once_its_renewal_or_retry_time_has_come(self) -> None:
+    def test_certificate_is_not_ordered_before_its_scheduled_renewal_or_retry(self) -> None:
         good = attrs.evolve(ROW, object_key="x", renew_at=NOW + DAY, ends_at=NOW + 30 * DAY, ask_at=NOW)
         for row, due, asks in (
             (ROW, True, False),

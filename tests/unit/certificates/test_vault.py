@@ -37,7 +37,7 @@ class SealingTests(unittest.TestCase):
         self.assertEqual(await self.vault("first", "first").get(key), {"key": "secret"})
         self.assertEqual(await self.vault("first", "first", enabled=False).get(key), {"key": "secret"})
 
-    async def test_unencrypted_certificate_key_is_readable_whether_encryption_is_on_or_off(self) -> None:
+    async def test_unencrypted_private_key_of_a_certificate_stays_readable_after_encryption_is_enabled(self) -> None:
         key = await self.vault("first", "first", enabled=False).put({"key": "secret"})
         for vault in (self.vault(), self.vault("first", "first"), self.vault("first", "first", enabled=False)):
             self.assertEqual(await vault.get(key), {"key": "secret"})
@@ -46,7 +46,7 @@ class SealingTests(unittest.TestCase):
         key = await self.vault("first", "first").put({"key": "secret"})
         self.assertEqual(await self.vault("second", "first", "second").get(key), {"key": "secret"})
 
-    async def test_private_key_of_a_certificate_is_unreadable_without_the_key_that_sealed_it(self) -> None:
+    async def test_stored_tls_private_key_cannot_be_read_with_the_wrong_encryption_key(self) -> None:
         key = await self.vault("first", "first").put({"key": "secret"})
         with self.assertRaisesRegex(ObjectStoreUnavailable, "which is not on the ring"):
             await self.vault("second", "second").get(key)

@@ -39,7 +39,7 @@ class MembershipTests(unittest.SynchronousTestCase):
             nodes[7].runs = False
             self.assertLess(network.run(20.0, network.agree), 20.0, f"seed {seed}")
 
-    def test_partitioned_cluster_splits_and_merges_again(self) -> None:
+    def test_cluster_splits_during_a_network_partition_and_merges_afterwards(self) -> None:
         network, nodes = self.start_cluster(7)
         network.passes = lambda one, other: (one.number < 4) == (other.number < 4)
         network.run(15.0)
@@ -105,7 +105,7 @@ class MembershipTests(unittest.SynchronousTestCase):
         self.assertLess(network.run(15.0, network.agree), 15.0)
         self.assertEqual(nodes[0].membership.others["node-002"].claim.address, "192.0.2.9:7946")
 
-    def test_duplicate_node_name_is_resolved_after_a_network_partition_heals(self) -> None:
+    def test_cluster_keeps_only_one_of_two_nodes_with_the_same_name_after_a_partition_heals(self) -> None:
         network = Network(1)
         network.passes = lambda one, other: (one.number < 4) == (other.number < 4)
         nodes = [network.start(number, ["192.0.2.1:7946"]) for number in (1, 2, 3)]

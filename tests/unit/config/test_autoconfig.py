@@ -86,7 +86,7 @@ class AutoconfigTests(SynchronousTestCase):
                 "autoconfig.services", self.read_complaint(f'[autoconfig]\nservices = ["{service}"]'), service
             )
 
-    def test_autoconfig_requires_services_for_both_sending_and_reading_mail(self) -> None:
+    def test_autoconfig_settings_are_refused_if_they_lack_a_server_for_sending_or_reading_mail(self) -> None:
         parse_configuration(SENDING + IMAPS + SERVER)
         self.assertIn("needs a service for sending mail", self.read_complaint(IMAPS + SERVER))
         self.assertIn("needs a service for reading mail", self.read_complaint(SENDING + SERVER))

@@ -16,7 +16,7 @@ def write_pool(name: str, storage: str) -> str:
 
 
 class CellSettingsTests(unittest.SynchronousTestCase):
-    def test_config_refuses_cells_with_a_missing_or_shared_database_or_object_store(self) -> None:
+    def test_config_is_refused_unless_each_cell_has_its_own_database_and_object_store(self) -> None:
         for text, complaint in (
             ("[cells]\n", r"needs \[cells.directory\]"),
             ("[cells.directory]\n", "cells.directory.hosts: must name"),
@@ -30,7 +30,7 @@ class CellSettingsTests(unittest.SynchronousTestCase):
             with self.assertRaisesRegex(ConfigurationInvalid, complaint):
                 parse_configuration(text)
 
-    def test_config_of_a_selected_cell_has_the_database_and_object_store_of_that_cell(self) -> None:
+    def test_selecting_a_cell_switches_the_config_to_the_database_and_object_store_of_that_cell(self) -> None:
         configuration = parse_configuration(
             f'{_DIRECTORY}[backup]\nplace = "/b"\n' + write_pool("two", 'objects = "/a"')
         )

@@ -15,7 +15,7 @@ base = "dc=example,dc=org"
 
 
 class LdapFilterSettingTests(unittest.SynchronousTestCase):
-    def test_ldap_filter_with_a_placeholder_of_another_mail_server_is_refused(self) -> None:
+    def test_config_refuses_an_ldap_filter_with_a_dovecot_or_postfix_placeholder(self) -> None:
         for name in ("filter", "group_filter"):
             for value in ("%s", "%u@example.org", "%{user}", "{username}", "?", "$"):
                 with self.assertRaisesRegex(ConfigurationInvalid, f"ldap.{name}: has the placeholder"):

@@ -72,7 +72,7 @@ class MemoryTests(unittest.SynchronousTestCase):
             (self.root / name).parent.mkdir(parents=True, exist_ok=True)
             (self.root / name).write_text(text + "\n")
 
-    def test_usable_memory_defaults_to_physical_memory(self) -> None:
+    def test_all_physical_memory_counts_as_usable_if_there_is_no_cgroup_limit(self) -> None:
         self.assertEqual(host_resources.count_usable_memory(), 4_000_000_000)
         self.limit(sora="max")
         self.assertEqual(host_resources.count_usable_memory(), 4_000_000_000)

@@ -124,7 +124,7 @@ class OwnersExamplesTests(unittest.SynchronousTestCase):
             (told,) = list_complaints(text.format(written))
             self.assertIn('socket_mode: must be permissions such as "0660"', told)
 
-    def test_config_refuses_a_ja4_fingerprint_filter_with_the_stock_twisted_transport(self) -> None:
+    def test_config_refuses_a_filter_on_ja4_fingerprints_unless_the_lean_transport_is_used(self) -> None:
         text = '[process]\ntransport = "{}"\n[servers.imaps]\naddr = ":993"\ntls = true\ntype = "imap"\n'
         text += '[[servers.imaps.client_filters]]\nja4_fingerprint = "^t13d"\n'
         self.assertEqual(parse_configuration(text.format("lean"), None, {}).list_unsupported(), [])
@@ -186,7 +186,7 @@ class MistakesTests(unittest.SynchronousTestCase):
     def test_enabled_server_without_an_address_is_a_config_error(self) -> None:
         self.assertIn("needs an addr", list_complaints("[servers.imap]\n")[0])
 
-    def test_config_requires_trusted_networks_for_proxy_protocol_and_a_ca_file_for_tls_verify(self) -> None:
+    def test_config_refuses_proxy_protocol_without_trusted_networks(self) -> None:
         imap = '[servers.imap]\naddr = ":143"\n'
         (proxies,) = list_complaints(imap + "proxy_protocol = true\n")
         self.assertIn("servers.imap.proxy_protocol: needs the addresses of the proxies in trusted_networks", proxies)
@@ -377,7 +377,7 @@ class ValuesTests(unittest.SynchronousTestCase):
         self.assertEqual((server.type, server.listen_address.path), ("lmtp", "/run/sora/lmtp"))
         self.assertEqual(configuration.max_message_size(server), 10 * 1_048_576)
 
-    def test_config_refuses_a_max_age_restriction_of_less_than_one_day(self) -> None:
+    def test_config_refuses_a_maximum_message_age_of_less_than_one_day(self) -> None:
         text = '[cleanup]\nmax_age_restriction = "{}"\nmailbox_max_age = {{ Trash = "30d", "Old mail" = "1w" }}\n'
         section = parse_configuration(text.format(""), None, {}).cleanup
         self.assertEqual(section.max_age_restriction, None)

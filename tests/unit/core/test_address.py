@@ -8,7 +8,7 @@ from tests.cpu_time import read_cpu_time
 
 
 class SpellingTests(SynchronousTestCase):
-    def test_address_spellings_normalize_to_one_account_name(self) -> None:
+    def test_different_spellings_of_an_address_give_the_same_account_name(self) -> None:
         for text, name in (
             ("Ann@Example.ORG", "ann@example.org"),
             ("ann@example.org.", "ann@example.org"),

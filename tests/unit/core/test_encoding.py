@@ -13,7 +13,7 @@ class DecodeTests(SynchronousTestCase):
         for content in (plain, TEXT.encode("utf-8-sig"), plain.replace(b"\n", b"\r\n"), plain.replace(b"\n", b"\r")):
             self.assertEqual(decode_file_text(content), TEXT)
 
-    def test_error_about_a_file_that_is_not_utf8_does_not_quote_the_content_of_the_file(self) -> None:
+    def test_decoding_a_non_utf8_file_fails_without_revealing_its_content_in_the_error(self) -> None:
         for content, told in (
             (TEXT.encode("utf-16"), "is saved in UTF-16; save it as UTF-8"),
             ("x = 1".encode("utf-16-be"), "line 1 has a zero octet"),

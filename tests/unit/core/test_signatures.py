@@ -64,14 +64,14 @@ class SignatureTests(unittest.SynchronousTestCase):
         bits = build_bits(["the station", "sta tat ati tio ion"])
         self.assertEqual(find_candidates(bits, 2, "station"), [0])
 
-    def test_text_index_treats_a_message_with_unknown_text_as_a_possible_match(self) -> None:
+    def test_text_index_never_rules_out_a_message_whose_text_is_not_available(self) -> None:
         bits = build_bits(["some words", None, "other words", None])
         self.assertEqual(find_candidates(bits, 4, "nothing of it"), [1, 3])
 
     def test_text_index_rules_out_a_message_without_text_when_searching_for_a_word(self) -> None:
         self.assertEqual(find_candidates(build_bits(["", "word"]), 2, "word"), [1])
 
-    def test_text_index_grows_with_the_length_of_the_messages_up_to_a_limit(self) -> None:
+    def test_text_index_is_larger_for_longer_messages_but_has_a_maximum_size(self) -> None:
         chance = random.Random(1)  # noqa: S311  the same each time
 
         def text(words: int) -> str:
@@ -90,7 +90,7 @@ class SignatureTests(unittest.SynchronousTestCase):
             for word in text.split()[::500]:
                 self.assertIn(at, find_candidates(bits, 8, word))
 
-    def test_text_index_treats_a_large_message_of_random_data_as_a_possible_match(self) -> None:
+    def test_text_index_cannot_rule_out_a_large_message_full_of_random_text(self) -> None:
         noise = random.Random(4).randbytes(60_000).hex()  # noqa: S311  the same each time
         self.assertEqual(find_candidates(build_bits([noise, "word"]), 2, "nothing of it"), [0])
 

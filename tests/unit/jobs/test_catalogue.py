@@ -64,7 +64,7 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         entries = decode_part(self.objects.objects[f"{there}0"][0])
         self.assertEqual([one.uid for one in entries], [1, 2, 3])
 
-    def test_metadata_backup_to_s3_drops_deleted_mailboxes_and_accounts(self) -> None:
+    def test_catalogue_job_removes_deleted_mailboxes_and_accounts_from_the_catalogue(self) -> None:
         work, there = self.box("Work")
         self.successResultOf(self.store.messages.insert([new_message(work)]))
         self.start()

@@ -82,7 +82,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.reader.calls), 3)
         self.assertFalse(self.step())
 
-    def test_reparsing_job_pauses_three_times_as_long_as_it_worked_if_limited_to_25_percent(self) -> None:
+    def test_reparsing_job_works_only_a_quarter_of_the_time_if_limited_to_25_percent(self) -> None:
         self.store_outdated(2)
         self.reader.holding = {"read_bodies"}
         ended = start(self.make_describer(share=25).step())
@@ -94,7 +94,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.clock.advance(0.2)
         self.assertTrue(self.successResultOf(ended))
 
-    def test_reparsing_job_also_finds_messages_that_an_older_release_stores_after_the_first_pass(self) -> None:
+    def test_reparsing_job_also_handles_messages_that_an_older_release_adds_later(self) -> None:
         self.store_outdated(1)
         self.assertEqual([self.step(), self.step()], [True, False])
         self.fixture.get_result(
@@ -126,7 +126,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.assertEqual([self.step(), self.step()], [True, False])
         self.assertEqual(self.previews(), ["number 0", "number 1"])
 
-    def test_bodies_for_reparsing_are_split_into_batches_of_limited_size(self) -> None:
+    def test_reparsing_job_splits_message_bodies_into_batches_of_limited_size(self) -> None:
         refs = [new_body(message(f"{n}", text="x" * size)) for n, size in enumerate((10, 10, 300, 10))]
         for body in refs:
             self.fixture.get_result(self.fixture.store.messages.insert([new_message(self.inbox, body=body)]))

@@ -112,7 +112,7 @@ class RelayTests(RelayTestCase):
         )
         self.assertEqual((letter.wishes.notify, self.queue()), ("NEVER", []))
 
-    def test_metrics_count_sent_postponed_and_refused_messages_of_the_outgoing_queue(self) -> None:
+    def test_metrics_count_how_many_outgoing_messages_were_sent_postponed_or_refused(self) -> None:
         name = "sora_relay_queue_operations_total"
         for answer, done in (
             (lambda _: succeed(CarrierAccepted("smtp.example.net")), "mark_success"),
@@ -125,7 +125,7 @@ class RelayTests(RelayTestCase):
             now = [read_metric(name, operation=one, result="success") for one in ("acquire", done)]
             self.assertTrue(all(map(gt, now, before)), done)
 
-    def test_age_metric_of_the_relay_queue_is_updated_while_nothing_is_sent(self) -> None:
+    def test_metric_for_the_age_of_the_oldest_outgoing_message_keeps_growing_between_retries(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
         self.add()
         self.clock.advance(250.0)
@@ -218,7 +218,7 @@ class RelayTests(RelayTestCase):
 
     # ------------------------------------------------------------ destinations
 
-    def test_relay_queue_pauses_a_failing_domain_but_keeps_sending_to_others(self) -> None:
+    def test_outgoing_queue_pauses_a_failing_domain_but_keeps_sending_to_others(self) -> None:
         dead = CarrierPostponed("451 4.4.1 timed out", "4.4.1", of_destination=True)
         self.carrier.answer = lambda letter: fail(dead) if "dead" in letter.recipient else succeed(CarrierAccepted("x"))
         for number in range(7):
@@ -261,7 +261,7 @@ class RelayTests(RelayTestCase):
             self.clock.advance(0)
         self.assertEqual(self.queue(), [])
 
-    def test_outgoing_message_stays_locked_during_a_slow_delivery(self) -> None:
+    def test_outgoing_message_stays_locked_while_the_relay_is_slow_to_answer(self) -> None:
         self.carrier.answer = lambda _: Deferred()
         self.add()
         for _ in range(100):
@@ -300,7 +300,7 @@ class RelayTests(RelayTestCase):
                 tried.append(int(self.clock.seconds() - began))
         self.assertEqual(tried, [0, 5, 15, 35, 65])
 
-    def test_relay_that_refuses_a_second_parallel_connection_is_not_marked_as_down(self) -> None:
+    def test_outgoing_queue_keeps_using_a_relay_that_refuses_a_second_parallel_connection(self) -> None:
         taken: Deferred[CarrierAccepted] = Deferred()
         turned_away: Deferred[CarrierAccepted] = Deferred()
         answers = [taken, turned_away]
@@ -383,7 +383,7 @@ class RelayTests(RelayTestCase):
 
     # ------------------------------------------------------------ time limits
 
-    def test_retry_of_outgoing_mail_subtracts_the_elapsed_time_from_the_deliverby_deadline(self) -> None:
+    def test_deliverby_time_is_reduced_by_the_time_that_a_message_waited_in_the_outgoing_queue(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
         for mode in "RN":
             self.add(wishes=DeliveryWishes(by=f"100;{mode}"))
@@ -392,7 +392,7 @@ class RelayTests(RelayTestCase):
         limits = [one.wishes.by for one in self.carrier.letters]
         self.assertEqual(limits, ["100;R", "100;N", "39;R", "39;N"])
 
-    def test_missed_deliverby_deadline_in_notify_mode_causes_one_delay_report(self) -> None:
+    def test_outgoing_queue_sends_one_delay_report_when_a_deliverby_deadline_in_notify_mode_passes(self) -> None:
         self.successResultOf(self.relay.stopService())
         self.make(max_attempts=9, max_age=100_000.0)
         self.carrier.answer = lambda letter: (

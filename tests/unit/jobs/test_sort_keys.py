@@ -10,7 +10,7 @@ from sora.jobs.sort_keys import SortKeyPacker
 class SortKeyPackerTests(unittest.SynchronousTestCase):
     """jobs/sort_keys.py"""
 
-    def test_background_job_for_sort_keys_rests_longer_than_it_works(self) -> None:
+    def test_job_that_packs_sort_keys_pauses_for_longer_than_the_last_step_took(self) -> None:
         clock, asked = Clock(), list[Deferred[bool]]()
 
         class Messages:

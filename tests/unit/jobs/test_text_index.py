@@ -60,7 +60,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.indexes.calls, ["claim_mailbox", "read_texts", "read_texts", "add_segment"])
         self.assertEqual(self.segments(), [[1, 2, 3, 4]])
 
-    def test_text_indexer_waits_for_more_mail_if_an_expunge_leaves_its_batch_incomplete(self) -> None:
+    def test_text_indexer_waits_for_more_mail_if_too_few_messages_remain_after_an_expunge(self) -> None:
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         self.indexes.holding.add("claim_mailbox")
@@ -101,7 +101,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.indexes.calls, ["claim_mailbox", "delete_unused", "claim_mailbox"])
         self.assertEqual(self.segments(), [])
 
-    def test_search_indexer_polls_for_work_every_few_seconds(self) -> None:
+    def test_text_indexer_polls_for_mailboxes_to_index_every_few_seconds(self) -> None:
         self.indexer.startService()
         self.clock.pump([1.0] * 21)
         self.successResultOf(self.indexer.stopService())

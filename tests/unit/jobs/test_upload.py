@@ -148,7 +148,7 @@ class UploaderTests(unittest.SynchronousTestCase):
     def settle(self) -> None:
         self.clock.pump([0] * 5)
 
-    def test_uploader_retries_failed_uploads_when_s3_is_back_but_at_most_once_a_minute(self) -> None:
+    def test_uploader_retries_failed_uploads_at_most_once_a_minute_when_s3_recovers(self) -> None:
         self.uploader.startService()
         releases = []
         for number, error in enumerate((None, ObjectStoreUnavailable("away"), None) * 2):
@@ -162,7 +162,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.pump([30] * 4)
         self.assertEqual(self.bodies.releases, 2)
 
-    def test_upload_starts_after_two_seconds_even_if_extracting_the_search_text_hangs(self) -> None:
+    def test_uploader_waits_at_most_two_seconds_for_the_search_text_to_be_cached(self) -> None:
         async def parse_for_ever(_: object) -> None:
             await Deferred()
 
@@ -220,7 +220,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.advance(10)
         self.assertEqual(self.bodies.measured, 2)
 
-    def test_uploader_waits_for_a_short_pause_in_mailbox_activity(self) -> None:
+    def test_uploader_waits_until_no_mailbox_has_changed_for_half_a_second(self) -> None:
         self.uploader.startService()
         self.bodies.stage(1, b"one")
         for _ in range(5):
@@ -255,7 +255,7 @@ class UploaderTests(unittest.SynchronousTestCase):
             self.settle()
         self.assertEqual(len(self.bodies.log), 12)
 
-    def test_uploader_starts_no_other_upload_while_one_body_exceeds_the_memory_limit(self) -> None:
+    def test_uploader_sends_a_body_alone_if_the_body_exceeds_the_memory_limit(self) -> None:
         self.bodies.stage(1, b"x" * 5000)
         self.bodies.stage(2, b"y")
         self.uploader.startService()
@@ -393,7 +393,7 @@ class PackedTests(unittest.SynchronousTestCase):
         self.uploader.startService()
         self.clock.pump([0] * 5)
 
-    def test_uploader_combines_small_bodies_into_one_object_and_uploads_large_ones_alone(self) -> None:
+    def test_uploader_puts_small_bodies_into_one_pack_and_uploads_large_ones_separately(self) -> None:
         self.run_with(10, PACKED_MAX, PACKED_MAX + 1, 10, 10)
         self.assertEqual([members for members, _ in self.packer.in_flight], [[1, 2, 4, 5]])
         self.assertEqual(list(self.objects.in_flight), ["key/3"])
@@ -402,7 +402,7 @@ class PackedTests(unittest.SynchronousTestCase):
         self.assertEqual(read_value(metrics.UPLOAD_DONE) - before, 4)
         self.objects.finish("key/3")
 
-    def test_small_bodies_are_uploaded_separately_if_too_few_are_waiting(self) -> None:
+    def test_small_bodies_are_uploaded_separately_if_there_are_too_few_for_a_pack(self) -> None:
         self.run_with(10, 10, 10)
         self.assertEqual((self.packer.in_flight, list(self.objects.in_flight)), ([], ["key/1", "key/2"]))
         self.objects.finish("key/1")

@@ -132,7 +132,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.clock.pump([100] * 2)
         self.assertEqual(len(self.client.sent), 2)
 
-    def test_deleting_the_newest_email_is_not_pushed_as_a_new_delivery(self) -> None:
+    def test_web_push_reports_no_new_delivery_when_the_newest_email_is_deleted(self) -> None:
         self.states["EmailDelivery"] = "d10"
         self.subscribe()
         for number, newest in enumerate(("d9", "d11")):
@@ -142,7 +142,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         told = [message["changed"][f"A{self.account}"].get("EmailDelivery") for message in self.client.sent]
         self.assertEqual(told, [None, "d11"])
 
-    def test_changes_in_60_shared_accounts_fit_into_one_web_push_message(self) -> None:
+    def test_one_web_push_message_has_room_for_the_changes_of_60_shared_accounts(self) -> None:
         self.subscribe()
         self.states |= {f"A9{number}/{type}": "d1" for number in range(60) for type in ("Email", "EmailDelivery")}
         self.change("s2")

@@ -58,7 +58,7 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.job.wake()
         self.assertEqual(self.job.rounds, 2)
 
-    def test_several_wakeups_while_a_job_runs_cause_one_more_run(self) -> None:
+    def test_waking_a_running_job_five_times_causes_only_one_more_run(self) -> None:
         gate: Deferred[bool] = Deferred()
         self.job.act = lambda: gate
         self.job.startService()
@@ -78,7 +78,7 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.clock.pump([0, 0, 0, 0])
         self.assertEqual(self.job.rounds, 3)
 
-    def test_failing_job_backs_off_and_waking_it_does_not_shorten_the_delay(self) -> None:
+    def test_failing_job_is_retried_with_growing_delays_even_if_it_is_woken_early(self) -> None:
         self.job.act = make_failing_action(DatabaseUnavailable("away"))
         self.job.startService()
         for rounds, delay in ((1, 4.0), (2, 8.0), (3, 16.0)):

@@ -163,7 +163,7 @@ class AppendTests(DeliverCase):
         assert first.body is not None
         self.assertEqual(list(self.objects.objects), [first.body.object_key])
 
-    def test_multiappend_uploads_a_body_directly_if_the_staged_bodies_would_exceed_the_size_limit(self) -> None:
+    def test_multiappend_sends_a_body_straight_to_the_object_store_if_the_staging_limit_is_reached(self) -> None:
         self.patch(append, "STAGED_TOGETHER_MAX", 2000)
         done = self.successResultOf(self.append_all(SMALL, b"t" * 900, b"u" * 500, b"v" * 90))
         staged = [one.body is not None and one.body.staged for one in done]

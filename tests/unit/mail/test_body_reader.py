@@ -124,7 +124,7 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.read(ref(1, b"uploaded", staged=True)), {1: b"uploaded"})
 
     # Covers D9 of docs/develop/promises.md.
-    def test_body_missing_from_the_object_store_is_read_from_the_database(self) -> None:
+    def test_body_reader_falls_back_to_the_database_if_the_object_store_lacks_the_body(self) -> None:
         self.bodies.held[1] = b"staged again"
         self.assertEqual(self.read(ref(1, b"staged again")), {1: b"staged again"})
 
@@ -285,7 +285,7 @@ class ReadFailureTests(ReaderCase):
         self.assertEqual(found[2], b"two")
         self.assertEqual(sorted(self.objects.cancelled), ["key/1", "key/3"])
 
-    def test_exception_in_one_body_read_does_not_affect_the_others(self) -> None:
+    def test_body_reader_still_returns_the_other_bodies_if_reading_one_raises_an_exception(self) -> None:
         self.objects.error = ZeroDivisionError("a bug")
         self.bodies.held[2] = b"two"
         found = self.read(ref(1, b"one"), ref(2, b"two", staged=True))
@@ -303,7 +303,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.held["key/1"] = b"one"
 
     # Covers U8 of docs/develop/promises.md.
-    def test_body_can_be_read_again_from_inside_the_callback_of_the_first_read(self) -> None:
+    def test_body_reader_allows_a_callback_to_read_the_same_body_again(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)
         one = ref(1, b"large")

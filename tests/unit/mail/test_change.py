@@ -40,7 +40,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.fixture.get_result(self.changer.store(self.mailbox, changes))
         self.assertEqual((list(self.mailbox.version.flags), self.mailbox.version.keywords), ([8, 0, 0], {2: ("a",)}))
 
-    def test_last_of_two_flag_changes_to_one_message_wins(self):
+    def test_second_flag_change_to_a_message_overrides_the_first(self):
         self.disconnect_feed()
         changes = [
             FlagChange((1,), FlagChangeMode.REPLACE, flags, words) for flags, words in ((8, ("a",)), (1, ("b",)))
@@ -66,7 +66,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.fixture.get_result(self.changer.copy(self.mailbox, [2], self.fixture.id("Sent")))
         self.assertEqual(self.fixture.mailboxes.calls, [])
 
-    def test_move_removes_the_messages_from_the_source_mailbox(self):
+    def test_moving_messages_removes_them_from_the_source_mailbox(self):
         self.disconnect_feed()
         moved = self.fixture.get_result(
             self.changer.move(self.mailbox, [1, 2], self.fixture.id("Sent"), self.fixture.actor)
@@ -80,14 +80,14 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["copy"])
         self.assertEqual(list(self.fixture.open("Sent").version.uids), [1])
 
-    def test_mailbox_is_reloaded_after_a_move_with_an_unknown_outcome(self):
+    def test_mailbox_is_reloaded_if_it_is_unknown_whether_a_move_was_committed(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
         self.assertEqual(list(self.mailbox.version.uids), [2, 3])
 
-    def test_moving_a_message_raises_commit_unknown_even_if_reloading_the_mailbox_also_fails(self):
+    def test_moving_a_message_reports_an_unknown_commit_outcome_even_if_the_database_stays_down(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")

@@ -235,7 +235,7 @@ class FailureTests(DeliverCase):
         self.make(decide=broken)
         self.assertIsInstance(self.deliver("a@example.org")[0], InsertedMessage)
 
-    def test_object_store_outage_fails_the_delivery_of_large_messages_only(self) -> None:
+    def test_large_delivery_fails_and_small_delivery_succeeds_while_the_object_store_is_down(self) -> None:
         self.objects.is_unavailable = True
         [small] = self.deliver("a@example.org")
         self.assertIsInstance(small, InsertedMessage)

@@ -16,7 +16,7 @@ def make_columns(uids: list[int], emails: list[int], threads: list[int]) -> Emai
 class EmailColumnsTests(unittest.SynchronousTestCase):
     """Finding Emails and threads."""
 
-    def test_lookup_by_email_id_or_thread_id_finds_messages_added_after_the_first_lookup(self) -> None:
+    def test_newly_added_messages_are_found_by_email_id_and_by_thread_id(self) -> None:
         first = make_columns([1, 2], [20, 10], [7, 8])
         self.assertEqual((first.find_email(10), first.find_thread(7)), ([1], [0]))
         second = first.extended(make_columns([5, 6, 9], [30, 10, 10], [7, 8, 8]))

@@ -78,7 +78,7 @@ class RedirectTests(EventCase):
 
     script = 'require "copy"; redirect :copy "bob@example.com"; redirect "eve@example.com";'
 
-    def test_imapsieve_redirects_copied_mail_as_the_mailbox_owner(self) -> None:
+    def test_imapsieve_uses_the_mailbox_owner_as_the_sender_when_it_redirects_a_message(self) -> None:
         self.copy(1)
         self.copy(1)
         self.done(self.world.events())
@@ -171,7 +171,7 @@ class UnsupportedScriptTests(EventCase):
 
     script = 'require ["vacation", "imap4flags"]; addflag "\\\\Seen";'
 
-    def test_imapsieve_records_a_failure_for_a_script_that_requires_vacation(self) -> None:
+    def test_imapsieve_refuses_to_run_a_script_that_uses_the_vacation_extension(self) -> None:
         self.copy(1)
         self.done(self.world.events())
         self.assertEqual((self.failure(), self.flags()), ("it cannot run for IMAP events: it requires vacation", [0]))
@@ -218,7 +218,7 @@ class EventRecordingTests(EventCase):
         self.world.store.interrupt_feed()
         self.assertTrue(notes.may_have_script(other))
 
-    def test_imapsieve_groups_messages_with_the_same_flag_change_into_one_event(self) -> None:
+    def test_imapsieve_records_one_event_for_messages_that_get_the_same_flag_change(self) -> None:
         self.copy(1, 2, 3)
         self.asked.clear()
         forward = self.open("Forward")

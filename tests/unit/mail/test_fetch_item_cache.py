@@ -47,7 +47,7 @@ class FetchItemCacheTests(unittest.SynchronousTestCase):
         self.kept.count_hits(len(TEXTS))
         self.assertEqual((read_value(TEXTS_KEPT), read_value(TEXTS_READ)), (counted[0] + len(TEXTS), counted[1]))
 
-    def test_envelope_cache_misses_after_uidvalidity_changes(self):
+    def test_cached_envelopes_are_not_used_after_a_uidvalidity_change(self):
         self.keep()
         anew = attrs.evolve(self.box, uid_validity=self.box.uid_validity + 1)
         self.assertEqual(self.get_texts(box=anew), [])
@@ -82,7 +82,7 @@ class FetchItemCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(self.get_texts(box=small), TEXTS)
         self.assertTrue(self.get_texts([99], box=large))
 
-    def test_envelope_cached_twice_counts_once_towards_the_cache_size(self):
+    def test_caching_the_same_imap_envelope_again_does_not_increase_the_cache_size(self):
         self.keep()
         before = self.kept.octets
         self.keep()

@@ -211,7 +211,7 @@ class FilingTests(FilingCase):
         self.assertIsInstance(self.send(), DatabaseUnavailable)
         self.assertEqual(self.counts(), {})
 
-    def test_global_sieve_script_that_follows_the_users_script_runs_only_on_implicit_keep(self) -> None:
+    def test_global_sieve_script_runs_after_the_users_script_only_if_the_implicit_keep_applies(self) -> None:
         spam = 'require ["fileinto", "mailbox", "special-use"]; if header "x-spam" "yes" { fileinto :create "Junk"; }'
         self.build(after=spam)
         marked = b"X-Spam: Yes\r\nSubject: %b\r\n\r\n"
@@ -221,7 +221,7 @@ class FilingTests(FilingCase):
         self.send(marked % b"three")
         self.assertEqual(self.counts(), {"Junk": 2, "INBOX": 1})
 
-    def test_sieve_tests_mailboxexists_and_duplicate_are_evaluated_during_delivery(self) -> None:
+    def test_delivery_evaluates_the_sieve_conditions_mailboxexists_and_duplicate(self) -> None:
         self.make_mailbox("News")
         self.script(
             'require ["mailbox", "fileinto", "subaddress", "envelope", "variables", "duplicate"];'
@@ -233,7 +233,7 @@ class FilingTests(FilingCase):
         self.assertIsInstance(self.send(raw=MAIL.replace(b"text", b"again")), HandledWithoutFiling)
         self.assertEqual(self.counts(), {"INBOX": 1, "News": 1})
 
-    def test_sieve_ignores_the_quotes_of_an_address_when_it_matches_the_subaddress(self) -> None:
+    def test_sieve_matches_the_subaddress_even_if_the_local_part_is_quoted(self) -> None:
         self.make_mailbox("Two words")
         self.script(
             'require ["fileinto", "subaddress", "envelope"];'
@@ -268,7 +268,7 @@ class FilingTests(FilingCase):
             ([one.recipient for one in self.queue()], self.counts()), (["c@example.com"] * 4, {"INBOX": 2})
         )
 
-    def test_sieve_redirects_a_repeated_message_once_for_each_address_that_it_was_delivered_to(self) -> None:
+    def test_sieve_redirects_duplicates_of_a_message_only_once_per_envelope_recipient(self) -> None:
         self.script('redirect "c@example.com";')
         for recipient in (ANN, "alias@example.org", "a+list@example.org", ANN):
             self.send(to=recipient)

@@ -45,7 +45,7 @@ class FlagAnswerCacheTests(SynchronousTestCase):
             self.assertEqual(self.get_answer("inbox", version(**change), b"again"), text, change)
         self.assertEqual(self.get_answer("inbox", version(), b"back"), b"back")
 
-    def test_cached_response_to_fetch_flags_stays_valid_if_only_other_messages_change(self):
+    def test_cached_imap_fetch_response_stays_valid_if_only_flags_of_other_messages_change(self):
         part = slice(0, 2)
         self.get_answer("inbox", version(), b"first", part)
         self.assertEqual(self.get_answer("inbox", version(flags=(0, 0, 9)), b"second", part), b"first")
@@ -64,7 +64,7 @@ class FlagAnswerCacheTests(SynchronousTestCase):
         self.get_answer("inbox", version(flags=(1, 1, 1)), b"text")
         self.assertEqual(self.kept.octets, before)
 
-    def test_size_zero_disables_the_cache_of_fetch_responses(self):
+    def test_cache_of_fetch_flags_responses_stores_nothing_if_its_size_limit_is_zero(self):
         self.kept = FlagAnswerCache(0)
         self.get_answer("inbox", version(), b"first")
         self.assertEqual((self.get_answer("inbox", version(), b"second"), self.kept.octets), (b"second", 0))

@@ -70,7 +70,7 @@ class ForwardingTests(FilingCase):
         self.limit(member, None)
         return b"Received: by relay\r\n" + bytes(self.list_queued()[-1].head) + MAIL
 
-    def test_list_member_gets_no_second_copy_of_a_directly_received_message(self) -> None:
+    def test_mailing_list_copy_is_dropped_if_the_member_already_got_the_message_directly(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.send(MAIL, to=BOB)
         self.assertIsInstance(self.send(copy, to=BOB), HandledWithoutFiling)
@@ -88,14 +88,14 @@ class ForwardingTests(FilingCase):
         outcome = self.send(b"%bX-Sora-Member: 0 %b\r\n%b" % (fields, member.encode(), MAIL), to=member)
         self.assertNotIsInstance(outcome, Exception)
 
-    def test_forged_copy_of_a_list_message_does_not_suppress_the_real_one(self) -> None:
+    def test_list_member_gets_the_real_message_even_if_forged_copies_arrived_first(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         for fields in (b"Content-Type: image/gif\r\n", b"Received: x\n\n", b"X-Padding: x\r\n" * 600):
             self.forge_copy(BOB, fields)
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [4])
 
-    def test_mail_of_a_mailing_list_is_not_dropped_as_a_duplicate_of_a_forged_copy(self) -> None:
+    def test_real_message_of_a_mailing_list_is_delivered_even_if_a_forged_copy_came_first(self) -> None:
         copy = self.queue_copy(INFO, ANN)
         self.script('require "imap4flags"; if exists "x-a" { discard; } if exists "x-b" { addflag "\\\\Seen"; }')
         for fields in (b"X-A: 1\r\n", b"X-B: 1\r\n"):
@@ -103,7 +103,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=ANN)
         self.assertEqual(self.count(ANN), [2])
 
-    def test_mailing_list_does_not_drop_a_message_as_a_duplicate_of_an_earlier_forged_copy(self) -> None:
+    def test_mailing_list_treats_a_message_and_a_forged_copy_as_different_messages(self) -> None:
         self.forward(TEAM, EVE)
         for fields in (b"Subject: other\r\n", b"X-Sora-Loop: 9\r\n", b"X-Spam-Flag: YES\r\n"):
             self.forge_copy(TEAM, fields)
@@ -115,7 +115,7 @@ class ForwardingTests(FilingCase):
         self.deliver(INFO, BOB, raw=b"X-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL))
         self.assertEqual(self.count(ANN, BOB), [1, 1])
 
-    def test_redirected_message_is_delivered_despite_a_forged_x_sora_member_header(self) -> None:
+    def test_forged_x_sora_member_header_cannot_block_the_delivery_of_a_redirected_message(self) -> None:
         self.script(f'redirect "{BOB}";')
         raw = b"Received: by mx\r\nX-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL)
         self.send(raw, to=ANN)
@@ -128,7 +128,7 @@ class ForwardingTests(FilingCase):
         self.send(b"X-Sora-Member: %d %b\r\n" % (self.ids[TEAM], TEAM.encode()) + MAIL, to=TEAM)
         self.assertEqual((self.count(ANN, TEAM), len(self.list_queued())), ([1, 0], 1))
 
-    def test_queued_mail_of_a_mailing_list_is_rejected_if_the_member_address_has_a_new_owner(self) -> None:
+    def test_queued_list_mail_is_rejected_if_the_recipient_address_now_belongs_to_another_account(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         self.assertIsInstance(self.send(copy, to=BOB), Rejected)
@@ -146,7 +146,7 @@ class ForwardingTests(FilingCase):
         self.patch(accounts, "find_cached_recipient", lambda _: None)
         self.patch(accounts, "find_recipients", lambda names: fail(error) if address in names else find(names))
 
-    def test_list_mail_to_a_deleted_member_is_refused_even_with_a_forged_x_sora_loop_header(self) -> None:
+    def test_forged_x_sora_loop_header_cannot_get_mail_delivered_to_a_deleted_list_member(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         for field in (b'Received: for <"info+X-Sora-Loop: 1"@example.org>', b"X-Note: a\r\n X-Sora-Loop: 1"):
@@ -160,7 +160,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
 
-    def test_mailing_list_queues_one_copy_for_a_member_in_another_cell_who_is_listed_twice(self) -> None:
+    def test_mailing_list_queues_only_one_copy_if_a_member_in_another_cell_is_listed_twice(self) -> None:
         deleted = self.ids[BOB]
         self.replace_account(BOB)
         row = ForwardRow(targets=(ForwardTarget(BOB, deleted), ForwardTarget(BOB, self.ids[BOB])))
@@ -171,7 +171,7 @@ class ForwardingTests(FilingCase):
         field = b"X-Sora-Member: %d " % self.ids[BOB]
         self.assertEqual(sum(field in bytes(one.head) for one in self.list_queued()), 1)
 
-    def test_mailing_list_gives_each_member_one_copy_after_a_retry_for_a_member_over_quota(self) -> None:
+    def test_mailing_list_creates_no_duplicates_when_delivery_is_retried_after_a_quota_error(self) -> None:
         self.rules = ForwardRules(has_relay=False)
         self.build(sends=False)
         self.forward(INFO, BOB, ANN)
@@ -235,7 +235,7 @@ class ForwardingTests(FilingCase):
         directory = AddressDirectory(self.deliverer.resolve, self.accounts)
         self.assertEqual([self.run_now(directory.find_senders(one)) for one in (INFO, TEAM)], [f"{INFO},{ANN}", TEAM])
 
-    def test_member_may_not_use_the_address_of_a_suspended_mailing_list_as_sender(self) -> None:
+    def test_member_may_not_send_as_a_mailing_list_while_the_list_is_suspended(self) -> None:
         self.forward(INFO, ANN, members_may_send=True)
         self.successResultOf(self.store.accounts.set_status(self.ids[INFO], AccountStatus.SUSPENDED))
         self.assertEqual(self.run_now(find_own_addresses(self.accounts, self.ids[ANN], [INFO])), set())

@@ -134,7 +134,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.assertEqual(list(opened.opened_version.uids), uids[2:])
         self.assertIsNone(self.successResultOf(self.opened_since(since + 9)).vanished_uids)
 
-    def test_select_with_qresync_discards_its_list_of_vanished_uids_after_a_concurrent_expunge(self):
+    def test_qresync_select_discards_prefetched_vanished_uids_after_a_concurrent_expunge(self):
         fixture = self.fixture
         uids = fixture.deliver(None, None, flags=DELETED)
         mailbox = fixture.open()
@@ -389,7 +389,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             fixture.get_result(mailbox.absorb_inserted(attrs.evolve(inserted, same_modseq=came)))
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), (["read_changes"], [1, 2]))
 
-    def test_mailbox_deleted_while_being_opened_is_marked_as_deleted(self):
+    def test_opening_a_mailbox_notices_if_the_mailbox_is_deleted_at_the_same_time(self):
         fixture = self.fixture
         fixture.mailboxes.holding.add("open")
         opening = start(fixture.mailbox_states.open(fixture.account, "Junk", claim_recent=True))
@@ -423,12 +423,12 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         changes = [FlagChange((1,), FlagChangeMode.ADD, flags, ())]
         return self.successResultOf(start(MessageChanger(self.fixture.messages).store(mailbox, changes)))
 
-    def test_owner_and_reader_of_a_shared_mailbox_have_separate_cached_states(self):
+    def test_shared_mailbox_is_cached_separately_for_the_owner_and_for_another_user(self):
         self.assertIs(self.first.version, self.second.version)
         self.assertIsNot(self.first.version, self.owners.version)
         self.assertEqual((self.owners.reader, self.first.reader), (None, self.bob))
 
-    def test_marking_shared_mail_as_seen_causes_no_database_query_for_the_owner(self):
+    def test_setting_a_private_seen_flag_does_not_reload_the_mailbox_for_its_owner(self):
         before, heard = self.owners.version, []
         self.owners.listen(lambda: heard.append("owner"))
         self.second.listen(lambda: heard.append("reader"))
@@ -448,7 +448,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertEqual(self.owners.version.flags[0], DELETED)
         self.assertEqual(self.first.version.flags[0], SEEN | DELETED)
 
-    def test_owner_and_reader_use_the_same_cached_mailbox_if_the_seen_flag_is_not_private(self):
+    def test_users_of_a_shared_mailbox_use_one_cached_version_if_the_seen_flag_is_not_private(self):
         mailbox_states = MailboxStateCache(
             self.fixture.mailboxes,
             self.fixture.store.feed,
@@ -461,7 +461,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIs(owners.version, readers.version)
         self.assertIsNone(readers.reader)
 
-    def test_shared_mailbox_is_read_from_the_database_again_after_the_mailbox_cache_stops(self):
+    def test_stopping_the_mailbox_cache_also_discards_cached_shared_mailboxes(self):
         for one in (self.first, self.second, self.owners):
             one.close()
         self.successResultOf(start(self.mailbox_states.stop()))

@@ -135,7 +135,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["fetch", "fetch"])
         self.fixture.get_result(pages.aclose())
 
-    def test_message_reader_prefetches_exactly_one_batch_when_listing_the_sizes_of_messages(self):
+    def test_message_reader_prefetches_exactly_one_batch_of_message_sizes(self):
         uids = self.fixture.deliver(*[None] * 8)
         self.fixture.messages.calls.clear()
         reader = MessageReader(self.fixture.messages, self.bodies, listing_page=2)

@@ -89,7 +89,7 @@ class OpeningLargeMailboxesTests(unittest.SynchronousTestCase):
         self.assertEqual(list(opened.opened_version.uids), [2, 3, 4, 5, 6, 7])
         self.assertEqual(self.fixture.mailboxes.calls, ["read_changes"])
 
-    def test_opening_a_large_mailbox_fails_if_it_is_deleted_while_being_loaded(self):
+    def test_opening_a_large_mailbox_fails_if_the_mailbox_is_deleted_meanwhile(self):
         box = self.fixture.get_result(self.fixture.store.mailboxes.find(self.fixture.account, "Archive")).name
         self.fixture.deliver(*[None] * 7, name=box)
 

@@ -69,7 +69,7 @@ class QueuedMailTests(RelayTestCase):
         self.assertEqual(report.recipient, "stranger@example.net")
         self.assertIn(b"Status: 5.7.1", report.content)
 
-    def test_outgoing_rate_limit_drops_automatic_mail_and_delays_other_mail(self) -> None:
+    def test_outgoing_rate_limit_drops_automatic_replies_but_delays_redirects_and_submissions(self) -> None:
         self.restart(rate_limit=len(OF_ACCOUNTS), max_age=86_400.0)
         self.assertEqual([len(self.send(reason)) for reason in OF_ACCOUNTS * 2], [1] * 5 + [0] * 5)
         waiting = {mail.reason for mail in self.queue() if mail.state is OutboxState.PENDING}
@@ -85,7 +85,7 @@ class QueuedMailTests(RelayTestCase):
         self.clock.pump([60.0] * 70)
         self.assertEqual((self.queue(), self.send(OutgoingReason.VACATION)), ([], [OWN]))
 
-    def test_outgoing_gate_lets_a_bounce_pass_only_with_a_null_sender(self) -> None:
+    def test_bounce_is_sent_only_if_its_envelope_sender_is_empty(self) -> None:
         report = b"From: postmaster@mx.example.org\r\n\r\n"
         self.assertEqual(self.send(OutgoingReason.REPORT, report), [])
         self.assertEqual(self.send(OutgoingReason.REPORT, report, sender=""), [report])

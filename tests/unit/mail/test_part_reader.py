@@ -42,7 +42,7 @@ class PartReaderTests(unittest.SynchronousTestCase):
         self.assertEqual((self.read(SMALL), self.asked), (b"abc", []))
         self.assertEqual((self.read(LARGE), self.asked), (b"abc" * (INLINE_MAX // 4 + 1), [parse_message, decode_part]))
 
-    def test_mime_structures_of_recently_read_large_messages_are_cached(self) -> None:
+    def test_large_message_is_not_parsed_again_if_it_was_read_recently(self) -> None:
         for uid in (*range(KEPT_STRUCTURES_MAX), 0, KEPT_STRUCTURES_MAX, 0, 1):
             self.read(LARGE, uid)
         self.assertEqual(

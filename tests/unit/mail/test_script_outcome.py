@@ -154,7 +154,7 @@ class AnswerTests(ScriptMailCase):
         self.account("colleague@example.org")
         self.assertFalse(self.is_answered(MAIL.replace(b"To: a@", b"To: colleague@")))
 
-    def test_vacation_reply_uses_the_display_name_only_if_from_matches_the_envelope_sender(self) -> None:
+    def test_vacation_reply_addresses_the_sender_by_name_only_if_from_header_and_envelope_agree(self) -> None:
         raw = b"From: =?utf-8?Q?M=C3=BCller=2C_Zoe?= <zoe@example.net>\r\nTo: a@example.org\r\n\r\n"
         for sender, name in (("zoe@example.net", "Müller, Zoe"), ("carl@example.net", "")):
             [reply] = self.deliver(raw, sender=sender)
@@ -171,7 +171,7 @@ class AnswerTests(ScriptMailCase):
         self.script('require ["vacation", "fileinto"]; vacation "Away"; fileinto "Junk";')
         self.assertFalse(self.is_answered(MAIL + b"2"))
 
-    def test_vacation_replies_only_once_even_if_a_variable_changes_its_subject(self) -> None:
+    def test_sieve_vacation_sends_only_one_reply_even_if_a_variable_changes_the_subject(self) -> None:
         self.script(
             'require ["vacation", "variables"]; if header :matches "subject" "*" { set "s" "${1}"; }'
             'vacation :subject "About ${s}" "Away";'
@@ -282,7 +282,7 @@ class OperatorTests(FilingCase):
         self.send(b"X-Keep: yes\r\nX: 2\r\n" + MAIL)
         self.assertEqual(self.counts(), {"Work": 1})
 
-    def test_implicit_keep_combines_the_flags_of_global_and_user_sieve_scripts(self) -> None:
+    def test_sieve_implicit_keep_sets_the_flags_from_both_the_global_and_the_user_script(self) -> None:
         self.script('require "imap4flags"; addflag "mine";')
         self.send(b"X-Keep: yes\r\n" + MAIL)
         opened = self.successResultOf(self.store.mailboxes.open(self.owner, "INBOX", claim_recent=False))

@@ -25,7 +25,7 @@ class ReadAheadTests(unittest.SynchronousTestCase):
         self.assertEqual(self.read(3, 2, 1)[2], [1_001])
         self.assertEqual(self.read(2, 1, 0)[2], [])
 
-    def test_fetch_read_ahead_is_limited_and_stops_at_the_end_of_the_mailbox(self):
+    def test_imap_fetch_prefetches_a_limited_number_of_messages_and_none_past_the_last(self):
         found = self.read(*range(200))
         self.assertEqual(max(map(len, found)), limits.IMAP_READ_AHEAD)
         self.assertEqual(found[-1], [])

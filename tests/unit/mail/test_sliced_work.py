@@ -33,7 +33,7 @@ class SlicedTestCase(unittest.SynchronousTestCase):
 
 
 class SortTests(SlicedTestCase):
-    def test_incremental_sort_is_stable_for_any_length_and_any_number_of_equal_keys(self) -> None:
+    def test_incremental_sort_keeps_items_with_equal_keys_in_their_original_order(self) -> None:
         for length in range(70):
             for different in (1, 2, 5, 1_000):
                 items = [(self.random.randrange(different), number) for number in range(length)]
@@ -63,7 +63,7 @@ class ColumnTests(SlicedTestCase):
             kept = self.finish(columns.without_departed(array("I", [*staying, 40]), self.pause))
             self.assertEqual((list(kept.uids), list(kept.sizes)), (staying, staying))
 
-    def test_cached_columns_of_a_mailbox_can_be_searched_by_email_id_and_by_thread_id(self) -> None:
+    def test_cached_messages_of_a_mailbox_can_be_looked_up_by_email_id_and_by_thread_id(self) -> None:
         columns = self.make_columns(list(range(1, 12)))
         self.finish(columns.prepare_lookups(self.pause))
         self.assertGreater(self.pause_count, 0)

@@ -8,7 +8,7 @@ from sora.mime.describe import make_description
 
 
 class AddressListTests(unittest.SynchronousTestCase):
-    def test_address_parser_keeps_an_encoded_word_with_commas_as_one_display_name(self) -> None:
+    def test_address_parser_does_not_split_at_a_comma_inside_an_encoded_word(self) -> None:
         for word in (
             b"=?utf-8?Q?M=C3=BCller,_J=C3=B6rg_(Sales)?=",
             b"=?iso-8859-1?Q?Casa_Celentano;_R=EDo?=",
@@ -54,7 +54,7 @@ class AddressListTests(unittest.SynchronousTestCase):
 
 
 class AddressSearchTests(unittest.SynchronousTestCase):
-    def test_search_text_has_the_from_address_without_comments_folds_or_encoding(self) -> None:
+    def test_sender_address_is_searchable_even_if_it_is_folded_encoded_or_contains_comments(self) -> None:
         """RFC 3501 6.4.4, FROM: in the envelope structure's FROM field."""
         for value, sought in (
             (b'"Joe \\"Q\\" Public" <joe . doe (home) @ example . org>', 'joe "q" public <joe.doe@example.org>'),
@@ -66,6 +66,6 @@ class AddressSearchTests(unittest.SynchronousTestCase):
             self.assertIn(sought, described.fields["from"])
             self.assertIn(sought, described.header_text)
 
-    def test_well_formed_addresses_are_not_duplicated_in_search_text(self) -> None:
+    def test_search_text_does_not_repeat_a_recipient_address_that_is_well_formed(self) -> None:
         value = b'Ann Bell <ann@example.org>, ben@example.org, "C, D" <c@example.org>, e@example.org (Eve)'
         self.assertEqual(make_description(b"To: " + value + b"\r\n\r\n").fields["to"], value.decode().lower())

@@ -89,7 +89,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.assert_bounded_memory(b"a:\n" * 5_000_000)
 
     # Covers L7 of docs/develop/promises.md.
-    def test_million_rfc_2231_continuations_are_parsed_in_bounded_time_and_memory(self) -> None:
+    def test_mime_parser_needs_bounded_memory_for_a_million_rfc_2231_continuations(self) -> None:
         self.assert_bounded_memory(b"Content-Type: text/plain" + b"; x*1*=a''y" * 1_000_000 + b"\r\n\r\n")
 
     # Covers L7 of docs/develop/promises.md.
@@ -97,7 +97,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.describe(b"Content-Type: text/plain" + b"; " * 500_000 + b"\r\n\r\n")
 
     # Covers L7 of docs/develop/promises.md.
-    def test_to_header_with_a_million_addresses_is_parsed_in_bounded_time_and_memory(self) -> None:
+    def test_header_with_a_million_recipients_is_parsed_in_bounded_time_and_memory(self) -> None:
         self.assert_bounded_memory(b"To: " + b"a@b," * 1_000_000 + b"\r\n\r\n")
         self.assertLessEqual(len(parse_addresses(b"a," * 100_000)), ADDRESSES_MAX + 1)
 

@@ -41,6 +41,6 @@ class NulPartTests(unittest.SynchronousTestCase):
                 raw[raw.index(b"--b") :],
             )
 
-    def test_bodystructure_counts_the_base64_lines_of_a_text_part_with_nul_bytes(self) -> None:
+    def test_bodystructure_describes_a_text_part_as_base64_if_it_contains_nul_bytes(self) -> None:
         raw = b"\r\n" + b"\0\n" * 60
         self.assertIn(b'"text" "plain" NIL NIL NIL "base64" 164 2 ', make_description(raw).structure + b" ")

@@ -69,7 +69,7 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(local), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: <{local}@example.org>\r\n\r\n".encode())
 
-    def test_sender_check_refuses_a_header_in_which_the_from_field_is_ambiguous(self) -> None:
+    def test_outgoing_mail_is_refused_if_the_from_header_is_ambiguous(self) -> None:
         own = f"From: {ANN}\r\n"
         for header in (
             f"Subject: x\rFrom: boss@example.org\r\r\n{own}",
@@ -89,14 +89,14 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(header[:60]), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"{header}\r\nText".encode())
 
-    def test_originator_parser_reads_the_from_and_sender_headers_and_their_resent_variants(self) -> None:
+    def test_mime_parser_reads_the_originator_fields_such_as_sender_and_resent_from(self) -> None:
         found = read_originators(b"Resent-From: a@x\r\nResent-Sender: b@x\r\nFrom: c@x, D <d@x>\r\nSender: e@x")
         self.assertEqual((found.authors, found.sender, found.resenders), (("c@x", "d@x"), "e@x", ("a@x", "b@x")))
 
     def test_bare_line_feeds_in_the_header_of_outgoing_mail_become_crlf(self) -> None:
         self.assertEqual(split_sent_header(b"A: b\n c\r\n\nText\n"), (b"A: b\r\n c\r\n\r\n", 10))
 
-    def test_sender_check_parses_the_header_in_linear_time(self) -> None:
+    def test_hostile_from_header_is_refused_in_linear_time(self) -> None:
         def read(text: str) -> None:
             self.assertRaises(OriginatorsInvalid, read_originators, text.encode())
 
@@ -120,7 +120,7 @@ class PlainFormTests(SynchronousTestCase):
         self.assertEqual([address for _, address in email.utils.getaddresses([written.replace("\r\n", "")])], [ANN])
         self.assertEqual(email.utils.parseaddr(written)[1], ANN, value)
 
-    def test_from_header_with_a_typical_display_name_is_not_rewritten(self) -> None:
+    def test_normalizing_a_from_header_leaves_ordinary_display_names_unchanged(self) -> None:
         for name in (
             "Ann O'Public",
             '"Public, Ann Q. (Sales)"',
@@ -145,7 +145,7 @@ class PlainFormTests(SynchronousTestCase):
         ):
             self.assertEqual(self.rewrite(value), expected)
 
-    def test_display_name_that_contains_the_address_of_someone_else_is_rewritten(self) -> None:
+    def test_display_name_of_the_sender_is_rewritten_if_it_contains_the_address_of_someone_else(self) -> None:
         for name in (
             '=?utf-8?q?"?= <boss@example.org> =?utf-8?q?"?=',
             "=?utf-8?Q?a (?= <boss@example.org> )",
@@ -163,7 +163,7 @@ class PlainFormTests(SynchronousTestCase):
             self.assertNotEqual(self.rewrite(f"{name} <{ANN}>"), f"{name} <{ANN}>")
             self.assert_plain(f"{name} <{ANN}>")
 
-    def test_normalized_from_header_has_no_address_hidden_in_an_encoded_display_name(self) -> None:
+    def test_rewriting_the_from_header_leaves_no_address_inside_an_encoded_display_name(self) -> None:
         for name in (
             "=?iso-8859-1?q?=FF=FE_=3Cboss=40example=2Eorg=3E_?=",
             "=?UTF-8?B?/v8gPGJvc3NAZXhhbXBsZS5vcmc+IA==?=",
@@ -175,7 +175,7 @@ class PlainFormTests(SynchronousTestCase):
             words = email.header.decode_header(self.rewrite(f"{name} <{ANN}>"))
             self.assertNotRegex(b"".join(octets for octets, charset in words if charset), rb"[@<>]|=\?", name)
 
-    def test_sender_check_limits_the_number_of_from_and_sender_addresses(self) -> None:
+    def test_outgoing_mail_is_refused_if_the_from_and_sender_headers_have_too_many_addresses(self) -> None:
         most = b"Sender: a@b\r\nFrom: " + b",".join([b"a@b"] * (limits.ORIGINATORS_MAX - 1))
         self.assertEqual(len(read_originators(most).authors), limits.ORIGINATORS_MAX - 1)
         for more in (b",a@b", b",a@b" * 3_000, b"\r\nResent-From: a@b"):
@@ -191,11 +191,11 @@ class PlainFormTests(SynchronousTestCase):
                 if read_originators(f"From: {value}\r\n\r\n".encode()).addresses == {ANN}:
                     self.assert_plain(value)
 
-    def test_normalizing_outgoing_mail_rewrites_the_from_and_sender_headers_but_not_the_to_header(self) -> None:
+    def test_from_and_sender_headers_of_outgoing_mail_are_normalized_but_other_headers_are_not(self) -> None:
         header = b"From : a@b (A),c@d\r\nTo: a@b (A)\r\nSender:a@b (A)\r\nResent-From: a@b\r\n\r\n"
         expected = b"From: A <a@b>, c@d\r\nTo: a@b (A)\r\nSender: A <a@b>\r\nResent-From: a@b\r\n\r\n"
         self.assertEqual(rewrite_originators(header), expected)
 
-    def test_size_limit_for_from_and_resent_from_fields_also_counts_the_field_names(self) -> None:
+    def test_header_names_count_towards_the_size_limit_for_from_and_resent_from_headers(self) -> None:
         header = b"From: a@b\r\n" + b"Resent-From:%b@b\r\n" % (b"a" * (limits.ORIGINATOR_FIELDS_MAX // 80 - 8)) * 80
         self.assertIn("octets", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))

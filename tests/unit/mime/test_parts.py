@@ -57,7 +57,7 @@ class DelimiterTests(unittest.SynchronousTestCase):
 
 
 class MultipartWithoutPartsTests(unittest.SynchronousTestCase):
-    def test_multipart_without_parts_shows_its_text_as_one_part(self) -> None:
+    def test_mime_parser_returns_one_text_part_for_a_multipart_without_an_opening_boundary(self) -> None:
         for text, shown in {
             b"The text.\r\n": b"The text.\r\n",
             b"The text.\r\n--b--\r\n": b"The text.",
@@ -79,7 +79,7 @@ class MultipartWithoutPartsTests(unittest.SynchronousTestCase):
         self.assertEqual(described.preview, "Grüße")
         self.assertIn(b'(("text" "plain" ("charset" "iso-8859-1") NIL NIL "quoted-printable" 11 1', described.structure)
 
-    def test_attached_multipart_message_without_parts_shows_its_text_as_one_part(self) -> None:
+    def test_mime_parser_finds_the_text_of_an_attached_multipart_message_that_has_no_parts(self) -> None:
         raw = b"Content-Type: message/rfc822\r\n\r\nSubject: inner\r\n" + MIXED + b"The text.\r\n"
         self.assertEqual(leaves(raw), [b"The text.\r\n"])
 

@@ -193,6 +193,6 @@ class SignedDataTests(unittest.SynchronousTestCase):
         ):
             self.assertIsNone(unwrap_message(data))
 
-    def test_encrypted_or_plain_mail_is_not_mistaken_for_tnef_or_signed_data(self) -> None:
+    def test_mime_parser_does_not_mistake_encrypted_or_plain_mail_for_winmail_dat_or_signed_data(self) -> None:
         for data in (write_element(0x30, ENVELOPED_DATA), ENTITY, b""):
             self.assertFalse(is_wrapped_message(data))

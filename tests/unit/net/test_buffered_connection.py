@@ -107,7 +107,7 @@ class ConversationTests(SynchronousTestCase):
         slow.connectionLost(Failure(ConnectionDone()))
         self.assertTrue(slow.has_ended)
 
-    def test_connection_closes_when_its_handler_returns_and_ignores_later_input(self) -> None:
+    def test_connection_closes_and_ignores_further_input_once_its_coroutine_returns(self) -> None:
         self.echo.dataReceived(b"aqb")
         self.assertTrue(self.transport.disconnecting)
         self.echo.dataReceived(b"c")
@@ -120,11 +120,11 @@ class ConversationTests(SynchronousTestCase):
         self.assertTrue(self.transport.disconnecting)
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_connection_passes_an_event_from_push_event_to_its_protocol_handler(self) -> None:
+    def test_connection_passes_a_locally_generated_event_to_its_protocol_handler(self) -> None:
         self.echo.push_event(b"p")
         self.assertEqual(self.transport.value(), b"p")
 
-    def test_timeout_closes_an_idle_connection_and_is_cancelled_if_the_peer_disconnects(self) -> None:
+    def test_idle_connection_is_closed_after_its_timeout(self) -> None:
         self.echo.set_timeout(5)
         self.clock.pump([1.0] * 4)
         self.assertFalse(self.transport.disconnecting)
@@ -153,7 +153,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertTrue(self.transport.aborting)
 
     # Covers L10 of docs/develop/promises.md.
-    def test_peer_that_reads_slowly_but_steadily_stays_connected(self) -> None:
+    def test_server_does_not_disconnect_a_client_that_reads_slowly_but_steadily(self) -> None:
         for _ in range(5):
             self.echo.pauseProducing()
             self.echo.dataReceived(b"a")
@@ -163,13 +163,13 @@ class ConversationTests(SynchronousTestCase):
         self.assertEqual(self.echo.expires_at, math.inf)
 
     # Covers L10 of docs/develop/promises.md.
-    def test_idle_client_with_no_pending_output_is_not_disconnected_for_reading_too_slowly(self) -> None:
+    def test_server_does_not_disconnect_an_idle_client_as_a_slow_reader(self) -> None:
         self.echo.dataReceived(b"a")
         self.clock.pump([60.0] * 100)
         self.assertFalse(self.transport.disconnecting)
 
     # Covers L10 of docs/develop/promises.md.
-    def test_input_is_paused_while_the_peer_does_not_read(self) -> None:
+    def test_server_stops_reading_input_while_the_client_does_not_read_its_responses(self) -> None:
         self.echo.pauseProducing()
         self.echo.dataReceived(b"abc")
         self.assertEqual(self.echo.seen, [b"a"])
@@ -238,7 +238,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertLessEqual(max(after - before for before, after in pairwise(turns)), 2)
 
     # Covers L12 of docs/develop/promises.md.
-    def test_coroutine_of_a_connection_ends_if_the_client_disconnects_while_it_waits_for_its_turn(self) -> None:
+    def test_client_disconnect_ends_a_coroutine_that_has_yielded_to_other_connections(self) -> None:
         self.echo.dataReceived(b"w")
         self.clock.rightNow += 2 * limits.TURN_TIME_MAX
         self.echo.gate.callback(None)

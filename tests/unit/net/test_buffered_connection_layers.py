@@ -112,7 +112,7 @@ class LayersTests(SynchronousTestCase):
         self.assertIn("no compressed stream", self.lines.reason)
         self.assertTrue(self.transport.disconnecting)
 
-    def test_connection_can_end_compression_in_the_middle_of_a_tcp_segment(self) -> None:
+    def test_connection_reads_compressed_and_then_uncompressed_data_from_one_tcp_segment(self) -> None:
         self.begin()
         self.lines.dataReceived(deflated(b"plain\n") + b"four\n")
         answer = zlib.decompressobj(-15).decompress(self.transport.value().partition(b"\x00\x00\xff\xff")[0])

@@ -451,7 +451,7 @@ class ClientConnectionTests(SynchronousTestCase):
         verdict.callback(SignedIn(AccountId(1), "ann"))
         self.assertGreater(toy[0].expires_at, self.clock.seconds() + 299)
 
-    def test_minimum_data_rate_is_enforced_only_while_a_command_is_received(self) -> None:
+    def test_client_is_disconnected_as_too_slow_only_while_it_is_sending_a_command(self) -> None:
         self.factory = self.server(min_bytes_per_minute=600, idle_timeout=1_000.0)
         slow, quick, silent = self.connect(), self.connect(), self.connect()
         for toy in (slow, quick, silent):
@@ -468,7 +468,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.assertEqual(quick[1].value(), b"bye SLOW\n")
         self.assertEqual(silent[1].value(), b"ok pass\nbye IDLE\n")
 
-    def test_minimum_data_rate_of_zero_disables_the_check(self) -> None:
+    def test_slow_client_stays_connected_if_min_bytes_per_minute_is_zero(self) -> None:
         self.factory = self.server(min_bytes_per_minute=0)
         toy = self.connect()
         self.exchange(toy, b"pass ann secret")
@@ -479,7 +479,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.pass_time(101)
         self.assertEqual(toy[1].value(), b"bye IDLE\n")
 
-    def test_absolute_session_timeout_lets_the_running_command_finish(self) -> None:
+    def test_running_command_may_finish_when_its_session_reaches_the_maximum_duration(self) -> None:
         self.factory = self.server(absolute_session_timeout=5_000.0)
         active, busy = self.connect(), self.connect()
         self.exchange(active, b"pass ann secret")
@@ -513,7 +513,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.assertIn(b"bye ERRORS", self.exchange(toy, b"bad\ngood"))
         self.assertTrue(toy[1].disconnecting)
 
-    def test_command_answered_on_the_fast_path_never_overtakes_an_earlier_command(self) -> None:
+    def test_fast_path_never_answers_a_command_before_an_earlier_command_has_finished(self) -> None:
         toy = self.connect()
         self.assertEqual(self.exchange(toy, b"quick\npass me secret\nquick"), [b"ok quick", b"ok pass", b"ok quick"])
         before = toy[0].sent

@@ -86,7 +86,7 @@ class ReactorTests(SynchronousTestCase):
         self.reactor.doIteration(0.5)
         return poller
 
-    def test_optimized_event_loop_supports_the_installed_twisted_version(self) -> None:
+    def test_our_replacement_for_reactor_doiteration_supports_the_installed_twisted_version(self) -> None:
         self.assertTrue(lean_reactor.is_supported(self.reactor))
         self.assertTrue(lean_reactor.install(self.reactor))
         own = self.reactor.doIteration
@@ -102,7 +102,7 @@ class ReactorTests(SynchronousTestCase):
         self.turn(*[(7, select.EPOLLIN)] * 50, _7=talkative)
         self.assertEqual(len(talkative.calls), lean_reactor.CLOCK_CHECK_EVERY)
 
-    def test_lean_event_loop_is_installed_only_on_the_standard_epoll_reactor(self) -> None:
+    def test_lean_event_loop_is_not_installed_on_a_poll_reactor_or_an_epoll_subclass(self) -> None:
         class Other(EPollReactor):  # type: ignore[misc]
             """A subclass, which may behave differently."""
 
@@ -138,7 +138,7 @@ class ReactorTests(SynchronousTestCase):
         self.turn((7, select.EPOLLIN | select.EPOLLOUT), _7=both)
         self.assertEqual(both.calls, ["read", "write"])
 
-    def test_postponed_call_runs_after_all_socket_events_of_the_reactor_iteration(self) -> None:
+    def test_reactor_runs_a_postponed_call_only_after_handling_all_ready_sockets(self) -> None:
         self.reactor.running = True
         done: list[str] = []
 
@@ -160,7 +160,7 @@ class ReactorTests(SynchronousTestCase):
         self.reactor.doIteration(None)
         self.assertEqual(poller.asked[-1], (-1, lean_reactor.EVENTS_PER_POLL))
 
-    def test_reactor_polls_sockets_in_a_loop_until_a_timer_a_thread_or_shutdown_needs_it(self) -> None:
+    def test_reactor_keeps_polling_sockets_until_there_is_a_timer_a_thread_call_or_a_shutdown(self) -> None:
         self.reactor.running = True
         self.assertEqual([wait for wait, _ in self.turn((7, select.EPOLLIN), _7=Selectable()).asked], [0.5, -1])
         for does in (
@@ -207,7 +207,7 @@ class ReactorTests(SynchronousTestCase):
                 self.assertEqual((bad.reason, len(good.calls)), (error, 1))
                 self.assertEqual(len(self.flushLoggedErrors(error)), 1)
 
-    def test_reactor_logs_an_exception_in_connection_lost_and_continues(self) -> None:
+    def test_reactor_logs_the_exception_and_continues_if_a_connectionlost_callback_raises(self) -> None:
         class Bad(Selectable):
             def connectionLost(self, reason: Failure) -> None:
                 raise ValueError("a bug")

@@ -104,7 +104,7 @@ class LeanTests(SynchronousTestCase):
         self.assertEqual(connection.fileno(), -1)
         self.assertRaises(OSError, connection.getHost)
 
-    def test_closing_a_connection_in_its_read_callback_needs_no_timer(self) -> None:
+    def test_lean_transport_closes_without_a_timer_if_it_is_closed_while_handling_input(self) -> None:
         connection = self.connect()
         lost: list[Failure] = []
         self.protocol.dataReceived = lambda data: connection.loseConnection()  # type: ignore[method-assign]
@@ -112,7 +112,7 @@ class LeanTests(SynchronousTestCase):
         connection.doRead()
         self.assertEqual((len(lost), self.reactor.getDelayedCalls()), (1, []))
 
-    def test_write_that_fits_the_socket_buffer_does_not_wait_for_writability(self) -> None:
+    def test_transport_sends_data_at_once_if_the_socket_buffer_has_room(self) -> None:
         connection = self.connect()
         for _ in range(3):
             connection.write(b"a line\r\n")
@@ -140,7 +140,7 @@ class LeanTests(SynchronousTestCase):
             connection.doWrite()
         self.assertEqual((len(self.socket.sent), self.socket.largest), (SEND_SIZE * 3, SEND_SIZE))
 
-    def test_paused_connection_is_removed_from_epoll_only_when_data_arrives(self) -> None:
+    def test_paused_connection_stays_registered_with_epoll_until_data_arrives(self) -> None:
         connection = self.connect()
         connection.pauseProducing()
         self.assertEqual(self.reactor.registrations, ["+read"])

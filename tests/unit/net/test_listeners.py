@@ -23,7 +23,7 @@ class PeerTests(SynchronousTestCase):
 
 
 class UnixSocketTests(SynchronousTestCase):
-    def test_listener_reports_a_unix_socket_folder_that_cannot_be_created(self) -> None:
+    def test_listening_on_a_unix_socket_fails_if_the_parent_directory_cannot_be_created(self) -> None:
         file = Path(self.mktemp()).absolute()
         file.write_text("in the way")
         error = self.assertRaises(ConfigurationInvalid, bind_socket, UnixAddress(f"{file}/run/lmtp"))

@@ -9,7 +9,7 @@ from sora.net.tls import ServerCertificates, write_self_signed
 
 
 class ReplacedCertificateTests(unittest.SynchronousTestCase):
-    def test_certificate_file_replaced_while_loading_is_read_again(self) -> None:
+    def test_server_rereads_a_certificate_file_that_is_replaced_while_it_is_being_loaded(self) -> None:
         file, parse = Path(self.mktemp()), key_pair._parse_certificates
         write_self_signed("first.example.org", file)
         replacements = ["second.example.org"]

@@ -57,7 +57,7 @@ class WheelTests(SynchronousTestCase):
         self.clock.pump([1.0] * 2)
         self.assertEqual(len(member.expired), 1)
 
-    def test_timer_wheel_fires_earlier_when_a_deadline_is_brought_forward(self) -> None:
+    def test_timer_wheel_fires_at_the_new_time_if_a_timeout_is_shortened(self) -> None:
         member = self.watch(100)
         member.expires_at = 3
         self.wheel.add(member)

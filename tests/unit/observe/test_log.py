@@ -57,7 +57,7 @@ class LevelTests(LogTests):
             self.assertEqual(self.line("{log_text}", log_text=text, log_namespace="log_legacy"), "")
         self.assertIn("Unexpected", self.line("{log_text}", log_text="Unexpected answer", log_namespace="log_legacy"))
 
-    def test_shows_debug_is_true_only_if_the_log_level_is_debug(self) -> None:
+    def test_debug_logging_is_enabled_only_if_the_log_level_is_debug(self) -> None:
         for name, wanted in (("debug", True), ("info", False), ("error", False)):
             log.configure_log(level=name, json_lines=False)
             self.assertEqual(log.log_settings.shows_debug, wanted)
@@ -106,7 +106,7 @@ class ContextTests(LogTests):
             token = variable.set(value)
             self.addCleanup(variable.reset, token)
 
-    def test_text_log_lines_include_protocol_session_and_escaped_account(self) -> None:
+    def test_plain_text_log_line_ends_with_the_protocol_the_session_and_the_account(self) -> None:
         self.assertTrue(self.line("x").endswith(" x protocol=imap session=s7 account=anna@example.org\\nx\n"))
 
     def test_json_log_lines_include_protocol_session_and_account_as_fields(self) -> None:

@@ -36,7 +36,7 @@ class SumTests(unittest.SynchronousTestCase):
         self.assertIn("t_wait_seconds_count 3.0", lines)
         self.assertIn("t_wait_seconds_sum 3.0", lines)
 
-    def test_metric_for_the_oldest_age_is_the_maximum_over_all_processes(self) -> None:
+    def test_age_metrics_of_several_processes_are_combined_by_taking_the_maximum(self) -> None:
         for ages in ((5.0, 9.0), (9.0, 5.0)):
             self.assertIn("t_oldest_seconds 9.0", self.lines(*(self.make_snapshot(0, age) for age in ages)))
 
@@ -51,7 +51,7 @@ class SumTests(unittest.SynchronousTestCase):
         logins = Series("t_logins_total", "t_logins_total", (("outcome", "ok"),))
         self.assertEqual(decode_changes(encode_changes(first, second)), {logins: 4})
 
-    def test_only_the_counters_and_histograms_of_a_process_are_kept_after_it_exits(self) -> None:
+    def test_metrics_keep_the_counters_and_histograms_of_an_exited_process_but_not_its_gauges(self) -> None:
         self.assertEqual(
             {series.family for series in select_lasting(self.make_snapshot(3, 1.0), self.registry)},
             {"t_logins_total", "t_wait_seconds"},

@@ -19,7 +19,7 @@ class TenantTests(unittest.SynchronousTestCase):
         counting.count_user_sign_in("t1", "a@example.org")
         self.assertNotIn("t1", str(tenant_metrics.DOMAIN_CONNECTIONS.collect()))
 
-    def test_metrics_count_domains_under_the_label_other_once_there_are_too_many_domains(self) -> None:
+    def test_metrics_put_all_domains_beyond_the_limit_under_one_shared_label(self) -> None:
         self.patch(tenant_metrics, "DOMAINS_MAX", 2)
         counting = TenantMetrics(TenantMetricSettings(enable_domain_metrics=True))
         for domain in ("a.example", "b.example", "c.example", "d.example", "a.example"):

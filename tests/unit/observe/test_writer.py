@@ -143,7 +143,7 @@ class OutletTests(unittest.SynchronousTestCase):
         file.write([b"a\n"])
         self.assertEqual((moved / "log").read_bytes(), b"a\n")
 
-    def test_log_writer_starts_a_new_line_before_it_repeats_a_half_written_record(self) -> None:
+    def test_log_writer_starts_a_new_line_after_an_incomplete_write(self) -> None:
         path = Path(self.mktemp())
         file = FileOutlet(str(path))
         self.addCleanup(file.close)

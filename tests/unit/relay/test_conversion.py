@@ -61,7 +61,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertEqual(people, [("Jürgen Müller", "j@example.org"), ("Ädam", "a@xn--exmple-cua.net")])
         self.assertEqual(cast(Any, message["to"]).groups[0].display_name, "Café")
 
-    def test_relay_without_smtputf8_gets_an_ascii_header_and_an_unchanged_8bit_body(self) -> None:
+    def test_only_the_header_is_converted_to_ascii_for_a_relay_with_8bitmime_but_no_smtputf8(self) -> None:
         converted = convert(TEXT, eight_bit=True, utf8=False)
         head, _, body = converted.partition(b"\r\n\r\n")
         self.assertTrue(head.isascii())
@@ -125,7 +125,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertEqual(part.get_content_type(), "message/global-delivery-status")
         self.assert_impossible(mixed("Content-Type: message/partial; id=1\r\n\r\nÄ"), "5.6.3")
 
-    def test_conversion_to_ascii_fails_for_an_address_with_a_non_ascii_local_part(self) -> None:
+    def test_converting_a_from_header_to_ascii_fails_if_the_local_part_is_not_ascii(self) -> None:
         for address in ("jürgen@example.org", "J <jürgen@example.org>", "a@example.org, ü@example.org", "<ü>"):
             self.assert_impossible(f"From: {address}\r\n\r\nx".encode(), "5.6.9", eight_bit=True)
 

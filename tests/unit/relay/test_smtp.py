@@ -72,7 +72,7 @@ class DialogTests(SynchronousTestCase):
         (found,) = self.result
         return getattr(found, "value", found)
 
-    def test_smtp_client_sends_mail_from_then_rcpt_to_then_the_dot_stuffed_message(self) -> None:
+    def test_smtp_client_sends_the_envelope_first_and_then_the_dot_stuffed_message(self) -> None:
         self.begin(OutgoingLetter("a@example.org", "b@example.net", b"Subject: x\r\n\r\n.dot\n..two\rlast"))
         self.assertEqual(self.sent_lines(), ["MAIL FROM:<a@example.org>"])
         self.answer("250 ok")
@@ -150,7 +150,7 @@ class DialogTests(SynchronousTestCase):
             self.assertEqual((type(self.outcome()), self.outcome().status), (_LacksExtension, status))
             self.assertEqual(self.sent_lines(), [])
 
-    def test_failed_conversion_to_7bit_is_temporary_if_busy_and_permanent_if_too_costly(self) -> None:
+    def test_smtp_client_reports_4_3_2_if_7bit_conversion_is_busy_and_5_6_3_if_it_is_too_costly(self) -> None:
         for error, kind, status in (
             (Busy("wait"), CarrierPostponed, "4.3.2"),
             (TooCostly("no"), _LacksExtension, "5.6.3"),
@@ -180,7 +180,7 @@ class DialogTests(SynchronousTestCase):
                 found = self.outcome()
                 self.assertEqual((type(found), found.status, str(found)), (kind, status, line), accepted)
 
-    def test_smtp_client_decides_whether_a_4xx_reply_affects_the_whole_domain_or_one_recipient(self) -> None:
+    def test_smtp_client_distinguishes_4xx_errors_of_a_whole_domain_from_those_of_one_recipient(self) -> None:
         for accepted, line, wanted in (
             (0, "451 4.4.1 timed out", False),
             (1, "451 4.4.1 timed out", True),
@@ -213,7 +213,7 @@ class DialogTests(SynchronousTestCase):
         self.answer("530 5.7.0 authentication required")
         self.assertIsInstance(self.outcome(), CarrierUnreachable)
 
-    def test_smtp_client_treats_a_lost_connection_as_temporary(self) -> None:
+    def test_smtp_client_reports_a_temporary_failure_if_the_connection_is_lost(self) -> None:
         for accepted, kind in ((0, CarrierPostponed), (1, CarrierPostponed), (3, _Unanswered)):
             self.begin(OutgoingLetter("a@example.org", "b@example.net", b"x"))
             self.answer(*["250 ok", "250 ok", "354 go on"][:accepted])

@@ -43,27 +43,27 @@ class CheckTests(SynchronousTestCase):
         self.assertEqual(self.check(HEAD, WORK, NEWS), [HEAD, WORK, NEWS])
         self.assertEqual(self.check(HEAD, NEWS, "keep;\n", WORK), [HEAD, "keep;\n" + WORK])
 
-    def test_sieve_rule_that_was_valid_is_refused_once_its_require_line_is_removed(self) -> None:
+    def test_sieve_syntax_check_notices_when_a_needed_require_line_is_removed_from_a_script(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(WORK),
             ['line 2, column 5: fileinto needs require "fileinto" at the beginning of the script'],
         )
 
-    def test_sieve_check_counts_the_lines_of_cached_rules_in_the_line_number_of_an_error(self) -> None:
+    def test_sieve_syntax_error_has_the_right_line_number_when_a_script_is_edited_and_rechecked(self) -> None:
         self.check(HEAD, WORK, NEWS)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, "if true {\n  fly;\n}\n", NEWS), ["line 6, column 3: fly is not a command"]
         )
 
-    def test_sieve_check_refuses_a_require_command_after_a_rule_even_if_the_rule_is_cached(self) -> None:
+    def test_sieve_syntax_check_refuses_a_require_command_appended_to_an_already_checked_script(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, 'require "copy";\n'),
             ["line 5, column 1: require must come before all other commands"],
         )
 
-    def test_sieve_syntax_check_raises_too_costly_for_a_script_of_1000_commands(self) -> None:
+    def test_sieve_syntax_check_gives_up_on_a_script_of_1000_commands_as_too_costly(self) -> None:
         with self.assertRaises(TooCostly):
             self.checker.check(("keep;" * 1_000 + "fly;").encode())
 
@@ -78,13 +78,13 @@ class CheckTests(SynchronousTestCase):
             self.assertEqual(report.senders, ((3, "a@example.org"),))
             self.assertEqual(len(report.warnings), 1)
 
-    def test_sieve_check_does_not_mistake_text_in_a_comment_or_string_for_a_cached_rule(self) -> None:
+    def test_sieve_validation_does_not_treat_text_in_a_comment_or_string_as_a_command(self) -> None:
         self.check(HEAD, STOP)
         for before, after in (("/*\n", "*/\n"), ('if header "a" "\n', '" {\n}\n'), ("vacation text:\n", ".\n;\n")):
             self.check(HEAD, before, STOP, after)
             self.assertTrue(self.list_mistakes(HEAD, before, STOP))
 
-    def test_sieve_rule_that_was_valid_is_refused_if_a_change_to_an_earlier_rule_breaks_it(self) -> None:
+    def test_sieve_syntax_check_notices_when_editing_one_rule_makes_a_later_rule_invalid(self) -> None:
         head, share = 'require ["include", "variables"];\n', 'if true {\n    global "a";\n}\n'
         self.check(head, share)
         self.assertEqual(

@@ -43,7 +43,7 @@ class EncodedCharacterTests(ScriptTests):
         ):
             self.assertEqual(self.mailboxes(f'fileinto "{written}";'), [means])
 
-    def test_sieve_escape_for_an_invalid_unicode_code_point_is_a_compile_error(self) -> None:
+    def test_sieve_compiler_refuses_an_encoded_character_that_is_not_valid_unicode(self) -> None:
         for written in ("${Unicode:200000}", "${unicode:D801}"):
             self.assertIn("is not a Unicode character", self.mistake(f'fileinto "{written}";'))
 
@@ -93,7 +93,7 @@ class VariablesTests(ScriptTests):
         before = 'if header :regex "subject" "^i (h[a-z]+) (x)?a" {}'
         self.assertEqual(self.value("${1}|${2}|${0}", before), "have||I have a")
 
-    def test_modifiers_of_the_sieve_set_command_apply_in_order_of_precedence(self) -> None:
+    def test_sieve_applies_modifiers_such_as_lower_and_upperfirst_in_order_of_precedence(self) -> None:
         for modifiers, text, value in (
             (":length", "jumBlEd lETteRS", "15"),
             (":lower", "jumBlEd lETteRS", "jumbled letters"),
@@ -188,7 +188,7 @@ class DateTests(ScriptTests):
         )
         self.assertIn("is not a time zone", self.mistake('if currentdate :zone "CET" "hour" "1" {}'))
 
-    def test_sieve_date_test_reads_the_date_of_received_headers(self) -> None:
+    def test_sieve_can_read_the_date_in_a_received_header_field(self) -> None:
         self.assert_true(
             'date :originalzone "received" "hour" "23"',
             'date :index 2 "received" "weekday" "1"',
@@ -212,7 +212,7 @@ class BodyTests(ScriptTests):
     requires = "body variables"
     message = MIXED
 
-    def test_sieve_body_test_supports_the_text_content_and_raw_transforms(self) -> None:
+    def test_sieve_body_test_supports_the_options_text_content_and_raw(self) -> None:
         self.assert_true(
             'body :contains "grüne wiese"',
             'body :text :contains "a green meadow"',
@@ -226,7 +226,7 @@ class BodyTests(ScriptTests):
             'body :content "text/plain" :contains "green"', 'body :contains "%PDF"', 'body :raw :contains "grüne"'
         )
 
-    def test_matching_a_body_with_wildcards_in_sieve_does_not_change_the_match_variables(self) -> None:
+    def test_wildcards_in_the_sieve_body_test_do_not_change_the_match_variables(self) -> None:
         script = 'if header :matches "subject" "*" {} if body :matches "*" {} if string "${1}" "parts" { discard; }'
         self.assertIsInstance(self.run_script(script).actions[0], DiscardAction)
 
@@ -244,7 +244,7 @@ class PartsTests(ScriptTests):
         assert action.changed_message is not None
         return message_from_bytes(action.changed_message, policy=policy.default)
 
-    def test_sieve_header_test_with_mime_option_reads_the_headers_of_mime_parts(self) -> None:
+    def test_sieve_matches_the_headers_of_mime_parts_if_the_script_uses_the_mime_option(self) -> None:
         self.assert_true(
             'header :mime :type "content-type" "multipart"',
             'header :mime :anychild :contenttype "Content-Type" "text/html"',
@@ -314,12 +314,12 @@ class EditheaderTests(ScriptTests):
         assert isinstance(action, FileAction)
         return message_from_bytes(action.changed_message or self.message, policy=policy.default).items()
 
-    def test_sieve_addheader_prepends_by_default_and_appends_with_the_last_option(self) -> None:
+    def test_sieve_addheader_puts_the_field_first_by_default_and_last_on_request(self) -> None:
         found = self.header('addheader "X-A" "é"; addheader :last "X-B" "b\r\nBcc: c@example.org";')
         self.assertEqual(found[0], ("X-A", "é"))
         self.assertEqual(found[-1], ("X-B", "b Bcc: c@example.org"))
 
-    def test_sieve_header_tests_see_fields_added_earlier_in_the_script(self) -> None:
+    def test_sieve_header_test_matches_a_field_that_addheader_added_earlier(self) -> None:
         script = (
             'if header :contains "x-a" "1" { stop; }'
             'addheader "X-A" "1"; if header :contains "x-a" "1" { fileinto "a"; }'
@@ -337,7 +337,7 @@ class EditheaderTests(ScriptTests):
         self.assertNotIn("Subject", dict(self.header('deleteheader :matches "subject" "*present*";')))
         self.assertEqual(len([1 for name, _ in self.header('deleteheader "received";') if name == "Received"]), 2)
 
-    def test_sieve_addheader_affects_later_tests_but_not_earlier_actions(self) -> None:
+    def test_sieve_addheader_changes_the_message_only_for_later_fileinto_actions(self) -> None:
         script = 'fileinto "a"; addheader "X-A" "1"; if exists "x-a" { fileinto "b"; }'
         first, second = self.run_script(script).actions
         self.assertIsNone(first.changed_message)  # type: ignore[attr-defined]
@@ -434,7 +434,7 @@ class IhaveTests(ScriptTests):
         self.assertEqual(self.mailboxes(script), ["INBOX"])
         self.assertEqual(self.mailboxes('if not ihave "teleport" { stop; } discard;'), ["INBOX"])
 
-    def test_sieve_error_command_fails_the_script_with_its_line_and_text(self) -> None:
+    def test_sieve_error_command_aborts_the_script_and_reports_the_line_number_and_message(self) -> None:
         self.assertEqual(str(self.failure('\n\nerror "not here";')), "line 3: not here")
 
 
@@ -553,7 +553,7 @@ class ExternalFactTests(ScriptTests):
             )
         self.assert_true('virustest :value "ge" "4"', virus=lambda message: 5)
 
-    def test_sieve_environment_test_matches_items_such_as_the_domain(self) -> None:
+    def test_sieve_environment_test_can_match_the_domain_name(self) -> None:
         around = {"environment": {"domain": "example.org", "remote-ip": "192.0.2.1"}}
         self.assert_true('environment :contains "domain" "EXAMPLE"', 'not environment "vnd.x.y" ""', **around)
 
@@ -576,7 +576,7 @@ class EventTests(ScriptTests):
 
     requires = "imapsieve imap4flags ihave"
 
-    def test_imapsieve_script_starts_with_the_flags_of_the_message(self) -> None:
+    def test_imapsieve_script_can_read_the_existing_flags_of_the_message(self) -> None:
         (kept,) = self.run_script(
             r'if hasflag "\\Seen" { addflag "A"; }', delivery=False, flags=("\\Seen", "B")
         ).actions

@@ -23,7 +23,7 @@ class NameTests(ScriptTests):
 
     requires = "date index mime editheader variables"
 
-    def test_sieve_test_with_an_invalid_header_name_never_matches(self) -> None:
+    def test_sieve_condition_never_matches_if_the_header_name_is_invalid(self) -> None:
         for name in ("Subject:", "Sub ject", "", "Größe", "Subject "):
             self.assert_false(f'header :contains "{name}" ""', f'exists "{name}"', f'date "{name}" "year" "1997"')
             self.assert_false(f'exists ["Subject", "{name}"]', f'address :contains "{name}" ""')
@@ -35,7 +35,7 @@ class NameTests(ScriptTests):
             result.warnings, ("line 1: 'Subject:' is not a valid header field name, so this test never matches it",)
         )
 
-    def test_sieve_test_never_matches_an_invalid_header_name_taken_from_a_variable(self) -> None:
+    def test_sieve_header_test_is_false_if_a_variable_holds_an_invalid_header_name(self) -> None:
         self.assertEqual(self.mailboxes('set "n" "Subject:"; if header :contains "${n}" "" { discard; }'), ["INBOX"])
 
     def test_sieve_addheader_and_deleteheader_refuse_an_invalid_header_name(self) -> None:
@@ -54,7 +54,7 @@ class NewFieldTests(ScriptTests):
                 "must not contain control characters", self.mistake(f'addheader "X-Note" "a${{hex:{code}}}b";')
             )
 
-    def test_sieve_addheader_drops_control_characters_that_come_from_the_message(self) -> None:
+    def test_sieve_addheader_drops_control_characters_from_a_value_copied_from_the_subject(self) -> None:
         script = 'if header :matches "subject" "*" { set "s" "${1}"; } addheader "X-Old" "${s}";'
         result = self.run_script(script, b"Subject: =?utf-8?q?a=00b=1B=C3=BC?=\r\n\r\n")
         self.assertEqual(result.failures, ())
@@ -132,12 +132,12 @@ class ValueTests(ScriptTests):
         result = self.run_script('deleteheader "subject" "The monthly report of all"; keep;')
         self.assertNotIn(b"monthly", result.actions[0].changed_message)
 
-    def test_sieve_header_test_does_not_treat_a_tab_within_a_line_as_a_space(self) -> None:
+    def test_sieve_distinguishes_a_tab_from_a_space_when_it_compares_a_subject(self) -> None:
         message = b"Subject: a\tb\r\n\r\n"
         self.assertFalse(self.holds('header "subject" "a b"', message))
         self.assertTrue(self.holds('header "subject" "a\tb"', message))
 
-    def test_sieve_index_option_counts_across_all_the_named_headers(self) -> None:
+    def test_sieve_numbers_the_fields_of_several_headers_consecutively_for_the_index_option(self) -> None:
         message = b"A: 1\r\nB: 2\r\nA: 3\r\n\r\n"
         for place, value in ((":index 1", 1), (":index 2", 3), (":index 3", 2), (":index 1 :last", 2)):
             self.assertTrue(self.holds(f'header {place} ["A", "B"] "{value}"', message), place)

@@ -14,7 +14,7 @@ class ReadingTests(ScriptTests):
 
     SCRIPT = 'require "fileinto";\nif header :contains "subject" "present" {\n  fileinto "Géschenke";\n}\n'
 
-    def test_sieve_script_is_read_with_any_line_ends_bom_or_encoding(self) -> None:
+    def test_sieve_compiler_accepts_scripts_in_utf8_utf16_or_cp1252_with_any_line_ends(self) -> None:
         for octets in (
             self.SCRIPT.encode(),
             self.SCRIPT.replace("\n", "\r\n").encode(),
@@ -56,7 +56,7 @@ class ReadingTests(ScriptTests):
         self.requires = "fileinto"
         self.assertEqual(self.mailboxes(r'fileinto "a\"b\\c\d";'), ['a"b\\cd'])
 
-    def test_sieve_size_accepts_k_m_and_g_suffixes(self) -> None:
+    def test_sieve_accepts_sizes_with_the_suffixes_k_m_and_g(self) -> None:
         self.assert_true("size :under 1K", "size :under 1k", "not size :over 1M")
         self.assert_false("size :over 4G")
 
@@ -179,7 +179,7 @@ class ChoiceTests(ScriptTests):
         for first, second, mailbox in (("true", "true", "1"), ("false", "true", "2"), ("false", "false", "3")):
             self.assertEqual(self.mailboxes(script % (first, second)), [mailbox])
 
-    def test_sieve_operators_allof_anyof_and_not_combine_test_results(self) -> None:
+    def test_sieve_evaluates_the_logical_operators_allof_anyof_and_not(self) -> None:
         self.assert_true("allof(true, true)", "anyof(false, true)", "not false", "not allof(true, false)")
         self.assert_false("allof(true, false)", "anyof(false, false)", "not true")
 
@@ -204,7 +204,7 @@ class HeaderTests(ScriptTests):
         message = b"Subject: =?iso-8859-1?q?Gr=FC=DFe?=\r\n\r\n"
         self.assertTrue(self.holds('header :is "subject" "Grüße"', message))
 
-    def test_sieve_address_and_envelope_tests_extract_address_parts(self) -> None:
+    def test_sieve_can_match_the_local_part_domain_user_or_detail_of_an_address(self) -> None:
         self.assert_true(
             'address :localpart "to" "roadrunner"',
             'address :domain "to" "EXAMPLE.net"',
@@ -216,7 +216,7 @@ class HeaderTests(ScriptTests):
         )
         self.assert_false('address :detail "from" ""', 'address "to" "bugs"')
 
-    def test_sieve_envelope_test_matches_a_null_sender_with_the_empty_string(self) -> None:
+    def test_sieve_treats_a_null_envelope_sender_as_the_empty_string(self) -> None:
         around = {"envelope": {"from": [""], "to": ["a@example.org"]}}
         self.assert_true('envelope "from" ""', 'envelope :domain "from" ""', **around)
 

@@ -47,7 +47,7 @@ class BodyTests(ScriptTests):
         for test in ('body :raw ""', 'body :contains ""', 'body :content "text" ""'):
             self.assertTrue(self.holds(test, b"Subject: x\r\n\r\n"), test)
 
-    def test_sieve_searches_only_the_preamble_and_epilogue_if_a_body_test_asks_for_multipart(self) -> None:
+    def test_sieve_searches_only_the_preamble_and_epilogue_for_the_content_type_multipart(self) -> None:
         self.assert_true(
             'body :content "multipart" :contains "Words before."',
             'body :content "multipart/mixed" :matches "*behind.*"',
@@ -61,13 +61,13 @@ class BodyTests(ScriptTests):
             'body :content "multipart/alternative" :contains "Words"',
         )
 
-    def test_empty_string_matches_a_multipart_without_preamble_in_the_sieve_body_test(self) -> None:
+    def test_sieve_body_test_matches_the_empty_string_in_a_multipart_without_a_preamble(self) -> None:
         bare = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\nx\r\n--b--\r\n"
         self.assertTrue(self.holds('body :content "multipart" :contains ""', bare))
         self.assertFalse(self.holds('body :content "multipart" :contains "b"', bare))
         self.assertTrue(self.holds('body :content "multipart" :contains "text"', bare.partition(b"--b")[0] + b"text"))
 
-    def test_many_sieve_body_tests_decode_each_mime_part_only_once(self) -> None:
+    def test_sieve_decodes_a_body_only_once_even_if_the_script_searches_it_200_times(self) -> None:
         test = 'body :contains "fence"'
         self.assertFalse(self.holds(f"anyof({', '.join([test] * 200)})", b"Subject: x\r\n\r\n" + b"x" * 200_000))
         self.assertTrue(self.holds(f'anyof({test}, body :contains "z")', b"Subject: x\r\n\r\n" + b"x" * 200_000 + b"z"))

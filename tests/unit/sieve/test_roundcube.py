@@ -25,7 +25,7 @@ class EditorTests(ScriptTests):
         )
         self.assertEqual(self.mailboxes(script), ["Work", "INBOX"])
 
-    def test_every_sieve_test_that_roundcube_writes_is_evaluated(self) -> None:
+    def test_sieve_supports_every_condition_that_roundcube_generates(self) -> None:
         for test in (
             "true",
             "size :under 1M",

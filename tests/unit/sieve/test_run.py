@@ -51,7 +51,7 @@ class WorkTests(ScriptTests):
         result = execute_scripts(programs, LARGE, make_run_context(max_compared_characters=500_000))
         self.assertEqual((len(result.failures), result.actions[0].mailbox.name), (1, "Next"))
 
-    def test_sieve_script_that_runs_in_the_event_loop_is_aborted_if_it_compares_too_much_text(self) -> None:
+    def test_sieve_script_is_aborted_if_it_compares_too_much_text_in_the_event_loop(self) -> None:
         program = compile_script(b'require "body"; if body :contains "x" { discard; }')
         with self.assertRaises(BudgetExceeded):
             execute_scripts([program], LARGE, make_run_context(max_compared_characters=500_000, at_once=True))

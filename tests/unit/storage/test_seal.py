@@ -28,7 +28,7 @@ class SealTests(unittest.SynchronousTestCase):
 
     ring = KeyRing([NEW, OLD])
 
-    def test_encryption_round_trips_at_every_chunk_boundary(self) -> None:
+    def test_encrypted_objects_of_various_sizes_decrypt_to_the_original_data(self) -> None:
         for size in SIZES:
             data = pattern(size)
             sealed = seal_object(self.ring, "key", data)
@@ -100,7 +100,7 @@ class SealedObjectStoreTests(unittest.TestCase):
         await put
         self.assertEqual(await self.store.get("key"), data)
 
-    async def test_sealed_object_store_reads_unencrypted_objects_only_if_they_are_allowed(self) -> None:
+    async def test_encrypted_object_store_refuses_an_unencrypted_object_unless_configured_to_allow_it(self) -> None:
         await self.inner.put("key", b"From: clear")
         with self.assertRaises(Corrupt):
             await self.store.get("key")

@@ -179,12 +179,12 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             passwords = len(self.wait(self.live.credentials.list_credentials(account.id)))
             self.assertEqual((account.status, script.active, passwords), (AccountStatus.SUSPENDED, True, 2), step)
 
-    def test_deleted_sieve_script_is_restored_as_inactive_even_if_the_account_was_restored_before(self) -> None:
+    def test_second_restore_of_an_account_brings_back_a_deleted_sieve_script_as_inactive(self) -> None:
         self.lose_everything()
         self.restore()
         self.test_deleted_sieve_script_is_restored_as_inactive()
 
-    def test_restore_puts_no_mail_into_a_mailbox_that_was_private_in_the_backup_but_is_now_shared(self) -> None:
+    def test_restore_skips_a_mailbox_that_became_shared_after_the_backup(self) -> None:
         self.wait(self.live.messages.remove(self.wait(self.find("Work"))[1].id, [1], ACTOR))
         self.share(self.live, "Work")
         result = self.restore()
@@ -309,7 +309,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.restore()
         self.assertEqual(self.wait(self.read(self.live, self.live_bodies))["Work"][3], [FLAGGED, SEEN])
 
-    def test_deleted_mailbox_is_restored_unchanged(self) -> None:
+    def test_restore_from_a_backup_brings_back_a_deleted_mailbox_unchanged(self) -> None:
         before = self.wait(self.read(self.live, self.live_bodies))
 
         async def change() -> None:
@@ -346,7 +346,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertEqual(validities[0], work.uid_validity)
         self.assertGreater(validities[1], validities[0])
 
-    def test_restore_raises_uidnext_by_the_age_of_the_backup(self) -> None:
+    def test_restore_raises_uidnext_by_one_for_each_second_since_the_backup(self) -> None:
         uids = []
         for self.age in (60, 3_600):
             self.live, _, self.live_bodies = make_memory_storage(self.reactor)
@@ -369,7 +369,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
         self.assertIn("is an alias of bob@example.org", str(error.value))
 
-    def test_restore_does_not_write_into_a_new_account_with_the_same_address_unless_told_to(self) -> None:
+    def test_restore_refuses_by_default_to_write_into_a_new_account_that_reuses_the_address(self) -> None:
         self.lose_everything()
         self.wait(self.live.accounts.create(ANN, HASH, [NewMailbox("INBOX")], created_at=DATE))
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
@@ -407,7 +407,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         bob = self.wait(self.live.accounts.read_account(BOB)).id
         return [one.row.name for one in self.wait(self.live.grants.list_shared_mailboxes(bob)) if "r" in one.rights]
 
-    def test_restored_account_still_cannot_read_a_mailbox_that_a_negative_acl_denied_to_it(self) -> None:
+    def test_restoring_an_account_keeps_a_negative_acl_that_denies_it_access_to_a_mailbox(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
             self.share(store, "INBOX", "anyone")
@@ -431,7 +431,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Done/New", "anyone")
         self.assertEqual(self.restore_bob_and_list_readable(), ["Done/Open"])
 
-    def test_restore_renames_a_sieve_script_so_that_the_active_script_does_not_include_it(self) -> None:
+    def test_restore_renames_a_sieve_script_if_the_active_script_would_otherwise_include_it(self) -> None:
         for address in (ANN, BOB):
             account = self.wait(self.live.accounts.read_account(address)).id
             text = b'require "include"; include :optional "main";'
@@ -444,7 +444,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
                 scripts = [(row.name, row.active) for row in self.wait(self.live.scripts.list_script_rows(account))]
                 self.assertEqual(scripts, [("all", True), ("main (restored)", False)])
 
-    def test_sieve_script_that_is_renamed_during_a_restore_gets_a_name_within_the_length_limit(self) -> None:
+    def test_restore_keeps_the_new_name_of_a_renamed_sieve_script_within_the_length_limit(self) -> None:
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for end in "ab":
             name = "\u00e4" * (NAME_MAX // 2 - 1) + end
@@ -508,13 +508,13 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(public, "anyone", "lr")
         return public
 
-    def test_restore_puts_no_private_mail_into_a_public_mailbox_of_the_same_name(self) -> None:
+    def test_restore_puts_no_private_mail_into_a_mailbox_that_has_become_public(self) -> None:
         public = self.lose_imported_mailbox("Board")
         self.assert_refused(self.restore(), public, "anyone")
         self.grant(public, "anyone", "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_puts_no_mail_into_an_unrelated_public_mailbox_with_the_same_uidvalidity(self) -> None:
+    def test_restore_skips_an_unrelated_public_mailbox_even_if_the_uidvalidity_matches(self) -> None:
         public = self.lose_imported_mailbox("News")
         self.assert_refused(self.restore(), public, "anyone")
 
@@ -530,7 +530,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         public = self.create_public_mailbox_in_other_domain("Work")
         self.assert_refused(self.restore(into="x@example.net"), public, "anyone")
 
-    def test_mailbox_shared_with_anyone_becomes_private_when_restored_into_another_domain(self) -> None:
+    def test_restore_into_another_domain_drops_the_acl_entry_for_the_identifier_anyone(self) -> None:
         self.share(self.backup, "Team/Plans", "anyone")
         self.create_public_mailbox_in_other_domain("Team")
         self.assertEqual(self.restore(into="x@example.net").problems, [])
@@ -561,21 +561,21 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.grants.set_group_membership(team, BOB, member=True))
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_shared_with_an_address_that_now_belongs_to_another_account(self) -> None:
+    def test_restore_skips_a_shared_mailbox_if_an_address_in_its_acl_has_a_new_owner(self) -> None:
         for store, year in ((self.backup, 2021), (self.live, 2022)):
             self.wait(store.accounts.create("cy@example.org", HASH, [], created_at=DATE.replace(year=year)))
             self.share(store, "Work", "cy@example.org")
         work = self.empty_work()
         self.assert_refused(self.restore(), work, "cy@example.org")
 
-    def test_restore_brings_back_mail_to_a_mailbox_that_is_shared_only_with_a_deleted_user(self) -> None:
+    def test_restore_does_not_skip_a_mailbox_that_is_shared_only_with_a_deleted_user(self) -> None:
         for store, address in ((self.backup, "cy@example.org"), (self.live, "(deleted-3)cy@example.org")):
             self.wait(store.accounts.create(address, HASH, [], created_at=DATE))
             self.share(store, "Work", address)
         self.empty_work()
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_that_is_now_shared_with_a_deleted_account(self) -> None:
+    def test_restore_skips_a_mailbox_shared_since_the_backup_even_if_the_grantee_is_deleted(self) -> None:
         address = "(deleted-3)cy@example.org"
         reader = self.wait(self.live.accounts.create(address, HASH, [], created_at=DATE))
         self.share(self.live, "Work", address)
@@ -585,7 +585,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(work, parse_identifier(address), "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_puts_no_mail_into_a_mailbox_that_a_formerly_excluded_user_can_now_read(self) -> None:
+    def test_restore_skips_a_shared_mailbox_if_a_negative_acl_entry_was_removed_since_the_backup(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
         self.share(self.backup, "Work", negative=True)
@@ -594,7 +594,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Work", negative=True)
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_on_which_another_user_now_has_the_admin_right(self) -> None:
+    def test_restore_skips_a_mailbox_if_another_user_has_gained_the_acl_right_to_administer_it(self) -> None:
         _, work = self.wait(self.find("Work"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         self.grant(work, BOB, "la")

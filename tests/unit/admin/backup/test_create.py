@@ -71,7 +71,7 @@ class CreateTests(MemoryBackupCase):
                 self.back_up(0)
         self.assertEqual(self.list_days(), [])
 
-    def test_backup_does_not_report_a_missing_body_that_was_already_marked_for_deletion(self) -> None:
+    def test_backup_ignores_a_missing_body_if_the_body_was_already_marked_for_deletion(self) -> None:
         self.wait(self.objects.delete([self.add_body(b"mail")]))
         self.condemned_at = "2026-04-01"
         self.assertEqual(count_problems(self.back_up(0)), (0, 0))
@@ -117,7 +117,7 @@ class CreateTests(MemoryBackupCase):
         self.assertRaises(StorageFull, self.back_up, 3, keep=1.0)
         self.assertEqual(self.list_days(), [0, 2])
 
-    def test_next_backup_repairs_a_damaged_backup_copy_of_a_body(self) -> None:
+    def test_backup_repairs_a_body_that_is_damaged_in_the_backup_repository(self) -> None:
         key = self.add_body(b"mail")
         self.back_up(0)
         flip_octet(self.place, f"objects/{key}", -1)
@@ -135,7 +135,7 @@ class CreateTests(MemoryBackupCase):
             repairs += self.place.objects[f"objects/{key}"] != damaged
         self.assertEqual(repairs, 1)
 
-    def test_new_backup_repairs_a_damaged_file_of_an_earlier_backup_from_the_spare_copy(self) -> None:
+    def test_backup_uses_the_spare_copy_to_repair_a_damaged_file_of_an_earlier_backup(self) -> None:
         name = self.back_up(0).backup.name
         flip_octet(self.place, f"backups/{name}", -5)
         self.back_up(1)
@@ -159,7 +159,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(self.back_up(1).lost, [])
         self.assertEqual(self.read_copy(pack), whole)
 
-    def test_backup_needs_the_encryption_key_to_verify_an_encrypted_body(self) -> None:
+    def test_backup_reports_a_sealed_body_as_lost_if_the_sealing_key_is_missing(self) -> None:
         key = self.add_body(b"mail")
         self.wait(self.objects.put(key, seal_object(KeyRing([KEY[::-1]]), key, b"mail")))
         [damage] = self.back_up(0).lost
@@ -194,7 +194,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(self.back_up(3, keep=DAY * 2).deleted, 1)
         self.assertIsNone(self.read_copy(key))
 
-    def test_forward_clock_jump_does_not_expire_all_backups(self) -> None:
+    def test_recent_backups_are_kept_when_the_clock_jumps_years_ahead(self) -> None:
         for day in (0, 1, 2, 3, 4000, 4001):
             self.back_up(day, keep=DAY * 3)
         self.assertEqual(self.list_days(), [1, 2, 3, 4000, 4001])
@@ -206,7 +206,7 @@ class CreateTests(MemoryBackupCase):
             self.back_up(day, keep=DAY * 14)
         self.assertEqual(self.list_days(), [60, 90])
 
-    def test_backup_with_a_future_date_does_not_displace_the_latest_backup(self) -> None:
+    def test_expiry_of_backups_keeps_the_latest_one_even_if_another_is_dated_in_the_future(self) -> None:
         for day in (0, 4000, 1):
             self.back_up(day)
         self.patch(self.place, "put", lambda *_: fail(StorageFull("full")))
@@ -299,7 +299,7 @@ class BackupLeaseTests(MemoryBackupCase):
 class ExistingLocationTests(MemoryBackupCase):
     """Locations with backups in an older format or with another key."""
 
-    def test_backup_refuses_a_location_that_holds_an_old_format_backup_of_another_database(self) -> None:
+    def test_backup_refuses_a_location_used_by_another_database_even_in_the_old_backup_format(self) -> None:
         backup = self.back_up(0).backup
         values = attrs.asdict(backup, filter=lambda field, _: field.name not in ("database", "files", "lost"))
         self.wait(self.place.delete([key for key in self.place.objects if key.startswith("spare-")]))

@@ -110,7 +110,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(file.exists(), is_written)
         self.assertEqual(file.read_text(), '[Service]\nReadWritePaths="/srv/mail bodies"\n')
 
-    def test_restore_creates_all_server_folders_and_makes_them_writable(self) -> None:
+    def test_restore_creates_the_configured_directories_for_state_cache_queue_and_log(self) -> None:
         made: list[str] = []
         self.patch(new_host, "UNIT_FOLDER", self.folder)
         self.patch(new_host, "_install_file", lambda *_: None)
@@ -134,7 +134,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             files = {"main.cf": f"virtual_mailbox_domains = {domains}\n{alias}", "dkim/b.example.sora.key": "k"}
             self.assertEqual(plan_new_host(self.collect(STATE + POSTFIX, **files)).domains, ["a.example"])
 
-    def test_restore_infers_the_mail_domain_from_the_backed_up_postfix_files(self) -> None:
+    def test_restore_infers_the_mail_domain_from_the_postfix_files_in_the_backup(self) -> None:
         main = f"virtual_mailbox_domains = {postfix.DOMAINS_MAP}\nalias_maps = "
         planned = plan_new_host(self.collect(STATE + POSTFIX, **{"main.cf": main + "hash:/etc/aliases"}))
         [warning] = planned.list_warnings()
@@ -143,7 +143,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             files = {"main.cf": f"{main}inline:{{root={alias}}}", "dkim/b.example.sora.key": "k"}
             self.assertEqual(plan_new_host(self.collect(STATE + POSTFIX, **files)).domains, [domain])
 
-    def test_checking_a_backup_reports_the_same_configuration_errors_as_restoring_it(self) -> None:
+    def test_backup_check_finds_configuration_errors_that_would_block_a_restore_on_a_new_host(self) -> None:
         for text, expected in (
             ('[process]\nhostname = "mail"', "host name 'mail'"),
             ('[process]\nhostname = "192.0.2.1"', "host name"),
@@ -171,7 +171,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         [problem] = self.collect(POSTFIX).problems
         self.assertIn("a.example.sora.key cannot be saved", problem)
 
-    def test_restore_on_a_new_host_moves_aside_backups_encrypted_with_another_key(self) -> None:
+    def test_restore_renames_the_existing_backup_directory_if_it_uses_another_encryption_key(self) -> None:
         stores, clock = {}, InlineThreads()
         place = self.folder / "backups"
 
@@ -197,7 +197,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             hostile = HostFiles(HOST_FILE, {HOST_FILE: b"", Path(name): b""})
             self.assertRaises(BackupFailed, HostFiles.decode, hostile.encode())
 
-    def test_restore_refuses_a_backed_up_config_that_points_to_binaries_or_system_folders(self) -> None:
+    def test_restore_refuses_a_backup_whose_config_points_to_programs_or_system_folders(self) -> None:
         for text in (
             f'{STATE}binaries = "/var/lib/sora/bin"',
             '[embedded]\nstate = "/etc/cron.d"',
@@ -262,7 +262,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             [obstacle] = self.list_obstacles(STATE + text)
             self.assertIn("is not in the backup", obstacle)
 
-    def test_backup_does_not_copy_a_file_whose_path_is_in_a_setting_that_the_server_ignores(self) -> None:
+    def test_backup_does_not_copy_a_file_that_is_named_only_in_an_unused_setting(self) -> None:
         for text in (
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = { global_path = "secret" }',
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = [{ global_path = "." }]',
@@ -270,7 +270,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(list(self.collect(text, secret="of root").files), [self.folder / "sora.toml"])
 
-    def test_restore_refuses_a_config_whose_path_to_the_webmail_files_contains_a_symlink(self) -> None:
+    def test_restore_refuses_a_config_with_a_symlink_in_the_webmail_path(self) -> None:
         (self.folder / "pages/inner").mkdir(parents=True)
         (self.folder / "pages/index.html").touch()
         (self.folder / "link").symlink_to("pages/inner")
@@ -316,13 +316,13 @@ class HostFileTests(unittest.SynchronousTestCase):
         for name in ("../../../cron.d/x", "id; A"):
             self.assertRaises(BackupFailed, HostFiles.decode, HostFiles(HOST_FILE, files, {name: ""}).encode())
 
-    def test_backup_warns_of_an_unset_environment_variable(self) -> None:
+    def test_backup_warns_if_the_config_refers_to_an_environment_variable_that_is_not_set(self) -> None:
         self.patch(os, "environ", {})
         (self.folder / "sora.toml").write_text('[relay]\nauth_token = "env:TOKEN"')
         saved = collect_host_files(parse_configuration(""), self.folder / "sora.toml")
         self.assertEqual(saved.warnings, ["the variable TOKEN is not set, so the backup lacks it"])
 
-    def test_restore_refuses_a_backed_up_config_with_a_setting_that_is_not_known_to_be_harmless(self) -> None:
+    def test_restore_refuses_a_config_with_a_text_setting_that_is_not_on_the_allowlist(self) -> None:
         names, sections = set(), [Configuration, ServerSection]
         for section in sections:
             for name, (description, _) in list_settings(section).items():
@@ -335,7 +335,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         [obstacle] = self.list_obstacles(f'{STATE}[metadata]\ncomment = "a"')
         self.assertIn("sets metadata.comment", obstacle)
 
-    def test_restore_refuses_a_config_whose_backup_folder_belongs_to_another_program(self) -> None:
+    def test_restore_refuses_a_config_that_names_a_folder_of_another_program_for_backups(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
         text = f'{STATE}[backup]\nplace = "{self.folder}"'
         self.assertEqual(len(self.list_obstacles(text)), 1)
@@ -361,7 +361,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid(), 0))
         self.assertEqual(self.list_obstacles(state), [])
 
-    def test_restore_refuses_a_database_key_file_setting_that_would_load_a_shared_library(self) -> None:
+    def test_restore_refuses_a_config_that_names_a_shared_library_as_the_database_key_file(self) -> None:
         database = '[database]\nhosts = ["db"]\n'
         for text in (
             f'{database}cert_file = "/etc/sora/a"\nkey_file = "/etc/sora/a.so:key"',
@@ -372,7 +372,7 @@ class HostFileTests(unittest.SynchronousTestCase):
 
 
 class CopiedPlaceTests(unittest.TestCase):
-    async def test_restore_accepts_a_config_whose_backup_directory_already_contains_a_repository(self) -> None:
+    async def test_restore_accepts_a_config_if_the_configured_backup_directory_already_holds_backups(self) -> None:
         place = Path(self.mktemp()).absolute()
         place.mkdir()
         self.patch(new_host, "_is_data_folder", lambda _: True)

@@ -117,7 +117,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
             listing = self.wait(repository.list_backups())
             self.assertEqual((listing.backups, [one.name for one in listing.unreadable]), ([new], [old.name]))
 
-    def test_missing_format_file_of_the_backup_repository_is_recreated(self) -> None:
+    def test_backup_repository_recreates_its_format_file_if_the_file_is_missing(self) -> None:
         self.wait(self.make(self.open(KEY), 0, b"dump\n", {}))
         former, _ = self.objects.objects.pop("format")
         self.assertIn("backup.key", self.read_open_error(bytes(32)))

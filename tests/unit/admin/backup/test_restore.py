@@ -27,7 +27,7 @@ class ChooseBackupTests(MemoryBackupCase):
     def choose(self, at: datetime | None = None) -> ChosenBackup:
         return self.wait(choose_backup(self.repository, at))
 
-    def test_restore_selects_the_right_backup_from_a_time_given_in_whole_seconds(self) -> None:
+    def test_restore_selects_a_backup_by_its_time_even_if_the_microseconds_are_omitted(self) -> None:
         backups = [self.back_up(day).backup for day in range(3)]
         shown = backups[1].moment.replace(microsecond=0)
         self.assertEqual(self.choose().source.backup, backups[2])
@@ -80,7 +80,7 @@ class ChooseBackupTests(MemoryBackupCase):
         self.reactor.pump([0.1, 0.1])
         self.assertEqual(self.successResultOf(waiting).connections, 0)
 
-    def test_restore_refuses_to_overwrite_a_cluster_with_the_backup_of_another_cluster(self) -> None:
+    def test_restore_refuses_to_overwrite_a_cell_with_the_backup_of_another_cell(self) -> None:
         self.back_up(0)
         chosen = self.choose()
 
@@ -126,7 +126,7 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.assertTrue(os.path.isdir(self.state))
         return self.owners[self.state]
 
-    def test_restore_gives_a_new_state_directory_the_same_owner_as_its_parent(self) -> None:
+    def test_restore_gives_a_new_state_directory_the_owner_of_the_parent_directory(self) -> None:
         self.owners[self.state.parent] = 1000
         self.assertEqual(self.find_owner(), 1000)
 

@@ -57,7 +57,7 @@ class AddressTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--backend", "")
         self.assertEqual(json.loads(self.run_ok("accounts", "list", "--json"))["backend"], "")
 
-    def test_deleted_account_is_renamed_when_its_address_is_reused(self) -> None:
+    def test_deleted_account_gets_a_placeholder_address_when_a_new_account_takes_its_address(self) -> None:
         self.create()
         self.run_ok("accounts", "delete", "--email", USER, "--yes")
         self.create()
@@ -146,7 +146,7 @@ class AddressTests(CliTestCase):
         self.assertEqual((result.exit_code, result.stdout), (0, f"unchanged {USER}\n"))
         self.assertIn(f"inof@example.com is no alias of {USER}", result.stderr)
 
-    def test_cli_removes_an_alias_even_if_the_email_option_names_that_same_alias(self) -> None:
+    def test_cli_can_remove_the_alias_that_was_used_to_select_the_account(self) -> None:
         self.create()
         alias = "info@example.com"
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", alias)
@@ -239,7 +239,7 @@ class PasswordTests(CliTestCase):
         self.run_ok("accounts", "create", "--email", OTHER, "--password-hash-stdin", stdin=hash + "\n")
         self.assertEqual(self.hash_of(OTHER), hash)
 
-    def test_accounts_update_refuses_a_malformed_or_unsupported_password_hash(self) -> None:
+    def test_cli_refuses_to_set_a_malformed_or_unsupported_password_hash(self) -> None:
         for text, reason in (
             ("{MD4}abc", "scheme"),
             ("secret", "scheme"),

@@ -41,7 +41,7 @@ class ConfigTests(CliTestCase):
         self.assertEqual(said, {"weight": "info", "where": "", "text": "the configuration is valid"})
         self.assertEqual(self.opened, [])
 
-    def test_config_check_with_connect_opens_database_and_object_store(self) -> None:
+    def test_checking_the_config_with_the_connect_option_opens_the_database_and_the_object_store(self) -> None:
         self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertEqual(len(self.opened), 1)
         self.storage.objects.is_unavailable = True
@@ -155,7 +155,7 @@ class ConfigTests(CliTestCase):
         self.assertIn("error: database.key_file: ", "\n".join(self.check(text)))
         self.assertIn("must be set together", "\n".join(self.check(text.rsplit("key_file", 1)[0])))
 
-    def test_config_check_warns_about_a_certificate_without_its_issuer(self) -> None:
+    def test_config_check_warns_if_the_tls_certificate_file_lacks_the_intermediate_certificate(self) -> None:
         cert, key = self.folder / "cert.pem", self.folder / "key.pem"
         cert.write_bytes(LEAF.pem)
         key.write_bytes(LEAF.private())

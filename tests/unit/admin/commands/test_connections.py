@@ -8,7 +8,7 @@ from tests.unit.admin.test_cli import USER, CliTestCase
 class KickTests(CliTestCase):
     """`sora-admin connections kick`."""
 
-    def test_kick_command_notifies_all_servers_to_close_the_users_connections(self) -> None:
+    def test_kicking_a_user_with_the_cli_tells_all_nodes_to_close_the_connections(self) -> None:
         self.create()
         heard: list[object] = []
         self.storage.store.feed.subscribe_to_all(heard.append)

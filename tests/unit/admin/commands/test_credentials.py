@@ -26,7 +26,7 @@ class CredentialsTests(CliTestCase):
         self.assertEqual(result.exit_code, code, result.output)
         return result.stderr
 
-    def test_app_password_is_generated_and_printed_only_once(self) -> None:
+    def test_cli_prints_a_new_app_password_at_creation_but_not_in_the_list_of_credentials(self) -> None:
         words = ("--name", "phone", "--protocol", "imap", "--protocol", "smtp", "--network", "192.0.2.7/24")
         password = self.run_ok("credentials", "add", USER, *words, "--expires", "90d").strip()
         self.assertRegex(password, r"\A([a-z2-9]{5}-){3}[a-z2-9]{5}\Z")
@@ -43,7 +43,7 @@ class CredentialsTests(CliTestCase):
         ends = datetime.fromisoformat(rows[1]["expires_at"]) - datetime.now(UTC)
         self.assertLess(abs(ends - timedelta(days=90)), timedelta(minutes=5))
 
-    def test_credentials_add_reads_the_password_or_its_hash_from_stdin(self) -> None:
+    def test_cli_reads_a_new_app_password_or_its_hash_from_stdin(self) -> None:
         self.run_ok("credentials", "add", USER, "--name", "tablet", "--password-stdin", stdin="geheim\n")
         self.assertTrue(verify_password(b"geheim", self.read_credentials()["tablet"].hash))
         hash = self.read_credentials()["tablet"].hash

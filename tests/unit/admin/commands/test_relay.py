@@ -31,7 +31,7 @@ class RelayTests(CliTestCase):
         self.assertEqual([(row["recipient"], row["error"]) for row in rows], [("c@example.net", "550 no")])
         self.assertEqual(json.loads(self.relay("stats", "--json"))["failed"], 1)
 
-    def test_cli_lists_the_outgoing_queue_with_headings_and_failing_destinations_on_a_terminal(self) -> None:
+    def test_cli_adds_headings_and_failing_domains_when_it_lists_the_outgoing_queue_on_a_terminal(self) -> None:
         outbox = self.storage.store.outbox
         self.successResultOf(outbox.record_relay_state("connection refused", 60.0))
         self.successResultOf(outbox.postpone(1, "451 later", 0.0, pauses=(0.0,)))
@@ -44,12 +44,12 @@ class RelayTests(CliTestCase):
         self.assertTrue(relay.startswith("(the relay)") and "connection refused" in relay, relay)
         self.assertEqual(domain.split()[:4], ["example.net", "1", "fails", "since"])
 
-    def test_relay_destinations_are_listed_as_json_and_text(self) -> None:
+    def test_cli_lists_the_destination_domains_of_the_outgoing_queue_as_json_or_text(self) -> None:
         (one,) = json.loads(self.relay("destinations", "--json"))
         self.assertEqual((one["name"], one["waiting"], one["failures"]), ("example.net", 1, 0))
         self.assertIn("no failures", self.relay("destinations"))
 
-    def test_cli_prints_a_message_of_the_outgoing_queue_in_full(self) -> None:
+    def test_relay_show_command_prints_the_whole_queued_message(self) -> None:
         self.assertEqual(self.relay("show", "1"), self.whole.decode().replace("\r\n", "\n"))
         self.assertEqual(self.admin("relay", "show", "9", "-c", str(self.config)).exit_code, 1)
 

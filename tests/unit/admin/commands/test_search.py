@@ -56,7 +56,7 @@ class SearchTests(StoredMailTestCase):
 class AccountCheckTests(StoredMailTestCase):
     """`sora-admin check --account` and its alias `verify s3`."""
 
-    def test_storage_check_of_one_account_reports_only_its_own_missing_objects(self) -> None:
+    def test_storage_check_reports_a_missing_object_only_for_the_account_that_owns_it(self) -> None:
         whose = ("--account", USER, "-c", str(self.config))
         self.assertEqual(self.run_ok("check", *whose), "3 bodies, 0 objects: nothing is wrong\n")
         uploads = self.successResultOf(self.storage.store.bodies.claim_uploads(3, 60.0))

@@ -48,7 +48,7 @@ class TlsCommandTests(CliTestCase):
         self.assertIn("in PEM", self.admin("tls", "import", HOST, str(self.key), str(self.cert)).stderr)
         self.assertIn("must be a host", self.admin("tls", "import", "a/../b", str(self.cert), str(self.key)).stderr)
 
-    def test_tls_renew_reports_the_acme_rate_limit(self) -> None:
+    def test_cli_reports_the_acme_rate_limit_when_asked_to_renew_a_certificate(self) -> None:
         certificates = self.storage.store.certificates
         now = self.successResultOf(certificates.list_certificates()).now
         row = CertificateRow(name=HOST, retry_at=now, barred=True, failures=1, trouble="rateLimited: too many")

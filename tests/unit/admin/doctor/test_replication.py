@@ -37,7 +37,7 @@ class ReplicationFindingTests(DoctorTestCase):
         [chapter] = [part for part in metrics.REGISTRY.parts if part.title == "Replication"]
         return {(series.name, series.labels[0][1]): value for series, value in chapter.take_snapshot().items()}
 
-    def test_doctor_shows_roles_timeline_and_lag_of_healthy_replication(self) -> None:
+    def test_doctor_shows_the_primary_and_the_lag_of_each_standby_if_replication_is_healthy(self) -> None:
         self.storage.store.replication.state = make_state()
         [finding] = self.examine("replication")
         self.assertIs(finding.severity, RemarkSeverity.INFO)

@@ -137,7 +137,7 @@ class ImportTests(CliTestCase):
         told = json.loads(result.stdout)
         self.assertEqual((told["created"], [one["line"] for one in told["not_taken"]]), (1, [2]))
 
-    def test_second_run_completes_a_passwd_import_that_a_database_outage_interrupted(self) -> None:
+    def test_passwd_import_can_be_completed_by_a_second_run_after_a_database_outage(self) -> None:
         text = "".join(f"u{number}@example.com:{{PLAIN}}x\n" for number in range(40))
         accounts = self.storage.store.accounts
         create, calls = accounts.create, []

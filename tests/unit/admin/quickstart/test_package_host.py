@@ -120,7 +120,7 @@ class SystemPostgresqlTests(PackageHostCase):
         error = self.assertRaises(ConfigurationInvalid, self.make_plan, leaves_wheel=True)
         self.assertIn("leave out --system-postgresql", str(error))
 
-    def test_quickstart_never_replaces_a_configuration_that_names_a_database(self) -> None:
+    def test_quickstart_refuses_to_replace_a_config_that_sets_database_hosts(self) -> None:
         database = '[database]\nhosts = ["db"]\n'
         for text, reason in ((f"{database}[mistake]\n", "unknown key"), (database, "add that yourself")):
             self.config.write_text(text)
@@ -177,7 +177,7 @@ class RestartTests(PackageHostCase):
         run._set_up(planned, unit.PACKAGE_PROGRAMS, converts_database=converts_database)
         return [call.split()[-1] for call in self.calls if " restart " in call]
 
-    def test_quickstart_restarts_all_services_if_its_previous_run_was_interrupted(self) -> None:
+    def test_quickstart_restarts_all_services_after_an_interrupted_quickstart_run(self) -> None:
         def interrupt() -> list[str]:
             raise InterruptedError
 
@@ -186,7 +186,7 @@ class RestartTests(PackageHostCase):
         self.assertEqual(self.list_restarts(is_complete=True), ["redis-server", "rspamd", "postsrsd", "sora"])
         self.assertEqual(self.list_restarts(is_complete=True), [])
 
-    def test_quickstart_stops_the_server_only_if_the_data_is_of_another_postgresql_version(self) -> None:
+    def test_quickstart_stops_sora_only_if_the_database_still_has_to_be_converted(self) -> None:
         for answers, stops in (([False, True], True), ([True], False)):
             self.patch(postgresql, "is_converted", mock.Mock(side_effect=answers))
             self.list_restarts(is_complete=True, converts_database=True)

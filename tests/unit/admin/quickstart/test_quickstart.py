@@ -106,7 +106,7 @@ class AnswerTests(CliTestCase):
         self.assertIn("catch-all", self.read_error(site.parse_email, "*@example.org", "example.org"))
         self.assertIn("cannot be", self.read_error(site.parse_email, "a b@example.org", "example.org"))
 
-    def test_quickstart_uses_the_machines_host_name_if_it_is_in_the_domain(self) -> None:
+    def test_quickstart_uses_the_host_name_of_the_machine_only_if_it_is_within_the_mail_domain(self) -> None:
         self.assertEqual(site.guess_hostname("example.org", ["mx1.example.org"]), "mx1.example.org")
         self.assertEqual(site.guess_hostname("example.org", ["localhost"]), "mail.example.org")
 
@@ -184,7 +184,7 @@ class PostfixTests(CliTestCase):
         changed = merge_changes(postfix.plan_settings(there, make_postfix_settings(STOCK)), {})
         self.assertEqual(changed["virtual_mailbox_domains"], "xn--bcher-kva.example, bücher.example")
 
-    def test_quickstart_keeps_virtual_mailbox_domains_if_it_already_uses_the_socketmap(self) -> None:
+    def test_quickstart_does_not_change_postfix_virtual_mailbox_domains_if_set_to_the_socketmap(self) -> None:
         looked_up = {**STOCK, "virtual_mailbox_domains": "socketmap:unix:sora/socketmap:domains"}
         self.assertNotIn(
             "virtual_mailbox_domains", merge_changes(postfix.plan_settings(SITE, make_postfix_settings(looked_up)), {})
@@ -323,7 +323,7 @@ class FirstAccountTests(CliTestCase):
 
 
 class AdviceTests(CliTestCase):
-    def test_command_hints_omit_the_config_option_if_the_file_would_be_found_without_it(self) -> None:
+    def test_commands_suggested_by_the_cli_include_the_config_option_only_if_it_is_needed(self) -> None:
         self.patch(location, "find_host_file", lambda: self.config)
         self.patch(os, "environ", {})
         self.assertEqual(location.format_config_option(self.config), "")

@@ -91,7 +91,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
             self.assertEqual([vars(one)["_by_source"] for one in fake_node.processes.values()], [{}, {}])
             self.assertEqual({key: value for key, value in dict(fake_node.published).items() if value}, {})
 
-    def test_worker_does_not_tell_other_processes_about_connections_that_close_at_once(self) -> None:
+    def test_worker_does_not_report_short_lived_connections_to_other_processes(self) -> None:
         clock, reports = Clock(), list[ConnectionCounts]()
         news = ConnectionCountReporter(clock, reports.append)
         for count in (1, 2, 1, 0):
@@ -104,7 +104,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
         clock.advance(1.0)
         self.assertEqual(reports, [{TEXT: 2}, {TEXT: 0}])
 
-    def test_worker_delays_reporting_a_connection_count_while_the_count_is_low(self) -> None:
+    def test_worker_reports_a_low_connection_count_less_promptly_than_a_high_one(self) -> None:
         clock, reports = Clock(), list[ConnectionCounts]()
         news = ConnectionCountReporter(clock, reports.append)
         news.record_count(PLACE, 1, True)

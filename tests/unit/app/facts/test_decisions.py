@@ -58,7 +58,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.runs += 1
         return Node(self.clock, self.state / name, str(self.runs))
 
-    def test_all_nodes_use_the_latest_backend_when_a_user_is_pinned_twice(self) -> None:
+    def test_all_nodes_follow_the_later_of_two_assignments_of_a_user_to_a_backend(self) -> None:
         one, two = self.node("one"), self.node("two")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)
@@ -81,7 +81,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.assertEqual(one.done, ["backends drain", "backends undrain"])
         self.assertEqual(two.done, ["backends undrain", "backends undrain"])
 
-    def test_proxy_only_drains_a_backend_if_it_learns_of_the_maintenance_two_minutes_late(self) -> None:
+    def test_proxy_treats_a_maintenance_request_as_a_drain_request_if_it_is_two_minutes_old(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("backends maintenance", backend="b1")
         two.sync_from(one)
@@ -89,7 +89,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         three.sync_from(one)
         self.assertEqual((two.done, three.done), (["backends maintenance"], ["backends drain"]))
 
-    def test_node_tells_another_node_its_saved_user_assignments_and_drained_backends(self) -> None:
+    def test_node_loads_drained_backends_and_user_assignments_from_disk_and_tells_another_node(self) -> None:
         OperatorDecisions(self.state / "one" / "affinity.json").write({"ann": "b1"})
         OperatorDecisions(self.state / "one" / "drained.json").write(["b2"])
         one, two = self.node("one"), self.node("two")

@@ -50,7 +50,7 @@ class SignInsTests(unittest.SynchronousTestCase):
         self.run_once(attrs.evolve(self.section, cache_path=elsewhere))
         self.assertTrue((elsewhere / FILE_NAME).exists())
 
-    def test_login_cache_is_not_saved_if_no_directory_is_configured(self) -> None:
+    def test_login_cache_is_not_saved_to_disk_if_the_cache_path_setting_is_unset(self) -> None:
         self.run_once(AuthSection())
         self.assertEqual(list(self.directory.iterdir()), [])
 

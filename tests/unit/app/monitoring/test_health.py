@@ -71,7 +71,7 @@ class BestHealthTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(best), "")
         told[0].callback(health.NO_WORKER_ANSWERS)
 
-    def test_health_check_reports_the_error_that_arrives_first_if_all_workers_are_unhealthy(self) -> None:
+    def test_health_check_reports_the_earliest_error_if_all_workers_are_unhealthy(self) -> None:
         told: list[Deferred[str]] = [Deferred(), Deferred()]
         best = health.find_best_health(told)
         told[1].callback("the database does not answer")

@@ -21,7 +21,7 @@ class ChangesTests(unittest.SynchronousTestCase):
         self.transport.clear()
         return sent
 
-    def test_child_process_that_falls_behind_gets_one_combined_change_notification(self) -> None:
+    def test_parent_process_merges_change_notifications_while_a_child_is_not_reading_them(self) -> None:
         self.line.send_changes(b"7:2")
         self.assertEqual(self.take_sent_bytes(), b"\0\0\0\x0bCHANGED 7:2")
         self.assertIs(self.transport.producer, self.line)
@@ -84,7 +84,7 @@ class ChildMessageTests(unittest.SynchronousTestCase):
             self.child.handle_message(kind, b"content")
         self.assertEqual(self.facts, [(kind, b"content") for kind in process_channel.WORKER_FACTS])
 
-    def test_parent_records_the_pid_that_a_started_child_process_reports(self) -> None:
+    def test_parent_records_the_pid_when_a_child_process_reports_that_it_has_started(self) -> None:
         self.child.handle_message(process_channel.STARTED, b"4711")
         self.assertEqual(self.child.pid, 4711)
 
@@ -108,7 +108,7 @@ class ChildMessageTests(unittest.SynchronousTestCase):
         self.successResultOf(asked)
         self.successResultOf(self.child.request_metrics())
 
-    def test_child_process_replies_are_matched_to_requests_by_id(self) -> None:
+    def test_parent_matches_each_reply_of_a_child_process_to_the_request_with_the_same_id(self) -> None:
         first, second = (self.child.send_request({"errand": name}) for name in ("a", "b"))
         self.child.handle_message(process_channel.REQUEST, b'{"number": 1, "answer": "b"}')
         self.assertNoResult(first)

@@ -48,7 +48,7 @@ class RenewTests(unittest.SynchronousTestCase):
         self.assertIs(self.starter.ensure_fork_server(), self.new)
         self.assertEqual((self.old.retired, self.new.killed), (True, False))
 
-    def test_restart_keeps_the_old_fork_server_if_the_new_one_fails(self) -> None:
+    def test_old_fork_server_stays_in_use_if_the_new_fork_server_fails_to_start(self) -> None:
         self.new.ready.fail(Failure(ChildFailed("it ended with status 1")))
         self.check_old_stays()
 

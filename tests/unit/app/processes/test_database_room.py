@@ -23,7 +23,7 @@ class ConnectionBudgetTests(unittest.SynchronousTestCase):
         self.assertEqual((fitted.workers, fitted.connections), (2, 58))
         self.assertIn("58 of 200 database connections", str(fitted.remark))
 
-    def test_workers_together_use_no_more_database_connections_than_are_free(self) -> None:
+    def test_connection_pools_of_all_workers_fit_within_the_connection_limit_of_postgresql(self) -> None:
         for workers in (1, 3, 8, 40):
             for connections in (2, 8, 50, 300):
                 for room in range(JOBS_CONNECTIONS + SPARE_CONNECTIONS + 2 * (POOL_MIN + 1), 120):
@@ -32,11 +32,11 @@ class ConnectionBudgetTests(unittest.SynchronousTestCase):
                     self.assertLessEqual((fitted.workers + 1) * each + JOBS_CONNECTIONS + SPARE_CONNECTIONS, room)
                     self.assertLessEqual(fitted.workers, workers)
 
-    def test_server_starts_one_worker_if_the_database_has_barely_enough_connections(self) -> None:
+    def test_server_starts_only_one_worker_if_the_database_allows_very_few_connections(self) -> None:
         self.assertEqual(fit_into_database(8, 8, 6).workers, 1)
         self.assertEqual(fit_into_database(0, 8, 3).connections, 2)
 
-    def test_server_refuses_to_start_if_the_database_lacks_connections_for_one_worker(self) -> None:
+    def test_server_refuses_to_start_if_postgresql_has_too_few_free_connections(self) -> None:
         for workers, room, least in ((8, 5, 6), (0, 2, 3)):
             with self.assertRaises(ConfigurationInvalid) as caught:
                 fit_into_database(workers, 8, room)

@@ -90,7 +90,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.announce_change(INBOX, 2)
         self.assertEqual((self.one.received, self.other.received), ([], ["7:2"]))
 
-    def test_two_workers_that_change_one_mailbox_both_learn_its_latest_modseq(self) -> None:
+    def test_both_workers_learn_the_latest_modseq_after_each_has_changed_the_same_mailbox(self) -> None:
         for process in (self.one, self.other):
             process.feed.subscribe(INBOX, process.events.append)
         self.one.change(INBOX, 2)
@@ -133,7 +133,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(described[1], before[1])
         self.assertFalse({*lost} & {*before, *described})
 
-    def test_change_feed_notifies_a_subscriber_at_once_later_or_never_as_requested(self) -> None:
+    def test_subscriber_of_the_change_feed_can_choose_immediate_delayed_or_no_notifications(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
         third = self.process()
@@ -148,7 +148,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
             self.announce_change(INBOX, modseq)
         self.assertEqual(len(self.one.received), 3)
 
-    def test_worker_misses_no_change_when_it_switches_from_watching_all_mailboxes_to_one(self) -> None:
+    def test_worker_misses_no_change_when_it_narrows_a_subscription_from_all_mailboxes_to_one(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         cancel()
         # No change is forwarded within one reactor turn, but another process may read the page.
@@ -158,7 +158,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.announce_change(OTHER, 2)
         self.assertEqual(self.one.received, ["7:2"])
 
-    def test_replacement_worker_inherits_no_subscriptions_to_mailbox_changes(self) -> None:
+    def test_new_worker_does_not_inherit_the_change_feed_subscriptions_of_the_worker_it_replaces(self) -> None:
         self.one.feed.subscribe(INBOX, self.one.events.append)
         self.one.feed.subscribe_to_all(self.one.events.append, urgency=FeedUrgency.SOON)
         self.announce_change(OTHER, 2)

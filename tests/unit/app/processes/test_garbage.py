@@ -24,7 +24,7 @@ class CollectorTests(SynchronousTestCase):
         self.assertLess(gc.get_threshold()[0], garbage.YOUNG_OBJECTS_MAX)
         self.assertTrue(any(one is here for one in gc.get_objects()))
 
-    def test_python_gc_collects_only_the_youngest_generation_while_modules_are_imported(self) -> None:
+    def test_python_gc_is_limited_to_the_youngest_generation_while_modules_are_imported(self) -> None:
         usual = gc.get_threshold()
         with garbage.collect_young_garbage():
             self.assertTrue(gc.isenabled())

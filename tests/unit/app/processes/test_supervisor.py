@@ -97,7 +97,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         error = self.failureResultOf(started, ConfigurationInvalid).value
         self.assertEqual(error.complaints, ["the disk is full"])
 
-    def test_supervisor_replaces_a_child_that_is_killed_during_startup(self) -> None:
+    def test_parent_process_replaces_a_child_that_is_killed_during_startup(self) -> None:
         started = self.started()
         self.children[0].end()
         self.assertEqual([child.slot for child in self.children], ["0", "1", "0"])
@@ -125,7 +125,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
 
     # ------------------------------------------------------------ deaths
 
-    def test_supervisor_restarts_a_child_at_once_if_it_crashed_after_a_long_run(self) -> None:
+    def test_parent_restarts_a_crashed_child_at_once_if_the_child_had_run_for_a_long_time(self) -> None:
         first, _ = self.start_and_serve()
         first.end()
         self.clock.advance(0)
@@ -172,7 +172,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(len(self.children), 5)
 
-    def test_supervisor_kills_a_replacement_child_that_never_becomes_ready(self) -> None:
+    def test_parent_kills_a_restarted_child_process_that_never_becomes_ready(self) -> None:
         self.start_and_serve()[0].end()
         self.clock.advance(0)
         self.clock.advance(START_TIMEOUT)
@@ -220,7 +220,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.assertIs(self.current("0"), self.children[2])
         self.assertEqual(first.commands, [])
 
-    def test_supervisor_restarts_a_worker_that_dies_in_a_failed_rolling_restart(self) -> None:
+    def test_parent_process_replaces_a_worker_that_dies_during_a_failed_rolling_restart(self) -> None:
         first, _ = self.start_and_serve()
         rolled = self.supervisor.restart_children()
         first.end()
@@ -229,7 +229,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.clock.advance(RESTART_DELAY_MAX)
         self.assertEqual([child.slot for child in self.children[2:]], ["0", "0"])
 
-    def test_supervisor_kills_a_child_that_does_not_finish_draining(self) -> None:
+    def test_parent_kills_a_child_process_that_does_not_finish_draining_in_time(self) -> None:
         first, _ = self.start_and_serve()
         self.supervisor.restart_children()
         self.children[2].serve()
@@ -248,7 +248,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
 
     # ------------------------------------------------------------ the end
 
-    def test_stopping_drains_all_child_processes_and_waits_for_them(self) -> None:
+    def test_parent_drains_all_child_processes_at_shutdown_and_waits_for_them_to_exit(self) -> None:
         children = self.start_and_serve()
         stopped = Deferred.fromCoroutine(self.supervisor.stop())
         self.assertEqual([child.commands for child in children], [["drain"], ["drain"]])
@@ -269,7 +269,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.assertFalse(self.successResultOf(rolled))
         self.assertEqual(len(self.children), 3)
 
-    def test_stopping_the_supervisor_cancels_pending_restarts_of_children(self) -> None:
+    def test_parent_cancels_pending_restarts_of_child_processes_when_it_shuts_down(self) -> None:
         first, second = self.start_and_serve(0)
         first.end()
         stopped = Deferred.fromCoroutine(self.supervisor.stop())

@@ -58,7 +58,7 @@ class CertificateFilesTests(unittest.SynchronousTestCase):
         self.assertEqual(file.read_bytes(), before)
         key_pair.read_key_pair(file, file)
 
-    def test_configs_that_differ_in_any_certificate_setting_compare_as_different(self) -> None:
+    def test_comparing_two_configurations_detects_a_change_in_any_certificate_setting(self) -> None:
         server = '[servers.imaps]\ntype = "imap"\naddr = ":0"\n'
         own = 'tls_cert_file = "one.pem"\ntls_key_file = "one.key"\n'
         others = "[[servers.imaps.tls_certificates]]\ncert_file = 'b.pem'\nkey_file = 'b.key'\n"

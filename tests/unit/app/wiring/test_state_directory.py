@@ -40,13 +40,13 @@ class StateTests(unittest.SynchronousTestCase):
         self.assertEqual(self.choose_directory(), self.beside / "mail")
         self.assertEqual(self.choose_directory(self.beside / "other"), self.beside / "other")
 
-    def test_startup_fails_if_two_possible_locations_of_the_state_directory_both_hold_data(self) -> None:
+    def test_startup_fails_if_it_finds_two_state_directories_with_data(self) -> None:
         here, beside = self.create_state(self.here), self.create_state(self.beside)
         error = self.assertRaises(ConfigurationInvalid, self.choose_directory)
         self.assertIn(str(here), error.complaints[0])
         self.assertIn(str(beside), error.complaints[0])
 
-    def test_state_directory_is_recognised_only_if_it_holds_server_data(self) -> None:
+    def test_directory_counts_as_a_state_directory_only_if_it_holds_server_data(self) -> None:
         self.assertFalse(has_state(self.here))
         self.assertFalse(has_state(self.here / "none"))
         self.assertFalse(has_state(self.file))

@@ -82,7 +82,7 @@ class SettingsTests(unittest.SynchronousTestCase):
         sealing = parse_configuration(SEALING.format(active="k1", key="11" * 32)).with_state_directory(state)
         self.assertIsInstance(open_objects(sealing, Clock(), []), SealedObjectStore)
 
-    def test_unknown_active_encryption_key_is_a_configuration_error(self) -> None:
+    def test_config_is_refused_if_the_active_encryption_key_is_not_defined(self) -> None:
         with self.assertRaises(ConfigurationInvalid):
             text = SEALING.format(active="k9", key="11" * 32)
             open_objects(parse_configuration(text).with_state_directory(Path(self.mktemp())), Clock(), [])
@@ -118,7 +118,7 @@ class StopTests(unittest.SynchronousTestCase):
         self.successResultOf(sora.stopService())
         self.assertFalse(sora.ready.called)
 
-    def test_server_that_is_not_listening_has_no_address(self) -> None:
+    def test_looking_up_the_imap_listen_address_returns_none_if_there_is_no_imap_listener(self) -> None:
         servers: Any = object.__new__(MailListeners)
         servers.configuration, servers.listeners = parse_configuration(""), {}
         self.assertIsNone(servers.find_plain_address("imap"))

@@ -76,7 +76,7 @@ class ReferencesTests(unittest.SynchronousTestCase):
         )
         self.check("((1)(2)(3))", ("a", ["p"], 1, "x"), ("b", ["p"], 2, "x"), ("c", [], 3, "x"))
 
-    def test_threading_takes_the_parent_of_a_message_from_its_own_references_header(self) -> None:
+    def test_threading_trusts_the_references_of_a_message_over_those_of_its_replies(self) -> None:
         self.check("(1)(3 4 2)", ("x", [], 0, "1"), ("w", ["x", "a"], 1, "2"), ("y", [], 2, "3"), ("a", ["y"], 3, "4"))
 
     def test_circular_references_create_no_cycle_in_a_thread(self) -> None:

@@ -35,7 +35,7 @@ def apply_changes(before: MailboxVersion, flags=None, *, vanished=(), modseq=Non
 
 
 class AdjacentUidTests(unittest.SynchronousTestCase):
-    def test_looking_up_the_uids_of_consecutive_messages_returns_a_single_index_range(self):
+    def test_uid_lookup_returns_the_positions_of_consecutive_messages_as_one_range(self):
         uids = array("I", range(10, 400, 3))
         for wanted in (uids[5:60], list(uids[5:60])):
             self.assertEqual(find_adjacent(uids, wanted), range(5, 60))
@@ -58,7 +58,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
         self.assertEqual(self.resolved(view, (STAR, STAR)), [top])
 
     # Covers V8 of docs/develop/promises.md.
-    def test_uid_range_to_star_always_includes_the_last_message(self):
+    def test_uid_range_includes_the_last_message_whenever_it_ends_in_an_asterisk(self):
         view = SessionView(version(5, 9), recent_from=1)
         self.assertEqual(self.resolved(view, (2**32 - 1, STAR)), [9])
         self.assertEqual(self.resolved(view, (7, STAR), by_uid=False), [9])
@@ -75,7 +75,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
             self.assertEqual(view.select_announced([*chosen, 4, 301]), chosen)
             self.assertEqual(view.select_announced([1, *chosen]), chosen)
 
-    def test_star_in_a_uid_set_ignores_messages_not_yet_reported_to_the_client(self):
+    def test_star_in_a_uid_set_means_the_highest_uid_that_the_client_has_been_told_of(self):
         first = version(5, 9)
         view = SessionView(first, recent_from=1)
         apply_changes(first, {12: 0})
@@ -113,7 +113,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertRaises(KeyError, view.flags, 2)
 
     # Covers V2 of docs/develop/promises.md.
-    def test_sequence_number_of_a_new_message_counts_expunged_messages_until_they_are_reported(self):
+    def test_expunged_messages_keep_their_sequence_numbers_until_the_client_is_told(self):
         first = version(1, 2, 3)
         view = SessionView(first, recent_from=4)
         gone = apply_changes(first, vanished=[1, 2])
@@ -133,7 +133,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertEqual(list(view.uids), [1])
 
     # Covers V3 of docs/develop/promises.md.
-    def test_expunge_of_a_message_unknown_to_the_session_is_not_reported(self):
+    def test_session_is_not_told_about_the_expunge_of_a_message_that_it_never_saw(self):
         first = version()
         view = SessionView(first, recent_from=1)
         self.assertFalse(view.update(apply_changes(first, vanished=[7]), ExpungePolicy.ALLOWED))
@@ -223,7 +223,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
         self.assertFalse(self.view.update(after, ExpungePolicy.FORBIDDEN))
 
-    def test_silent_store_still_reports_concurrent_flag_changes(self):
+    def test_imap_store_with_silent_still_reports_flags_changed_by_another_session(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN | FLAGGED}, modseq=12)
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
 
@@ -244,7 +244,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
                 self.assertEqual(view.is_up_to_date(after), not told)
                 self.assertEqual(list(view.update(after, ExpungePolicy.FORBIDDEN).changed), told)
 
-    def test_silent_store_command_still_reports_a_flag_that_another_session_has_set(self):
+    def test_imap_store_with_silent_still_reports_a_flag_that_another_session_has_set(self):
         first = version(*range(1, 41))
         for others, told in (({}, []), ({7: SEEN | FLAGGED}, [(7, 7)])):
             view = SessionView(first, recent_from=99)
@@ -284,7 +284,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
                 self.assertEqual(view.is_up_to_date(after), not told)
                 self.assertEqual(list(view.update(after, ExpungePolicy.FORBIDDEN).changed), told)
 
-    def test_imap_store_does_not_hide_later_flag_changes_by_other_sessions(self):
+    def test_session_is_told_of_flag_changes_that_other_sessions_make_after_its_store_command(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN})
         self.stored(after, silent=True)
         later = apply_changes(after, {2: 0, 3: FLAGGED})

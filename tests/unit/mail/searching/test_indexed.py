@@ -123,7 +123,7 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.find(body("13"), keys.UidCriterion(UidSet(((1, 3), (4, 8)))), keys.AndOperator(2)), [4])
         self.assertEqual(self.messages.asked, [None, None])
 
-    def test_search_makes_no_message_query_if_the_index_finds_no_candidates(self) -> None:
+    def test_search_reads_no_messages_if_the_text_index_rules_out_all_of_them(self) -> None:
         self.find(body("first"))
         self.find(body("second"))
         self.fixture.get_result(

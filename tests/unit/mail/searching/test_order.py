@@ -103,7 +103,7 @@ class OrdersTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(start(text)), b"2 1 3 4")
         self.assertEqual(set(elsewhere), {order.sort_pages, order.select_messages, order.write_order})
 
-    def test_sort_by_two_keys_orders_messages_that_were_read_in_several_batches(self) -> None:
+    def test_sorting_by_two_keys_gives_the_right_order_across_several_batches_of_messages(self) -> None:
         uids = array("I", [1, 2]), array("I", [3])
         texts = [FieldColumn(uids[0], b"yy", ["b", "a"]), FieldColumn(uids[1], b"y", ["a"])]
         numbers = [NumberValues(uids[0], [1, 2]), NumberValues(uids[1], [3])]
@@ -142,7 +142,7 @@ class OrdersTests(unittest.SynchronousTestCase):
         self.assertEqual(self.order(3), [3])
         self.assertEqual(len(self.fixture.messages.calls), 2)
 
-    def test_sort_order_cache_size_is_limited(self) -> None:
+    def test_cache_of_sort_orders_stays_within_its_size_limit(self) -> None:
         self.orders._orders.weight_max = 4 * 12
         for key in (SortKey.SUBJECT, SortKey.DATE, SortKey.SIZE):
             self.successResultOf(

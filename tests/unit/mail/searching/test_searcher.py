@@ -182,7 +182,7 @@ class SearchTests(unittest.SynchronousTestCase):
         for step in (keys.AllMessages(), keys.NumberCriterion(UidSet(((1, STAR),))), UNKNOWN):
             self.assertEqual(self.run_search(step), [])
 
-    def test_text_search_returns_only_messages_known_to_the_session(self):
+    def test_imap_search_omits_a_new_message_until_the_client_has_been_told_of_it(self):
         self.open_inbox()
         self.fixture.deliver(message("two again"))
         self.assertEqual(self.run_search(keys.TextCriterion(keys.SearchField.SUBJECT, "two")), [2])
@@ -243,7 +243,7 @@ class WholeTextTests(unittest.SynchronousTestCase):
         raw = b"".join(b"X-%d: v\r\n" % n for n in range(12_000)) + b"Subject: last\r\n\r\nbody"
         self.assertEqual(decode_whole_text(raw).fields["subject"], "last")
 
-    def test_search_finds_the_file_name_of_an_attachment_after_300_parts_with_long_headers(self):
+    def test_file_name_of_an_attachment_is_searchable_even_if_300_mime_parts_precede_it(self):
         part = b"--b\r\nContent-Description: " + b"d" * 1_000 + b"\r\n\r\n\r\n"
         raw = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n" + part * 300
         text = decode_whole_text(
@@ -258,7 +258,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
         known = {"uid": 5, "flags": SEEN, "keywords": frozenset({"work"}), "recent": False, "modseq": 7}
         return evaluate_criteria(SearchCriteria(steps), MessageFacts(**(known | facts)))
 
-    def test_search_result_stays_undecided_only_if_it_depends_on_an_undecided_criterion(self):
+    def test_search_evaluates_boolean_operators_with_three_valued_logic(self):
         self.assertIsNone(self.result(UNKNOWN))
         self.assertIsNone(self.result(UNKNOWN, keys.NotOperator()))
         self.assertIs(self.result(UNKNOWN, keys.FlagCriterion(FLAGGED), keys.AndOperator(2)), False)
@@ -283,7 +283,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
             [True, True, False],
         )
 
-    def test_search_key_emailid_or_threadid_evaluates_to_none_if_the_id_is_not_loaded(self):
+    def test_search_by_emailid_or_threadid_is_undecided_for_a_message_whose_ids_are_not_loaded(self):
         self.assertEqual(
             [self.result(keys.ObjectIdCriterion(keys.ObjectIdKind.EMAIL, 7), email_id=n) for n in (7, 8, None)],
             [True, False, None],

@@ -138,7 +138,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.asked(self.other), ([2, 4], b"3 1 2 4", b"3 1 2 4", b"(1)(2)(3)(4)"))
         self.assertEqual(self.asked(self.one), ([2], b"3 1 2", b"3 1 2", b"(1)(2)(3)"))
 
-    def test_cached_sort_result_omits_a_message_once_its_expunge_is_reported(self) -> None:
+    def test_cached_sort_result_omits_an_expunged_message_once_the_session_knows_of_the_expunge(self) -> None:
         self.asked(self.one)
         state = self.fixture.store.state.mailboxes[self.inbox]
         self.fixture.store.state.make_tombstones(
@@ -244,7 +244,7 @@ class SharedMemoryTests(unittest.SynchronousTestCase):
         self.reader.put(lost, b"found")
         self.assertEqual((self.reader.get(kept), self.reader.get(lost)), (b"kept", b"found"))
 
-    def test_full_shared_search_cache_overwrites_its_oldest_entries(self) -> None:
+    def test_search_cache_overwrites_the_oldest_entries_when_it_is_full(self) -> None:
         content = b"x" * (ENTRY_SIZE_MAX - 16)
         most = RING // ENTRY_SIZE_MAX
         for number in range(most + 1):

@@ -231,7 +231,7 @@ class FramerTests(unittest.SynchronousTestCase):
                 self.assertIsInstance(event, kind, command)
 
     # Covers L4 of docs/develop/promises.md.
-    def test_oversized_literal_for_the_mailbox_name_in_append_or_replace_is_refused(self) -> None:
+    def test_imap_append_and_replace_refuse_an_oversized_literal_as_the_mailbox_name(self) -> None:
         for command in (b"APPEND", b"REPLACE 1", b"UID REPLACE 1"):
             (event,) = self.framer().feed(b"a %b {%d}\r\n" % (command, limits.IMAP_LITERAL_MAX + 1))
             self.assertIsInstance(event, ImapCommandRefused, command)

@@ -57,7 +57,7 @@ class CommandStateTests(unittest.SynchronousTestCase):
             assert row is not None
             self.assertEqual(state in row.states, allowed, name)
 
-    def test_table_of_imap_commands_finds_uid_search_but_not_uid_noop(self) -> None:
+    def test_imap_allows_the_uid_prefix_for_search_but_not_for_noop(self) -> None:
         names = [row.name for row in COMMANDS.rows]
         self.assertEqual(len(set(names)), len(names))
         self.assertIsNone(COMMANDS.find(b"UID NOOP"))
@@ -84,7 +84,7 @@ class CommandStateTests(unittest.SynchronousTestCase):
         self.assertIn(b"LITERAL-", shown)
         self.assertFalse({b"LITERAL+", b"IDLE"} & set(shown))
 
-    def test_every_imap_command_requires_only_known_capabilities(self) -> None:
+    def test_table_of_imap_commands_refers_only_to_known_capabilities(self) -> None:
         self.assertEqual({row.capability.upper() for row in COMMANDS.rows} - COMMANDS.known_capabilities, {b""})
 
     def test_imap_has_an_auth_capability_for_every_supported_sasl_mechanism(self) -> None:

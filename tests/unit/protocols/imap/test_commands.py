@@ -28,7 +28,7 @@ class ParseCase(unittest.SynchronousTestCase):
 
 
 class SessionCommandTests(ParseCase):
-    def test_arguments_of_imap_language_and_compress_commands_are_parsed(self) -> None:
+    def test_imap_parser_reads_the_arguments_of_the_commands_language_and_compress(self) -> None:
         self.assertEqual(read(b"LANGUAGE"), c.LanguageCommand(()))
         self.assertEqual(read(b"LANGUAGE", b'DE "en-GB"'), c.LanguageCommand(("de", "en-gb")))
         self.assertEqual(read(b"COMPRESS", b"deflate"), c.CompressCommand("DEFLATE"))
@@ -38,7 +38,7 @@ class SessionCommandTests(ParseCase):
 class CachedParseTests(ParseCase):
     """FETCH and STORE arguments are parsed once and reused for other sequence sets."""
 
-    def test_imap_parser_uses_the_new_sequence_set_when_a_cached_command_is_repeated(self) -> None:
+    def test_imap_parser_does_not_reuse_a_cached_sequence_set_for_a_similar_command(self) -> None:
         for name, rest in ((b"FETCH", b"(FLAGS)"), (b"STORE", b"+FLAGS.SILENT (\\Seen)"), (b"UID STORE", b"FLAGS (a)")):
             first = read(name, b"1 " + rest)
             for named, pairs in ((b"7", ((7, 7),)), (b"8:9", ((8, 9),)), (b"4294967295", ((4294967295, 4294967295),))):
@@ -47,7 +47,7 @@ class CachedParseTests(ParseCase):
                 self.assertEqual(found.of(first.numbers), first)
             self.assertEqual(read(name, b"1 " + rest), first)
 
-    def test_invalid_fetch_or_store_arguments_are_refused_again_when_repeated(self) -> None:
+    def test_imap_parser_refuses_invalid_fetch_or_store_arguments_the_second_time_too(self) -> None:
         self.assert_refused(b"FETCH", b"1 (NONSENSE)", b"2 (NONSENSE)", b"3:4 ", b"5", b"0 (FLAGS)")
         self.assert_refused(b"STORE", b"1 +FLAG (\\Seen)", b"2 +FLAG (\\Seen)", b"4294967296 FLAGS (a)")
 
@@ -132,7 +132,7 @@ class MailboxCommandTests(ParseCase):
         self.assertEqual(read(b"UNSUBSCRIBE", b"Entwu\xcc\x88rfe"), c.UnsubscribeCommand("Entwürfe"))
         self.assertRaises(MailboxNameInvalid, read, b"DELETE", b"&&&")
 
-    def test_imap_create_parser_drops_a_trailing_separator_and_reads_special_use(self) -> None:
+    def test_imap_parser_drops_a_trailing_slash_from_the_mailbox_name_in_a_create_command(self) -> None:
         self.assertEqual(read(b"CREATE", b"a/b/"), c.CreateCommand("a/b"))
         self.assertEqual(read(b"CREATE", b"s (USE (\\sent \\Junk))"), c.CreateCommand("s", ("\\Sent", "\\Junk")))
         self.assert_refused(b"CREATE", b"s (USE)", b"s (USE (sent))", b"s (FOO (\\Sent))", b"s USE")
@@ -197,7 +197,7 @@ class MailboxCommandTests(ParseCase):
         )
         self.assertEqual((message.parts, message.utf8), ((b"m",), False))
 
-    def test_append_of_several_messages_is_parsed(self) -> None:
+    def test_imap_parser_reads_an_append_command_with_several_messages(self) -> None:
         command = read(b"APPEND", b"in ", b"one", b" (\\Seen) ~", b"two", b" CATENATE (URL /a/;UID=1 TEXT ", b"x", b")")
         assert isinstance(command, append_parse.AppendCommand)
         one, two, three = command.messages

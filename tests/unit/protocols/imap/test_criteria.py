@@ -81,7 +81,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
             self.assertEqual(program(name + b" 1-feb-2024"), (steps.DateCriterion(of, relation, day),))
             self.assertEqual(program(name + b' "01-Feb-2024"'), (steps.DateCriterion(of, relation, day),))
 
-    def test_search_keys_for_size_sequence_set_and_modseq_are_parsed(self) -> None:
+    def test_imap_search_parses_the_criteria_larger_smaller_uid_and_modseq(self) -> None:
         self.assertEqual(program(b"LARGER 5"), (steps.SizeCriterion(SearchRelation.LARGER, 5),))
         self.assertEqual(program(b"SMALLER 5"), (steps.SizeCriterion(SearchRelation.BEFORE, 5),))
         self.assertEqual(program(b"1:*"), (steps.NumberCriterion(UidSet(((1, 0),))),))
@@ -120,7 +120,7 @@ class OperatorTests(unittest.SynchronousTestCase):
     def test_adjacent_search_keys_are_combined_with_logical_and(self) -> None:
         self.assertEqual(program(b"SUBJECT a SUBJECT b"), (text("a"), text("b"), AndOperator(2)))
 
-    def test_negation_and_disjunction_in_imap_search_are_parsed_as_prefix_operators(self) -> None:
+    def test_imap_search_parser_applies_negation_and_disjunction_to_the_keys_that_follow_them(self) -> None:
         self.assertEqual(
             program(b"NOT SUBJECT a OR SUBJECT b SUBJECT c"),
             (text("a"), NotOperator(), text("b"), text("c"), OrOperator(2), AndOperator(2)),
@@ -177,7 +177,7 @@ class CharsetTests(unittest.SynchronousTestCase):
 class ExtensionKeyTests(unittest.SynchronousTestCase):
     """The keys of extensions."""
 
-    def test_search_keys_for_age_object_id_and_save_date_are_parsed(self) -> None:
+    def test_imap_search_parses_criteria_such_as_older_emailid_and_savedon(self) -> None:
         self.assertEqual(program(b"OLDER 60"), (steps.AgeCriterion(60, younger=False),))
         self.assertEqual(program(b"YOUNGER 3600"), (steps.AgeCriterion(3600, younger=True),))
         self.assertEqual(program(b"EMAILID M12"), (steps.ObjectIdCriterion(steps.ObjectIdKind.EMAIL, 12),))
@@ -220,7 +220,7 @@ class ExtensionKeyTests(unittest.SynchronousTestCase):
         with self.assertRaises(LimitReached):
             search(b"FUZZY " * 40 + b"ALL")
 
-    def test_search_keys_older_and_younger_are_converted_to_absolute_times(self) -> None:
+    def test_imap_search_converts_the_ages_in_older_and_younger_to_absolute_times(self) -> None:
         now = datetime(2026, 1, 2, 3, 4, 5, 678, tzinfo=UTC)
         seen = steps.replace_ages(
             steps.SearchCriteria((steps.AgeCriterion(5, younger=True), steps.AgeCriterion(2**62, younger=False))), now
@@ -230,7 +230,7 @@ class ExtensionKeyTests(unittest.SynchronousTestCase):
 
 
 class ReturnOptionTests(unittest.SynchronousTestCase):
-    def test_return_options_of_imap_search_are_parsed(self) -> None:
+    def test_imap_parser_accepts_search_with_result_options_such_as_min_and_count(self) -> None:
         self.assertIsNone(search(b"ALL").returns)
         self.assertEqual(search(b"RETURN () ALL").returns, sc.RETURN_ALL)
         self.assertEqual(

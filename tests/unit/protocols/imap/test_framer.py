@@ -60,7 +60,7 @@ class LineTests(unittest.SynchronousTestCase):
     def test_bare_lf_ends_an_imap_command_line(self) -> None:
         self.assertEqual(signed_in().feed(b"a NOOP\nz NOOP\r\n"), [ImapCommandLine(b"a", b"NOOP", (b"",)), NEXT])
 
-    def test_malformed_imap_line_is_reported_with_its_tag_or_as_untagged(self) -> None:
+    def test_error_for_a_malformed_imap_line_is_tagged_only_if_the_line_has_a_valid_tag(self) -> None:
         events = signed_in().feed(b"(x\r\n\r\na1\r\n\xff NOOP\r\n+ NOOP\r\nz NOOP\r\n")
         self.assertEqual(
             [event.tag for event in events if isinstance(event, ImapLineMalformed)], [b"*", b"*", b"a1", b"*", b"*"]
@@ -258,14 +258,14 @@ class PausedFramerTests(unittest.SynchronousTestCase):
         framer.feed(b"a AUTHENTICATE PLAIN AGEAYg==\r\nz NOOP\r\n")
         self.assertEqual(framer.resume(), [NEXT])
 
-    def test_imap_parser_passes_on_sasl_response_lines_one_at_a_time(self) -> None:
+    def test_imap_parser_returns_sasl_responses_one_line_at_a_time(self) -> None:
         framer = ImapFramer()
         framer.feed(b"a AUTHENTICATE X\r\none {3}\r\ntwo\r\nz NOOP\r\n")
         self.assertEqual(framer.expect_line(), [ImapRawLine(b"one {3}")])
         self.assertEqual(framer.expect_line(), [ImapRawLine(b"two")])
         self.assertEqual(framer.resume(), [NEXT])
 
-    def test_overlong_sasl_line_is_refused_with_the_command_tag(self) -> None:
+    def test_imap_authenticate_gets_a_tagged_error_if_the_sasl_response_is_too_long(self) -> None:
         framer = ImapFramer()
         framer.feed(b"a AUTHENTICATE X\r\n")
         framer.expect_line()
@@ -287,7 +287,7 @@ class PausedFramerTests(unittest.SynchronousTestCase):
             self.assertEqual([type(event) for event in framer.resume()], [expected])
 
     # Covers T1 of docs/develop/promises.md.
-    def test_plaintext_pipelined_after_starttls_is_detected_but_not_parsed(self) -> None:
+    def test_imap_parser_does_not_parse_a_plaintext_command_that_is_pipelined_after_starttls(self) -> None:
         framer = ImapFramer()
         self.assertEqual(framer.feed(b"a STARTTLS\r\nb LOGIN x y\r\n"), [ImapCommandLine(b"a", b"STARTTLS", (b"",))])
         self.assertEqual(framer.octets_ahead, len(b"b LOGIN x y\r\n"))

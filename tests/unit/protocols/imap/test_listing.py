@@ -51,7 +51,7 @@ class PatternTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(make_matcher(pattern)(name), expected, (pattern, name))
 
-    def test_list_patterns_match_inbox_case_insensitively(self) -> None:
+    def test_imap_list_matches_inbox_case_insensitively(self) -> None:
         for pattern in ("inbox", "InBox", "in%", "*box", "i*", "%x"):
             self.assertTrue(make_matcher(pattern)("INBOX"), pattern)
         self.assertTrue(make_matcher("inbox/%")("INBOX/x"))
@@ -86,7 +86,7 @@ class ListingTests(unittest.SynchronousTestCase):
         command = ListMailboxesCommand(ListKind.LIST, "a/", patterns=("%",))
         self.assertEqual([listed.name for listed in answer_list(command, NAMES, ())], ["a/b"])
 
-    def test_xlist_gives_inbox_the_inbox_attribute(self) -> None:
+    def test_imap_xlist_marks_inbox_and_sent_with_their_special_attributes(self) -> None:
         found = list_names("*", kind=ListKind.XLIST)
         self.assertIn("\\Inbox", found["INBOX"].attributes)
         self.assertIn("\\Sent", found["Sent"].attributes)
@@ -104,7 +104,7 @@ class ListingTests(unittest.SynchronousTestCase):
     def test_imap_list_with_several_patterns_returns_each_mailbox_once(self) -> None:
         self.assertEqual(list(list_names("a*", "*b", "", extended=True)), ["a", "a/b", "a/b/c"])
 
-    def test_imap_list_subscribed_includes_mailboxes_that_do_not_exist(self) -> None:
+    def test_imap_list_shows_a_subscribed_mailbox_even_if_it_does_not_exist(self) -> None:
         found = list_names("*", selection=frozenset((ListSelectionOption.SUBSCRIBED,)), extended=True)
         self.assertEqual(list(found), ["INBOX", "Sent", "a/b/c", "gone/away"])
         self.assertEqual(found["gone/away"].attributes, ("\\NonExistent", "\\HasNoChildren", "\\Subscribed"))
@@ -117,7 +117,7 @@ class ListingTests(unittest.SynchronousTestCase):
         self.assertEqual(found["gone"].attributes, ("\\NonExistent", "\\HasNoChildren"))
         self.assertEqual(found["INBOX"].child_info, ())
 
-    def test_imap_list_combines_special_use_selection_with_return_subscribed(self) -> None:
+    def test_imap_list_of_special_use_mailboxes_can_also_show_which_are_subscribed(self) -> None:
         found = list_names(
             "*",
             selection=frozenset((ListSelectionOption.SPECIAL_USE,)),

@@ -47,7 +47,7 @@ class MailboxNameTests(unittest.SynchronousTestCase):
             with self.assertRaises(MailboxNameInvalid, msg=wire):
                 decode(wire)
 
-    def test_mailbox_name_inbox_is_upper_cased_only_at_the_top_level(self) -> None:
+    def test_imap_converts_inbox_to_upper_case_only_at_the_top_level_of_a_mailbox_name(self) -> None:
         self.assertEqual(capitalize_inbox("inBox"), "INBOX")
         self.assertEqual(capitalize_inbox("inbox/Sub"), "INBOX/Sub")
         self.assertEqual(capitalize_inbox("inboxes"), "inboxes")

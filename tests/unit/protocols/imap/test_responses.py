@@ -53,7 +53,7 @@ class StringTests(unittest.SynchronousTestCase):
 
 
 class DataResponseTests(unittest.SynchronousTestCase):
-    def test_imap_formats_the_responses_to_the_list_status_and_capability_commands(self) -> None:
+    def test_imap_responses_for_list_status_and_capability_have_the_correct_syntax(self) -> None:
         self.assertEqual(
             r.list_line(b"LIST", ("\\HasNoChildren", "\\Sent"), "Sent"),
             b'* LIST (\\HasNoChildren \\Sent) "/" "Sent"\r\n',
@@ -73,14 +73,14 @@ class DataResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.identification(None), b"* ID NIL\r\n")
         self.assertEqual(r.identification((("name", "sora"), ("x", None))), b'* ID ("name" "sora" "x" NIL)\r\n')
 
-    def test_imap_formats_the_untagged_responses_named_exists_expunge_and_flags(self) -> None:
+    def test_exists_expunge_and_flags_responses_have_the_correct_imap_syntax(self) -> None:
         self.assertEqual(r.exists(3) + r.recent(0) + r.expunges([2]), b"* 3 EXISTS\r\n* 0 RECENT\r\n* 2 EXPUNGE\r\n")
         self.assertEqual(r.expunges((2, 2)), b"* 2 EXPUNGE\r\n* 2 EXPUNGE\r\n")
         self.assertEqual(r.flags(("x",)), b"* FLAGS (\\Seen \\Answered \\Flagged \\Deleted \\Draft x)\r\n")
         self.assertIn(b"\\Draft x \\*)]", r.permanent_flags(("x",)))
         self.assertIn(b"[PERMANENTFLAGS ()]", r.permanent_flags(("x",), settable=False))
 
-    def test_appenduid_copyuid_modified_and_badcharset_codes_are_formatted(self) -> None:
+    def test_imap_formats_response_codes_such_as_appenduid_copyuid_and_badcharset(self) -> None:
         self.assertEqual(r.appenduid_code(7, (3,)), b"APPENDUID 7 3")
         self.assertEqual(r.copyuid_code(7, "1:2,9", "4:6"), b"COPYUID 7 1:2,9 4:6")
         self.assertEqual(r.modified_code((1, 3)), b"MODIFIED 1,3")
@@ -106,7 +106,7 @@ class FetchResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.format_flags(0, ("a) b", "x\r\n", "ok")), b"ok")
         self.assertEqual(r.format_flags(0, ("a b",)), b"")
 
-    def test_fetch_items_are_joined_into_one_response(self) -> None:
+    def test_imap_server_formats_several_data_items_as_one_fetch_response(self) -> None:
         pieces = [
             b"UID 4",
             r.piece_number(b"BINARY.SIZE[1]", 3),

@@ -40,7 +40,7 @@ class ResultOptionTests(unittest.SynchronousTestCase):
             with self.assertRaises((ImapSyntaxError, LimitReached)):
                 read(b"SEARCH", b"RETURN (" + wrong + b") ALL")
 
-    def test_imap_parser_defers_the_unknown_charset_error_of_a_search_that_saves_its_result(self) -> None:
+    def test_imap_search_with_return_save_is_parsed_even_if_its_charset_is_unknown(self) -> None:
         for name, rest in ((b"SEARCH", b"CHARSET X "), (b"SORT", b"(DATE) X "), (b"ESEARCH", b"CHARSET X ")):
             command = read(name, b"RETURN (SAVE) " + rest + b"SUBJECT ", b"\xff", b" ALL")
             assert isinstance(command, sc.SearchCommand | sc.SortCommand | sc.MultiSearchCommand)
@@ -99,7 +99,7 @@ class MultiSearchTests(unittest.SynchronousTestCase):
         with self.assertRaises(LimitReached):
             read(b"ESEARCH", b"IN (mailboxes (" + b" ".join([b"a"] * 1_001) + b")) ALL")
 
-    def test_imap_cancelupdate_accepts_a_limited_number_of_quoted_tags(self) -> None:
+    def test_imap_cancelupdate_refuses_unquoted_tags_and_more_than_1000_tags(self) -> None:
         self.assertEqual(read(b"CANCELUPDATE", b'"a" "b"'), sc.CancelUpdateCommand((b"a", b"b")))
         for wrong in (b"", b"a", b'"a"b'):
             with self.assertRaises(ImapSyntaxError):

@@ -13,7 +13,7 @@ FOX = b"The quick brown fox jumped over the \x81\x81 dog."
 class NewBlobTests(unittest.SynchronousTestCase):
     """The data sources of a new blob."""
 
-    def test_blob_upload_accepts_text_base64_and_ranges_of_other_blobs(self) -> None:
+    def test_jmap_blob_upload_accepts_data_as_text_as_base64_or_as_a_range_of_another_blob(self) -> None:
         parts, media_type = read_new_blob(
             {"data": [{"data:asText": "ü"}, {"data:asBase64": "/w=="}, {"blobId": "b", "offset": 1}], "type": "a/b"}
         )

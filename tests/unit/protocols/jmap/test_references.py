@@ -12,7 +12,7 @@ from sora.protocols.jmap.requests import MethodCall
 class ReferenceTests(unittest.SynchronousTestCase):
     """Paths and their limits."""
 
-    def test_star_in_a_jmap_result_reference_maps_over_a_list_and_flattens_it(self) -> None:
+    def test_jmap_expands_an_asterisk_in_a_result_reference_to_a_flat_list_of_values(self) -> None:
         value = {"list": [{"ids": ["a", "b"], "id": "x"}, {"ids": [], "id": "y"}], "a/b": {"~": 1}}
         for path, found in (
             ("/list/*/id", ["x", "y"]),
@@ -31,7 +31,7 @@ class ReferenceTests(unittest.SynchronousTestCase):
         resolver.add_response(MethodCall("Core/echo", result, "0"))
         return resolver.resolve(arguments)
 
-    def test_too_many_jmap_result_references_get_request_too_large(self) -> None:
+    def test_jmap_answers_requesttoolarge_if_result_references_copy_too_much_data(self) -> None:
         for result in ({"a": "x" * 1_000}, {"a": [0] * 30}):
             self.assertEqual(self.resolve(result, "", 2), {"0": result, "1": result})
             self.assertEqual(self.assertRaises(MethodError, self.resolve, result, "", 20).type, "requestTooLarge")

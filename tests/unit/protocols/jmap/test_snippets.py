@@ -32,7 +32,7 @@ class SoughtTextTests(unittest.SynchronousTestCase):
         conditions = [{"text": "yes"}, {"operator": "NOT", "conditions": [{"text": "no"}]}]
         self.assertEqual(find({"operator": "AND", "conditions": conditions}).body, {"yes"})
 
-    def test_search_snippet_has_no_terms_if_the_filter_has_no_text_condition(self) -> None:
+    def test_jmap_search_snippet_highlights_nothing_if_the_filter_has_no_text_condition(self) -> None:
         self.assertEqual((find(None), find({"hasKeyword": "$seen"})), (SearchTerms(), SearchTerms()))
 
 

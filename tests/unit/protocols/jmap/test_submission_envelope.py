@@ -46,7 +46,7 @@ class HeaderTests(unittest.SynchronousTestCase):
         addresses = [one.email for one in check_recipients([SubmissionAddress(one) for one in found.recipients], 9)]
         self.assertEqual(addresses, ["c@d", '"e f"@g', "C@D", "h@i"])
 
-    def test_jmap_submission_merges_recipients_that_differ_only_in_the_spelling_of_the_domain(self) -> None:
+    def test_jmap_submission_merges_recipients_whose_domains_differ_only_in_case_or_punycode(self) -> None:
         given = ("a@example.org", "a@Example.ORG", '"a"@EXAMPLE.org', "b@bücher.example", "b@xn--bcher-kva.example")
         found = check_recipients([SubmissionAddress(address) for address in given], 2)
         self.assertEqual([recipient.email for recipient in found], ["a@example.org", "b@bücher.example"])

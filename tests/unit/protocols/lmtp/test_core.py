@@ -150,7 +150,7 @@ class MailTests(SynchronousTestCase):
         ):  # fmt: skip
             self.assertEqual(self.answer(f"MAIL {tail}"), code, tail)
 
-    def test_mail_from_parser_drops_the_source_route_and_keeps_the_parameters(self) -> None:
+    def test_lmtp_parser_drops_the_source_route_of_the_sender_and_keeps_the_esmtp_parameters(self) -> None:
         mail = parse_command(b"MAIL FROM:<@r.example:a@b.c> SIZE=7 BODY=BINARYMIME SMTPUTF8")
         self.assertEqual(mail, Mail("a@b.c", 7, BodyType.BINARY, True))
 
@@ -185,7 +185,7 @@ class RcptTests(SynchronousTestCase):
         )  # fmt: skip
         self.assertEqual([line[:3] for line in lines], ["553", "553", "501", "555", "501", "501"])
 
-    def test_lmtp_replaces_a_missing_recipient_domain_or_an_ip_literal_with_the_server_hostname(self) -> None:
+    def test_lmtp_uses_the_server_hostname_if_the_recipient_domain_is_missing_or_an_ip_literal(self) -> None:
         for written, there in (
             ("ann", "ann"),
             ("ann@[192.0.2.1]", "ann"),
@@ -195,7 +195,7 @@ class RcptTests(SynchronousTestCase):
             answer = Peer().begin().send_lines(f"RCPT TO:<{written}>")
             self.assertEqual(answer, [f"250 2.1.5 <{there}@mx.example.org> OK"])
 
-    def test_lmtp_adds_its_hostname_to_the_recipient_postmaster_if_no_domain_is_given(self) -> None:
+    def test_lmtp_server_uses_its_hostname_as_the_domain_if_rcpt_names_only_postmaster(self) -> None:
         self.assertEqual(
             Peer().begin().send_lines("RCPT TO:<postmaster>"), ["250 2.1.5 <postmaster@mx.example.org> OK"]
         )
@@ -220,7 +220,7 @@ class DataTests(SynchronousTestCase):
         self.assertEqual(codes(peer.send_lines("DATA", "x", "."))[1:], ["250 2.1.5"])
         self.assertEqual(len(peer.delivered), 1)
 
-    def test_lmtp_refuses_data_for_a_binarymime_message(self) -> None:
+    def test_lmtp_refuses_the_data_command_for_a_binarymime_message(self) -> None:
         peer = Peer().begin(mail="MAIL FROM:<> BODY=BINARYMIME")
         self.assertEqual(codes(peer.send_lines("DATA")), ["503 5.5.1"])
 

@@ -86,11 +86,11 @@ class EndOfDataTests(SynchronousTestCase):
             self.assertLessEqual(one.held_octets, 1100)
         self.assertEqual(one.feed(b".\r\nNOOP\r\n"), [LmtpContent(b"", ContentFault.TOO_LARGE), LmtpLine(b"NOOP")])
 
-    def test_stuffed_dots_do_not_count_towards_the_message_size(self) -> None:
+    def test_lmtp_checks_the_message_size_after_it_removes_dot_stuffing(self) -> None:
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=9), [LmtpContent(b".\r\n" * 3)])
         self.assertEqual(content(b"..\r\n" * 3 + b".\r\n", message_max=8), [LmtpContent(b"", ContentFault.TOO_LARGE)])
 
-    def test_lmtp_parser_reports_a_message_dropped_for_lack_of_memory_only_at_the_final_dot(self) -> None:
+    def test_lmtp_parser_reads_to_the_final_dot_before_it_reports_a_lack_of_memory(self) -> None:
         one = framer()
         one.feed(b"DATA\r\n")
         one.expect_content()

@@ -135,7 +135,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
             error = self.assertRaises(SaslError, plain, message)
             self.assertNotIn("hunter2", str(error))
 
-    def test_truncated_sasl_plain_message_is_refused_or_yields_a_prefix_of_the_password(self) -> None:
+    def test_sasl_plain_parser_either_refuses_a_truncated_message_or_returns_a_truncated_password(self) -> None:
         message = "you\0jörg\0pässwörd".encode()
         for first, second in pairwise(range(len(message))):
             try:
@@ -148,7 +148,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
 class MechanismTests(unittest.SynchronousTestCase):
     """The other mechanisms."""
 
-    def test_sasl_login_asks_for_name_and_password(self) -> None:
+    def test_sasl_login_mechanism_prompts_for_the_name_and_then_the_password(self) -> None:
         login = LoginMechanism()
         self.assertEqual(
             [login.handle_message(None), login.handle_message(b"me")],

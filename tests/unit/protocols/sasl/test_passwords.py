@@ -200,7 +200,7 @@ class VerifyTests(unittest.SynchronousTestCase):
 class NewHashTests(unittest.SynchronousTestCase):
     """`hash_password` and `needs_rehash`."""
 
-    def test_new_password_hash_verifies_and_differs_each_time(self) -> None:
+    def test_hashing_a_password_twice_gives_two_different_bcrypt_hashes(self) -> None:
         first, second = passwords.hash_password("pässword", cost=COST), passwords.hash_password("pässword", cost=COST)
         self.assertNotEqual(first, second)
         self.assertTrue(first.startswith("{BLF-CRYPT}$2b$04$"))
@@ -254,6 +254,6 @@ class ConstantWorkTests(unittest.SynchronousTestCase):
         self.assertEqual(passwords.verify_evenly(b"two", hashes, COST), 1)
         self.assertIs(passwords.verify_evenly(b"three", hashes, COST), None)
 
-    def test_dummy_password_check_raises_no_error_for_an_empty_nul_or_very_long_password(self) -> None:
+    def test_dummy_password_check_does_not_crash_on_a_nul_byte_or_an_empty_or_long_password(self) -> None:
         for password in (b"", b"\0", b"x" * 500):
             passwords.dummy_verify(password, COST)

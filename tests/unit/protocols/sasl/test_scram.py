@@ -104,7 +104,7 @@ class ScramTests(SynchronousTestCase):
             server.provide_keys(KEYS)
             self.assertRaises(SaslError, server.handle_message, final)
 
-    def test_stored_scram_keys_round_trip(self) -> None:
+    def test_scram_keys_are_unchanged_after_formatting_and_parsing(self) -> None:
         self.assertEqual(parse_keys(str(KEYS)), KEYS)
         self.assertEqual(make_keys("ⅠX\u00ad".encode(), salt=b"s"), make_keys(b"IX", salt=b"s"))
         for text in ("", "1,2,3", "0,AA==,AA==,AA==", "4096,AA==,AA==,AA=="):

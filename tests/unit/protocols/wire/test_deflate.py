@@ -103,7 +103,7 @@ class DeflateTests(unittest.SynchronousTestCase):
             unpacker.add(data)
             self.assertRaises(InflateFailed, unpacker.take)
 
-    def test_uncompressed_command_that_follows_the_end_of_a_deflate_stream_is_not_lost(self) -> None:
+    def test_decompressor_passes_on_a_plain_command_after_the_end_of_the_deflate_stream(self) -> None:
         for flush in (zlib.Z_SYNC_FLUSH, zlib.Z_FULL_FLUSH, zlib.Z_FINISH):
             unpacker = InflateUnpacker()
             unpacker.add(packed(b"a UNAUTHENTICATE\r\n", flush=flush) + b"b NOOP\r\n")
@@ -111,7 +111,7 @@ class DeflateTests(unittest.SynchronousTestCase):
             unpacker.end_after_flush()
             self.assertEqual(take_all(unpacker), b"b NOOP\r\n")
 
-    def test_deflate_bytes_that_arrive_after_compression_has_ended_are_not_read_as_a_command(self) -> None:
+    def test_server_does_not_mistake_the_late_end_of_a_deflate_stream_for_a_command(self) -> None:
         for flush in (zlib.Z_SYNC_FLUSH, zlib.Z_FULL_FLUSH):
             stream = packed(b"a UNAUTHENTICATE\r\n", flush=flush)
             for cut in range(1, 6):
@@ -126,7 +126,7 @@ class DeflateTests(unittest.SynchronousTestCase):
                     unpacker.add(bytes((octet,)))
                 self.assertEqual(take_all(unpacker), b"b NOOP\r\n", cut)
 
-    def test_next_command_is_read_even_if_the_client_ends_compression_without_a_sync_flush(self) -> None:
+    def test_client_can_end_compression_with_a_partial_flush_and_then_send_a_plain_command(self) -> None:
         unpacker = InflateUnpacker()
         unpacker.add(packed(b"a UNAUTHENTICATE\r\n", flush=zlib.Z_PARTIAL_FLUSH))
         self.assertEqual(take_all(unpacker), b"a UNAUTHENTICATE\r\n")

@@ -200,7 +200,7 @@ class AccountsApiTests(ApiTestCase):
         told = {part["name"]: part["status"] for part in self.call_ok("GET", "/health/overview")["parts"]}
         self.assertEqual({name for name, status in told.items() if status == "degraded"}, {"backups"})
 
-    def test_health_overview_reports_a_failed_order_of_the_first_certificate(self) -> None:
+    def test_health_overview_shows_why_a_host_has_no_certificate_yet(self) -> None:
         self.store.certificates.replace_certificate(CertificateRow(name="mx.example.org", trouble="no route"))
         [part] = [part for part in self.call_ok("GET", "/health/overview")["parts"] if part["status"] != "healthy"]
         self.assertEqual((part["detail"], part["healthy"]), ("mx.example.org has none yet: no route", True))

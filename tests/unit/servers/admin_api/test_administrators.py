@@ -62,7 +62,7 @@ class AdministratorTests(PeopleTestCase):
         for chosen in ("one.example", "", "two.example,three.example"):
             self.refused(403, "GET", "/accounts", **self.sign_as(BOB, chosen))
 
-    def test_admin_api_refuses_a_session_cookie_without_the_header_that_the_admin_page_sends(self) -> None:
+    def test_admin_api_answers_401_if_a_request_has_only_the_session_cookie(self) -> None:
         self.refused(401, "GET", "/accounts", key=None, headers={"Cookie": BOSS})
         self.refused(401, "GET", "/accounts", key="wrong", headers=self.sign_as(BOSS)["headers"])
 
@@ -104,7 +104,7 @@ class AdministratorTests(PeopleTestCase):
         self.assertEqual((event["action"], event["email"]), ("set administrator", BOB))
         self.assertTrue(event["detail"].endswith(": one.example"), event)
 
-    def test_granting_admin_rights_needs_either_a_list_of_domains_or_full_rights(self) -> None:
+    def test_admin_api_creates_an_administrator_only_with_either_a_domain_list_or_full_rights(self) -> None:
         for body in ({}, {"domains": []}, {"everything": False}, {"domains": ["a.example"], "everything": True}):
             self.refused(422, "PUT", f"/administrators/{BOB}", body)
 

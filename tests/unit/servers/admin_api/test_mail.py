@@ -126,7 +126,7 @@ class UploadsApiTests(MailApiTestCase):
 
 
 class RelayApiTests(MailApiTestCase):
-    def test_admin_api_can_list_retry_and_delete_messages_in_the_relay_queue(self) -> None:
+    def test_admin_api_can_list_retry_and_delete_messages_in_the_outgoing_queue(self) -> None:
         head = b"Subject: x\r\n\r\nhello\r\n"
         mails = [
             NewOutgoing(

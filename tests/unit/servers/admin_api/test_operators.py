@@ -49,7 +49,7 @@ class OperatorsApiTests(ApiTestCase):
         self.call_ok("DELETE", "/groups/$sales@example.org")
         self.refused(404, "DELETE", "/groups/$sales@example.org")
 
-    def test_admin_api_creates_a_shared_mailbox_of_a_domain_with_acl_rights(self) -> None:
+    def test_admin_api_creates_a_shared_mailbox_in_a_domain_and_grants_a_user_read_access(self) -> None:
         made = self.call_ok("POST", "/domains/example.org/mailboxes", {"name": "Sales", "email": ANN, "rights": "read"})
         self.assertEqual(made["name"], "Sales")
         entries = self.call_ok("GET", "/accounts/(shared)@example.org/mailboxes/Sales/acl")["entries"]

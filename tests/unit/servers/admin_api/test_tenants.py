@@ -115,7 +115,7 @@ class TenantTests(ApiTestCase):
         self.refused(403, "GET", "/accounts?domain=one.example", key="tenant")
 
     # Covers Z5 of docs/develop/promises.md.
-    def test_api_key_of_one_domain_cannot_reach_another_by_changing_the_case_of_an_address(self) -> None:
+    def test_uppercase_address_does_not_bypass_the_domain_restriction_of_an_api_key(self) -> None:
         for email in ("Victim@ONE.example", "VICTIM%40One.Example"):
             self.refused(404, "GET", f"/accounts/{email}", key="tenant")
         self.refused(403, "GET", "/accounts?domain=ONE.example", key="tenant")

@@ -39,7 +39,7 @@ class DashboardTests(ApiTestCase):
         paths = [path for path, (name, _) in FILES_BY_PATH.items() if name.endswith(ending) and name != "requests.js"]
         return "".join(self.get(path).body.decode() for path in paths)
 
-    def test_dashboard_shows_the_configured_name_logo_and_theme(self) -> None:
+    def test_admin_page_shows_the_configured_name_logo_and_theme(self) -> None:
         theme = self.get("/dashboard/theme.css").body
         self.assertEqual(theme, self.appearance.make_theme())
         used = set(re.findall(r"var\((--[\w-]+)", self.text(".css")))
@@ -98,7 +98,7 @@ class DashboardTests(ApiTestCase):
         for method, path in calls.values():
             self.assertIn(method.lower(), paths[path])
 
-    def test_dashboard_script_uses_only_existing_element_ids(self) -> None:
+    def test_javascript_of_the_admin_page_refers_only_to_element_ids_that_exist(self) -> None:
         there = set(re.findall(r'\bid="([\w-]+)"', self.text(".html")))
         there |= set(re.findall(r'\bid: "([\w-]+)"', self.text(".js")))
         wanted = set(re.findall(r'\b(?:find|write|fillTable)\(\s*"([\w-]+)"', self.text(".js")))

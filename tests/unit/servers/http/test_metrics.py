@@ -60,7 +60,7 @@ class MetricsServerTests(unittest.SynchronousTestCase):
     def status(self, request: bytes, *, headers: bytes = b"") -> int:
         return int(self.ask(request, headers=headers).split()[1])
 
-    def test_metrics_are_served_only_at_the_exact_path(self) -> None:
+    def test_metrics_server_answers_404_to_any_path_except_the_configured_one(self) -> None:
         answer = self.ask(b"GET /metrics")
         self.assertTrue(answer.startswith(b"HTTP/1.1 200 OK\r\n"), answer)
         self.assertIn(b"text/plain; version=0.0.4", answer)

@@ -42,6 +42,6 @@ class ComparisonTests(unittest.SynchronousTestCase):
         }
         self.assertEqual(found, {})
 
-    def test_scan_for_timing_leaks_detects_a_plain_comparison_of_a_password(self) -> None:
+    def test_source_code_check_finds_a_password_comparison_that_is_not_constant_time(self) -> None:
         self.assertEqual(find_compared_secrets("if given.password != known: pass"), ["password"])
         self.assertEqual(find_compared_secrets("if kind == 'password' or password is None: pass"), [])

@@ -123,7 +123,7 @@ class KeyTests(ApiTestCase):
             self.assertEqual(self.factory.memory.octets, LARGE // 2 - UNCOUNTED_MAX)
             protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
 
-    def test_upload_with_a_wrong_api_key_gets_401_even_if_it_ends_before_the_key_is_checked(self) -> None:
+    def test_wrong_api_key_gets_401_even_if_the_whole_upload_arrives_before_the_key_is_checked(self) -> None:
         protocol, transport = self.upload("wrong", LARGE)
         self.assertEqual(transport.value(), b"")
         self.clock.advance(1)
@@ -138,7 +138,7 @@ class KeyTests(ApiTestCase):
         protocol.dataReceived(b" " * (LARGE // 2))
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [503])
 
-    def test_http_upload_gets_503_if_its_api_key_is_created_while_the_body_is_arriving(self) -> None:
+    def test_http_server_answers_503_if_an_unknown_api_key_becomes_valid_during_an_upload(self) -> None:
         protocol, transport = self.upload("late", LARGE // 2)
         self.clock.advance(1)
         self.key("late")

@@ -13,14 +13,14 @@ class FilterTests(unittest.SynchronousTestCase):
         """Return whether a filter matches Outlook."""
         return CapabilityFilter.compile(ClientFilterSection(disable_caps=("IDLE",), **patterns)).matches(OUTLOOK)
 
-    def test_rule_that_hides_imap_capabilities_applies_only_if_all_its_patterns_match_the_client(self) -> None:
+    def test_imap_capabilities_are_hidden_only_if_the_client_matches_all_patterns_of_a_rule(self) -> None:
         self.assertTrue(self.fits(client_name="Outlook"))
         self.assertTrue(self.fits(client_name="Outlook$", client_version="^16", ja4_fingerprint="^t13d"))
         self.assertFalse(self.fits(client_name="^Outlook"))
         self.assertFalse(self.fits(client_name="Outlook", client_version="^15"))
         self.assertFalse(self.fits(client_name="Outlook", ja4_fingerprint="^t12"))
 
-    def test_rule_that_hides_imap_capabilities_matches_no_client_if_it_has_no_patterns(self) -> None:
+    def test_imap_capabilities_are_not_hidden_by_a_rule_without_client_patterns(self) -> None:
         self.assertFalse(self.fits())
 
     def test_configured_imap_capability_names_are_converted_to_upper_case(self) -> None:

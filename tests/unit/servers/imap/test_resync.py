@@ -26,9 +26,7 @@ class VanishedTests(unittest.SynchronousTestCase):
     # Covers V6 of docs/develop/promises.md.
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, UIDS, RANGES, st.integers(0, 20))
-    def test_imap_vanished_response_has_exactly_the_expunged_uids_that_the_client_knows(
-        self, there, left, ranges, above
-    ):
+    def test_imap_reports_as_vanished_exactly_the_expunged_uids_that_the_client_knows(self, there, left, ranges, above):
         there, left = sorted(there), sorted(left)
         known = UidSet(tuple(ranges)).resolve(0)
         uid_next = max([*there, *left], default=0) + 1
@@ -59,7 +57,7 @@ class VanishedTests(unittest.SynchronousTestCase):
 class MatchTests(unittest.SynchronousTestCase):
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, st.lists(st.tuples(st.integers(1, 30), st.integers(1, 40), st.integers(1, 6)), max_size=4))
-    def test_qresync_finds_the_highest_uid_for_which_the_client_has_the_right_sequence_number(self, uids, pieces):
+    def test_qresync_finds_the_last_correct_uid_in_the_sequence_match_data_of_the_client(self, uids, pieces):
         uids = array("I", sorted(uids))
         made, number, uid = [], 0, 0
         for number_gap, uid_gap, count in pieces:

@@ -45,7 +45,7 @@ class AppPasswordTests(JmapTestCase):
         refused = self.create(name="x", expiresAt="2000-01-01T00:00:00Z")["notCreated"]["k"]
         self.assertEqual(refused["properties"], ["expiresAt"])
 
-    def test_login_with_an_app_password_cannot_create_another_app_password(self) -> None:
+    def test_user_cannot_create_an_app_password_while_signed_in_with_an_app_password(self) -> None:
         made = self.create(name="phone")["created"]["k"]
         call = ["AppPassword/set", {"accountId": self.account_id, "create": {"k": {"name": "x"}}}, "c"]
         answer = self.http(

@@ -57,7 +57,7 @@ class BlobTests(JmapTestCase):
         self.assertEqual(failed, {"a": "notFound", "b": "blobNotFound", "c": "invalidProperties", "d": "tooLarge"})
         self.assertEqual(answer["created"]["e"]["size"], 0)
 
-    def test_jmap_blob_lookup_finds_the_email_thread_and_mailboxes_of_a_blob(self) -> None:
+    def test_jmap_blob_lookup_returns_the_ids_of_the_matching_email_and_its_thread_and_mailboxes(self) -> None:
         self.upload(RAW)
         [id] = self.emails()
         email = self.email(id, "blobId", "threadId", "mailboxIds")

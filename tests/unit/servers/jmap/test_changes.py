@@ -48,7 +48,7 @@ class ChangesTests(JmapTestCase):
         self.assertEqual(self.changes(between), {"destroyed": [first, second]})
         self.assertEqual(self.changes(before), {"destroyed": [first]})
 
-    def test_jmap_mailbox_changes_sets_updatedproperties_if_only_counts_changed(self) -> None:
+    def test_jmap_lists_updatedproperties_for_a_mailbox_if_only_its_counts_have_changed(self) -> None:
         before = self.state("Mailbox")
         self.upload(RAW)
         answer = self.method("Mailbox/changes", sinceState=before)

@@ -58,7 +58,7 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.remove_from_work_during({"mailboxIds": {self.work: True}})
         self.assertEqual(self.show(self.email_id)["mailboxIds"], {self.work: True})
 
-    def test_adding_an_email_to_a_mailbox_concurrently_creates_no_duplicate(self) -> None:
+    def test_jmap_creates_no_duplicate_if_two_clients_add_the_same_email_to_a_mailbox(self) -> None:
         inbox, work = self.find("INBOX"), self.find("Work")
         self.interfere(self.store, "transact", lambda: self.store.messages.copy(inbox, [1], work))
         answer = self.set(update={self.email_id: {f"mailboxIds/{self.work}": True}})
@@ -99,7 +99,7 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.interfere(self.store.messages, "remove", lambda: self.store.messages.copy(inbox, [1], work))
         self.assertEqual((self.set(destroy=[self.email_id])["destroyed"], self.emails()), ([self.email_id], []))
 
-    def test_jmap_creates_an_email_even_if_another_client_immediately_moves_it(self) -> None:
+    def test_creating_a_jmap_email_succeeds_even_if_another_client_moves_it_before_the_response(self) -> None:
         def move_new() -> "Deferred[Any]":
             return self.store.messages.move(self.find("Home"), [1], self.find("Work"), OTHER_CLIENT)
 
@@ -139,7 +139,7 @@ class ConcurrentSendingTests(InterferenceTestCase, SendingTestCase):
         self.interfere(self.store.submissions, "submit", lambda: succeed(send()))
         self.assertEqual((send()["notCreated"]["k"]["properties"], len(self.queue())), (["emailId"], 1))
 
-    def test_submitted_draft_ends_up_in_sent_even_if_another_client_removes_it_from_there(self) -> None:
+    def test_submission_puts_the_draft_in_the_sent_mailbox_despite_a_concurrent_expunge_there(self) -> None:
         self.set(update={self.draft_id: {f"mailboxIds/{self.sent}": True}})
         sent = self.find("Sent")
         self.interfere(self.store.submissions, "submit", lambda: self.store.messages.remove(sent, [1], OTHER_CLIENT))

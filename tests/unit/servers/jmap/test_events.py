@@ -71,7 +71,7 @@ class EventTests(JmapTestCase):
         self.assertEqual(states["Email"], self.method("Email/get", ids=[])["state"])
         self.assertEqual(states["Mailbox"], self.method("Mailbox/get", ids=[])["state"])
 
-    def test_jmap_coalesces_flag_changes_into_one_push_of_the_email_state(self) -> None:
+    def test_jmap_sends_only_one_push_for_a_burst_of_keyword_changes(self) -> None:
         self.upload(RAW)
         [id] = self.emails()
         listener = self.listen("types=Email,EmailDelivery&closeafter=no&ping=0")
@@ -138,7 +138,7 @@ class SharedEventTests(SharedAccountTestCase):
                 found.setdefault(account, []).extend(sorted(states))
         return found
 
-    def test_jmap_push_for_another_users_account_covers_only_the_shared_mailboxes(self) -> None:
+    def test_jmap_pushes_new_mail_of_another_user_only_if_it_arrives_in_a_shared_mailbox(self) -> None:
         listener = self.listen()
         self.call_ok("POST", "/mailboxes/INBOX/messages", raw(7), token=self.bobs_token)
         self.assertEqual(self.read_pushed_types(listener), {})

@@ -28,7 +28,7 @@ class JmapForwardTests(JmapTestCase):
         for targets in ([ANN], ["eve"], [1], "eve@example.net", ["$all@example.org"]):
             self.assertEqual(self.error("Forward/change", targets=targets, keepCopy=True)["type"], "invalidArguments")
 
-    def test_jmap_login_with_an_app_password_can_read_but_not_change_mail_forwarding(self) -> None:
+    def test_app_password_allows_reading_but_not_changing_the_forwarding_addresses_over_jmap(self) -> None:
         self.successResultOf(self.store.accounts.set_password(self.ids[ANN], None))
         self.successResultOf(self.store.credentials.add(self.ids[ANN], NewCredential(hash=HASH, name="a"), count_max=5))
         self.assertEqual(self.error("Forward/change", targets=["eve@example.net"], keepCopy=True)["type"], "forbidden")
@@ -40,7 +40,7 @@ class UserForwardTests(UserApiTestCase):
         forward = ForwardRow(targets=(ForwardTarget(BOB, self.ids[BOB]),), is_list=True)
         self.successResultOf(self.store.accounts.set_forward(self.ids[ANN], forward))
 
-    def test_login_with_an_app_password_cannot_change_the_members_of_a_mailing_list(self) -> None:
+    def test_user_cannot_change_the_members_of_a_mailing_list_while_signed_in_with_an_app_password(self) -> None:
         self.make_list()
         new = NewCredential(hash=hashed("for reading"), name="reader")
         self.successResultOf(self.store.credentials.add(self.ids[ANN], new, count_max=5))
@@ -53,7 +53,7 @@ class UserForwardTests(UserApiTestCase):
         self.call_ok("PUT", "/forward", {"targets": ["eve@example.net"]})
         self.assertTrue(self.successResultOf(self.store.accounts.find_forward(self.ids[ANN])).is_list)
 
-    def test_forwarding_targets_lose_the_right_to_send_as_the_user_when_the_user_adds_a_target(self) -> None:
+    def test_adding_a_forwarding_target_revokes_the_right_of_all_targets_to_send_as_the_user(self) -> None:
         forward = ForwardRow(targets=(ForwardTarget(BOB, self.ids[BOB]),), members_may_send=True)
         self.successResultOf(self.store.accounts.set_forward(self.ids[ANN], forward))
         for targets, may_send in (([BOB], True), ([BOB, "eve@example.net"], False)):

@@ -49,7 +49,7 @@ class IdentityTests(JmapTestCase):
         self.assertEqual(self.method("Identity/set", destroy=[id])["destroyed"], [id])
         self.assertEqual(self.method("Identity/get", ids=[id])["notFound"], [id])
 
-    def test_jmap_identity_set_refuses_each_invalid_change_with_its_own_error(self) -> None:
+    def test_jmap_refuses_invalid_changes_to_an_identity_with_errors_such_as_forbiddenfrom(self) -> None:
         [own] = self.identities()
         for properties, error in (
             ({"email": "bob@example.org"}, "forbiddenFrom"),

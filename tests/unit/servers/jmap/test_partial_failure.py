@@ -36,7 +36,7 @@ class PartialFailureTests(JmapTestCase):
         self.assertEqual(self.error("Email/set", create={"a": draft, "b": draft})["type"], "serverPartialFail")
         self.assertEqual(self.error("Email/set", create={"b": draft})["type"], "serverUnavailable")
 
-    def test_jmap_answers_serverpartialfail_if_an_update_succeeds_and_a_destroy_then_fails(self) -> None:
+    def test_jmap_answers_serverpartialfail_if_it_updates_one_email_but_fails_to_destroy_another(self) -> None:
         for number in range(2):
             self.upload(RAW.replace(b"<1@", b"<%d@" % number))
         first, second = self.emails()

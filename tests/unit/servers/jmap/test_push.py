@@ -51,7 +51,7 @@ class PushSubscriptionTests(JmapTestCase):
         self.assertEqual(self.call_method("PushSubscription/set", destroy=[id, "W0"])["destroyed"], [id])
         self.assertEqual(self.call_method("PushSubscription/get", ids=[id]), {"list": [], "notFound": [id]})
 
-    def test_update_of_a_push_subscription_may_repeat_the_values_of_immutable_properties(self) -> None:
+    def test_updating_a_push_subscription_accepts_immutable_properties_if_they_are_unchanged(self) -> None:
         id = self.create()["created"]["k"]["id"]
         [shown] = self.call_method("PushSubscription/get")["list"]
         self.call_method("PushSubscription/set", update={id: shown | {"types": None}})

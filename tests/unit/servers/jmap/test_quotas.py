@@ -53,7 +53,7 @@ class QuotaTests(JmapTestCase):
         nothing = self.method("Quota/changes", sinceState=second["newState"])
         self.assertEqual((nothing["updated"], nothing["updatedProperties"]), ([], None))
 
-    def test_quota_state_pushed_over_jmap_equals_the_state_from_quota_get(self) -> None:
+    def test_jmap_pushes_the_same_quota_state_that_the_quota_get_method_returns(self) -> None:
         listener = Listener(self)
         self.addCleanup(listener.leave)
         self.upload(RAW)

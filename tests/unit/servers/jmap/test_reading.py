@@ -151,7 +151,7 @@ class ReadingTests(JmapTestCase):
         self.assertEqual(found, {"id": thread, "emailIds": [first, newest]})
         self.assertEqual(len(self.emails(collapseThreads=True)), 1)
 
-    def test_messages_and_parts_are_downloaded_by_their_blob_ids(self) -> None:
+    def test_jmap_client_can_download_a_message_or_a_mime_part_by_its_blob_id(self) -> None:
         self.upload(RAW)
         [id] = self.emails()
         email = self.email(id)

@@ -217,7 +217,7 @@ class SharedRefusalTests(SharedAccountTestCase):
 
     rights = "lrswik"
 
-    def test_jmap_update_changes_no_keywords_if_it_also_asks_for_a_forbidden_move(self) -> None:
+    def test_jmap_leaves_the_keywords_unchanged_if_the_same_update_asks_for_a_forbidden_move(self) -> None:
         [plans], id = self.call_as_sharee("Mailbox/get")["list"], self.call_as_sharee("Email/query")["ids"][0]
         below = self.call_as_sharee("Mailbox/set", create={"k": {"name": "Old", "parentId": plans["id"]}})["created"][
             "k"
@@ -294,12 +294,12 @@ class WholeCallTests(RefusalTestCase):
         self.assertEqual(self.method("Mailbox/query", sort=[{"property": "sortOrder"}])["ids"][-2:], [first, last])
         self.assertEqual(self.set("Mailbox", update={last: {"sortOrder": None}})["updated"], {last: {"sortOrder": 10}})
 
-    def test_jmap_accepts_a_complete_mailbox_object_as_the_patch_of_an_update(self) -> None:
+    def test_jmap_updates_a_mailbox_even_if_the_client_sends_the_whole_object_as_the_patch(self) -> None:
         box = self.boxes()["Archive"]
         self.assertEqual(self.set("Mailbox", update={box["id"]: box | {"name": "Attic"}})["updated"], {box["id"]: None})
         self.assertIn("mayShare", self.set("Mailbox", create={"k": {"name": "New"}})["created"]["k"]["myRights"])
 
-    def test_jmap_subscribes_a_new_mailbox_and_unsubscribes_a_destroyed_one(self) -> None:
+    def test_mailbox_is_subscribed_when_created_over_jmap_and_unsubscribed_when_destroyed(self) -> None:
         id = self.create_box("Regatta")
         below = self.create_box("2026", parentId=id)
         self.assertEqual(self.set("Mailbox", destroy=[id])["notDestroyed"][id]["type"], "mailboxHasChild")

@@ -189,7 +189,7 @@ class EmailArgumentTests(JmapTestCase):
         ):
             self.assertEqual(self.emails(filter=filter), expected, filter)
 
-    def test_jmap_ignores_the_size_limit_for_bodies_if_only_one_email_is_requested(self) -> None:
+    def test_jmap_returns_a_single_email_even_if_its_body_exceeds_the_size_limit_of_a_request(self) -> None:
         arguments = {"properties": ["textBody"], "ids": self.ids_by_age}
         self.assertEqual(len(self.method("Email/get", **arguments)["list"]), 3)
         self.patch(emails, "BODIES_SIZE_MAX", 10)

@@ -53,7 +53,7 @@ class SharedAccountTestCase(JmapTestCase):
 class SharedReadingTests(SharedAccountTestCase):
     """Ann reads the mailbox that Bob shares."""
 
-    def test_user_who_shares_a_mailbox_appears_as_an_account_in_the_jmap_session(self) -> None:
+    def test_jmap_session_lists_the_account_of_another_user_who_shares_a_mailbox(self) -> None:
         session = self.session()
         shown = session["accounts"][self.bob]
         self.assertEqual((shown["name"], shown["isPersonal"], shown["isReadOnly"]), (BOB, False, False))
@@ -96,7 +96,7 @@ class SharedReadingTests(SharedAccountTestCase):
         self.call_ok("POST", "/mailboxes/Plans/messages", raw(4), token=self.bobs_token)
         self.assertEqual(self.call_as_sharee("Mailbox/get"), before)
 
-    def test_jmap_lists_changed_emails_of_a_shared_account_only_for_readable_mailboxes(self) -> None:
+    def test_jmap_reports_email_changes_in_a_shared_account_only_for_mailboxes_the_user_may_read(self) -> None:
         state = self.call_as_sharee("Email/get", ids=[])["state"]
         self.call_ok("POST", "/mailboxes/INBOX/messages", raw(4), token=self.bobs_token)
         self.assertEqual(self.call_as_sharee("Email/changes", sinceState=state)["newState"], state)
@@ -167,7 +167,7 @@ class SharedChangingTests(SharedAccountTestCase):
         self.assertEqual(self.refusal(update={self.email_id: {"keywords/$seen": None}}), "forbidden")
         self.assertEqual(self.keywords(), ["$flagged", "$seen", "work"])
 
-    def test_jmap_needs_acl_rights_to_add_or_remove_messages_in_a_shared_mailbox(self) -> None:
+    def test_jmap_lets_a_user_add_or_remove_mail_in_a_shared_mailbox_only_if_the_acl_allows_it(self) -> None:
         value = {"mailboxIds": {self.plans: True}, "subject": "x", "keywords": {"$seen": True, "$draft": True}}
         created = self.call_as_sharee("Email/set", create={"k": value})["created"]["k"]
         self.assertNotIn("keywords", created)
@@ -205,7 +205,7 @@ class SharedChangingTests(SharedAccountTestCase):
         self.assertEqual(self.refusal("Mailbox/set", update={made: {"role": "archive"}}), "forbidden")
         self.assertEqual(self.call_as_sharee("Mailbox/set", destroy=[made])["destroyed"], [made])
 
-    def test_deleting_the_last_shared_mailbox_removes_its_owner_from_the_jmap_session(self) -> None:
+    def test_jmap_session_stops_listing_another_account_when_its_last_shared_mailbox_is_deleted(self) -> None:
         self.share("lrx")
         answer = self.call_as_sharee("Mailbox/set", destroy=[self.plans], onDestroyRemoveEmails=True)
         self.assertEqual(answer["destroyed"], [self.plans])
@@ -294,7 +294,7 @@ class DomainAccountTests(JmapTestCase):
 
     sharing = attrs.evolve(SharedMailboxesSection(), allow_user_create=True)
 
-    def test_shared_mailboxes_of_a_domain_form_a_jmap_account_named_after_the_domain(self) -> None:
+    def test_jmap_shows_the_shared_mailboxes_of_a_domain_as_an_account_named_after_the_domain(self) -> None:
         rights = parse_right_words("all")
         self.successResultOf(self.store.grants.create_domain_mailbox("example.org", "Sales", rights, self.ids[ANN]))
         accounts = self.http("GET", "/.well-known/jmap").json["accounts"]
@@ -440,7 +440,7 @@ class ShareWithTests(SharedAccountTestCase):
         refused = self.method("Mailbox/set", accountId=self.bob, update=patch)["notUpdated"]
         self.assertEqual(refused[plans["id"]]["type"], "forbidden")
 
-    def test_jmap_omits_sharewith_from_mailboxes_without_the_sharing_capability(self) -> None:
+    def test_jmap_omits_sharewith_if_the_request_does_not_use_the_sharing_capability(self) -> None:
         call = ["Mailbox/get", {"accountId": self.account_id, "ids": [self.archive]}, "c"]
         [[_, answer, _]] = self.post(call, using=(CORE, MAIL))["methodResponses"]
         [found] = answer["list"]

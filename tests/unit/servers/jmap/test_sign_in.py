@@ -44,7 +44,7 @@ class EndedSignInTests(JmapTestCase):
         self.clock.advance(3_595)
         return WebSocketClient(self, authorization=f"Bearer {token}")
 
-    def test_websocket_under_backpressure_runs_no_request_sent_after_a_password_change(self) -> None:
+    def test_websocket_runs_no_request_after_a_password_change_even_if_the_client_reads_slowly(self) -> None:
         client = WebSocketClient(self)
         client.transport.producer.pauseProducing()
         client.send_json("Request", using=[CORE], methodCalls=[["Core/echo", {}, "c"]])

@@ -44,7 +44,7 @@ class ThreadTests(JmapTestCase):
         self.method("DeletedEmail/restore", ids=self.method("DeletedEmail/query")["ids"])
         self.assertEqual(self.find_thread(third), self.find_thread(first))
 
-    def test_restoring_a_mailbox_puts_its_emails_into_their_merged_threads(self) -> None:
+    def test_restored_email_joins_a_thread_that_was_merged_while_its_mailbox_was_deleted(self) -> None:
         box = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
         first, third = self.receive(1), self.receive(3, 2, "Work")
         self.method("Mailbox/set", destroy=[box], onDestroyRemoveEmails=True)

@@ -168,7 +168,7 @@ class WebSocketTests(JmapTestCase):
         self.assertEqual(closed.code, 1008)
         self.assertTrue(client.transport.disconnecting)
 
-    def test_websocket_server_closes_on_a_close_frame_or_a_binary_message(self) -> None:
+    def test_server_closes_a_websocket_if_the_client_sends_a_close_frame_or_a_binary_message(self) -> None:
         client, binary = WebSocketClient(self), WebSocketClient(self)
         client.send(CloseConnection(1000, "enough"))
         binary.send(BytesMessage(b"x"))
@@ -241,7 +241,7 @@ class TicketTests(JmapTestCase):
         for wrong in (token, "x", "x" * 5_000):
             self.assertEqual(WebSocketClient(self, query=f"?ticket={wrong}").status, 401)
 
-    def test_jmap_session_advertises_the_websocket_url_and_the_url_for_login_tickets(self) -> None:
+    def test_jmap_session_advertises_the_urls_for_the_websocket_and_for_websocket_tickets(self) -> None:
         capabilities = self.http("GET", "/.well-known/jmap", headers={"Host": "mail.example.org"}).json["capabilities"]
         socket = capabilities["urn:ietf:params:jmap:websocket"]
         self.assertEqual(socket, {"url": "ws://mail.example.org/jmap/ws", "supportsPush": True})

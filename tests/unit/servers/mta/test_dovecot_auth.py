@@ -122,7 +122,7 @@ class DovecotAuthTests(MtaServerCase):
         self.assertEqual(self.exchange(HANDSHAKE + postfix(1, "PLAIN", PLAIN)), b"OK\t1\t" + OK)
         self.assertEqual(self.exchange(exim("PLAIN", PLAIN)), b"OK\t1\t" + OK)
 
-    def test_dovecot_auth_with_sasl_login_asks_for_name_and_password(self) -> None:
+    def test_dovecot_auth_server_prompts_for_name_and_password_if_the_sasl_mechanism_is_login(self) -> None:
         name, password = b64encode(ANN.encode()), b64encode(PASSWORD.encode())
         ask = b"CONT\t%d\t" + b64encode(b"Username:") + b"\n", b"CONT\t%d\t" + b64encode(b"Password:") + b"\n"
         said = self.exchange(exim("LOGIN"), b"CONT\t1\t" + name + b"\n", b"CONT\t1\t" + password + b"\n")

@@ -49,7 +49,7 @@ class SocketmapTests(MtaServerCase):
     def answers(self, *questions: str) -> bytes:
         return self.exchange(b"".join(map(netstring, questions)))
 
-    def test_socketmap_for_recipients_finds_the_same_addresses_as_lmtp(self) -> None:
+    def test_socketmap_finds_a_recipient_by_address_alias_subaddress_or_catch_all(self) -> None:
         for written in (
             ANN,
             "Ann+Detail@Example.ORG",
@@ -61,24 +61,24 @@ class SocketmapTests(MtaServerCase):
         for written in ("bob@example.org", "ann", "@example.org", "", "ann@exa mple.org"):
             self.assertEqual(self.answers(f"recipients {written}"), b"9:NOTFOUND ,", written)
 
-    def test_socketmap_for_senders_returns_the_account_that_owns_the_address(self) -> None:
+    def test_socketmap_lookup_of_a_sender_address_returns_the_account_that_owns_it(self) -> None:
         self.assertEqual(self.answers(f"senders {ANNS_OTHER}"), netstring(f"OK {ANN}"))
         self.assertEqual(self.answers("senders anybody@example.com"), netstring(f"OK {ANN}"))
         self.assertEqual(self.answers("senders bob@example.org"), netstring("NOTFOUND "))
 
-    def test_socketmap_for_aliases_returns_the_primary_address_and_keeps_the_subaddress(self) -> None:
+    def test_socketmap_resolves_an_alias_to_the_primary_address_and_keeps_the_subaddress(self) -> None:
         self.assertEqual(self.answers("aliases Info+shop@example.net"), netstring("OK ann+shop@example.org"))
         self.assertEqual(self.answers("aliases anybody@example.com"), netstring(f"OK {ANN}"))
         for written in (ANN, "ann+shop@example.org", "bob@example.org", "example.org"):
             self.assertEqual(self.answers(f"aliases {written}"), netstring("NOTFOUND "), written)
 
-    def test_socketmap_for_domains_includes_the_domains_of_aliases(self) -> None:
+    def test_socketmap_lookup_finds_a_domain_that_is_used_only_by_aliases(self) -> None:
         self.assertEqual(self.answers("domains Example.ORG"), netstring("OK example.org"))
         self.assertEqual(self.answers("domains example.net"), netstring("OK example.net"))
         for written in ("example", "org", "ample.org", "a b", "", "x" * 300):
             self.assertEqual(self.answers(f"domains {written}"), netstring("NOTFOUND "), written)
 
-    def test_socketmap_finds_neither_address_nor_domain_of_a_deleted_account(self) -> None:
+    def test_socketmap_answers_notfound_for_the_address_and_domain_of_a_deleted_account(self) -> None:
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
         self.assertEqual(self.answers(f"recipients {ANN}"), netstring(f"OK {ANN}"))
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.DELETED))

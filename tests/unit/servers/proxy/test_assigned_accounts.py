@@ -44,7 +44,7 @@ class AssignedAccountsTests(SynchronousTestCase):
         self.assertIsNone(self.successResultOf(self.find_route("carl@example.org")))
         self.assertIsNone(self.successResultOf(self.find_route("carl")))
 
-    def test_proxy_routing_reports_no_backend_available_during_a_database_outage(self) -> None:
+    def test_proxy_cannot_choose_a_backend_for_an_account_during_a_database_outage(self) -> None:
         self.away = True
         self.failureResultOf(self.find_route(), NoBackendAvailable)
 

@@ -35,7 +35,7 @@ class LoginFastPathTests(unittest.SynchronousTestCase):
     def read(self, data: bytes) -> list[Any]:
         return ImapProxyConnection(Mock()).feed(data)
 
-    def test_imap_proxy_fast_path_for_login_agrees_with_the_full_parser(self) -> None:
+    def test_imap_proxy_parses_login_on_the_fast_path_exactly_as_the_full_parser_does(self) -> None:
         for data in USUAL:
             (event,) = self.read(data)
             (command,) = framer.ImapFramer().feed(data)
@@ -54,7 +54,7 @@ class LoginFastPathTests(unittest.SynchronousTestCase):
         (command,) = passing.login_framer.resume()
         self.assertEqual(command, framer.ImapCommandLine(b"b", b"NOOP", (b"",)))
 
-    def test_fast_imap_login_parser_leaves_quoted_spaces_and_escapes_to_the_full_parser(self) -> None:
+    def test_imap_login_falls_back_to_the_full_parser_if_an_argument_has_spaces_or_escapes(self) -> None:
         for text in (
             b'anna "se cret"',
             b'"an\\"na" secret',

@@ -52,7 +52,7 @@ class CountingTests(unittest.SynchronousTestCase):
         """Return hits, misses and shared answers of this test."""
         return [self.cache(name) - self.before[name] for name in CACHE]
 
-    def test_proxy_metrics_count_each_outcome_of_asking_the_remote_lookup_service(self) -> None:
+    def test_proxy_metrics_count_remote_user_lookups_by_result(self) -> None:
         for said, result in (
             ((200, {"server": "one"}), "success"),
             ((404, None), "user_not_found_fallback"),
@@ -70,7 +70,7 @@ class CountingTests(unittest.SynchronousTestCase):
         self.successResultOf(Deferred.fromCoroutine(self.lookup.look_up("success", "192.0.2.1")))
         self.assertEqual((self.read_cache_counts(), self.lookup.cached_count), ([1, 4, 0], 3))
 
-    def test_proxy_metrics_count_user_lookups_that_join_an_identical_running_lookup(self) -> None:
+    def test_proxy_metrics_count_how_many_concurrent_lookups_of_one_user_were_merged(self) -> None:
         answer: Deferred[Answer] = Deferred()
         self.service.said = answer
         asked = [Deferred.fromCoroutine(self.lookup.look_up("ann", "192.0.2.1")) for _ in range(3)]

@@ -182,7 +182,7 @@ class EventTests(ListeningTestCase):
         self.wait()
         self.assertEqual(stream.read_events(), [("end", {})])
 
-    def test_open_event_stream_of_a_user_can_be_listed_and_closed_by_an_operator(self) -> None:
+    def test_operator_can_list_and_close_the_open_event_streams_of_the_user_api(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         self.clock.advance(2)
@@ -193,7 +193,7 @@ class EventTests(ListeningTestCase):
         self.assertEqual(stream.read_events()[-1][0], "end")
         self.assertEqual(self.services.event_listeners, set())
 
-    def test_too_many_event_streams_of_an_account_get_429(self) -> None:
+    def test_user_api_answers_429_if_an_account_opens_too_many_event_streams(self) -> None:
         ears = [EventStreamClient(self), EventStreamClient(self)]
         self.assertEqual(self.refused(429, "GET", "/events")["code"], "TooManyConnections")
         for stream in ears:
@@ -211,7 +211,7 @@ class EventTests(ListeningTestCase):
 
 
 class CursorTests(UserApiTestCase):
-    def test_id_of_a_server_sent_event_encodes_how_far_each_mailbox_has_been_reported(self) -> None:
+    def test_event_stream_encodes_its_position_in_each_mailbox_in_the_event_id(self) -> None:
         known = {MailboxId(7): _KnownMailbox("a", 0, 1), MailboxId(2**40): _KnownMailbox("b", 2**62, 2**32 - 1)}
         self.assertEqual(decode_cursor(encode_cursor(known)), {7: (0, 1), 2**40: (2**62, 2**32 - 1)})
 
@@ -219,7 +219,7 @@ class CursorTests(UserApiTestCase):
         for text in ("", "x", "!!!!", "gA", "AQ", "_" * 40, "A" * (CURSOR_MAX + 1)):
             self.assertIsNone(decode_cursor(text), text)
 
-    def test_event_stream_sends_an_empty_id_if_the_account_has_too_many_mailboxes(self) -> None:
+    def test_user_api_sends_an_empty_event_id_if_the_account_has_too_many_mailboxes(self) -> None:
         known = {MailboxId(3 * id): _KnownMailbox("a", 2**30, 2**20) for id in range(1, 2_000)}
         self.assertEqual(encode_cursor(known), "")
         few = dict(list(known.items())[:100])

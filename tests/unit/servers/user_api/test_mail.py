@@ -251,7 +251,7 @@ class MailTests(UserApiTestCase):
     def list_messages(self, mailbox: str = "INBOX") -> list[dict[str, Any]]:
         return list(self.call_ok("GET", f"/mailboxes/{mailbox}/messages")["messages"])
 
-    def test_user_api_bulk_flag_change_reads_the_mailbox_list_only_once(self) -> None:
+    def test_user_api_lists_the_mailboxes_only_once_when_it_flags_many_messages(self) -> None:
         id = self.upload_simple("one")
         asked = []
         listing = self.services.mailboxes.list_mailboxes

@@ -27,7 +27,7 @@ class FilterTests(UserApiTestCase):
         self.assertEqual(self.call_ok("GET", "/filters/bu%CC%88ro")["script"], SCRIPT)
         self.refused(422, "PUT", "/filters/x", b'keep; # \xff"', headers=headers)
 
-    def test_user_api_refuses_an_invalid_sieve_script_with_422_and_its_line_and_column(self) -> None:
+    def test_user_api_answers_an_invalid_sieve_script_with_422_and_the_position_of_the_error(self) -> None:
         for method, path in (("PUT", "/filters/main"), ("POST", "/sieve/check")):
             told = self.refused(422, method, path, {"script": "keep;\n  frob;"})
             self.assertEqual([one["field"] for one in told["errors"]], ["2:3"])

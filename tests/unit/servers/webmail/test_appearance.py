@@ -60,7 +60,7 @@ class PageAppearanceTests(unittest.SynchronousTestCase):
                     contrast = compute_contrast(colours[text], colours[ground])
                     self.assertGreaterEqual(contrast, 4.5, (parts, text, ground))
 
-    def test_light_theme_of_the_webmail_uses_a_dark_brand_colour_unchanged(self) -> None:
+    def test_webmail_uses_the_configured_colour_in_the_light_theme_if_it_is_dark_enough(self) -> None:
         appearance = PageAppearance(colour="#006644")
         self.assertEqual(read_scheme(appearance.make_theme().decode(), "light")["accent"], "#006644")
         self.assertIn(b"#006644", appearance.make_tab_icon().data)
@@ -95,7 +95,7 @@ class PageAppearanceTests(unittest.SynchronousTestCase):
             self.assertRaises(ValueError, read_icon, path)
         self.assertRaises(ValueError, read_icon, self.write(".svg", b"<svg>" + b"x" * 40))
 
-    def test_webmail_escapes_the_configured_name_and_serves_the_logo_in_a_sandbox(self) -> None:
+    def test_webmail_escapes_the_configured_title_and_serves_the_logo_with_a_csp_sandbox(self) -> None:
         files = OwnWebmailFiles(appearance=PageAppearance('A "<B>"', logo=PagePicture(".svg", b"<svg/>")))
         page = get(files, "/").body.decode()
         self.assertIn("<title>A &quot;&lt;B&gt;&quot;</title>", page)

@@ -114,7 +114,7 @@ class SecondFactorTests(SignInTestCase):
         for action in ("offer-factor", "add-factor", "list-factors", "remove-factor", "renew-codes"):
             self.assertEqual(self.send_step(action, token=token, id="totp").status, 401)
 
-    def test_half_finished_two_factor_login_fails_after_a_timeout_password_change_or_suspension(self) -> None:
+    def test_second_factor_gets_401_if_the_login_timed_out_or_the_account_changed_meanwhile(self) -> None:
         codes, accounts, account = self.enrol(), self.store.accounts, self.ids[ANN]
         for end in (
             lambda: self.clock.advance(601),
@@ -208,7 +208,7 @@ class SecondFactorTests(SignInTestCase):
         self.assertEqual(self.add_passkey().json, {"recoveryCodes": []})
         self.assertEqual(self.prove(codes[0]), 200)
 
-    def test_user_at_the_passkey_limit_can_add_an_authenticator_app_but_no_more_passkeys(self) -> None:
+    def test_passkey_limit_refuses_another_passkey_but_still_allows_an_authenticator_app(self) -> None:
         self.patch(second_factors, "PASSKEYS_MAX", 1)
         self.send_password()
         self.assertEqual(self.add_passkey().status, 200)

@@ -26,7 +26,7 @@ class OwnershipTests(unittest.TestCase):
     def owners(self) -> set[int]:
         return {path.stat().st_uid for path in self.path.rglob("*")}
 
-    def test_folders_that_root_creates_get_the_owner_of_their_parent(self) -> None:
+    def test_new_folder_gets_the_owner_of_the_parent_folder_when_root_creates_it(self) -> None:
         made = make_folders(self.path / "a" / "b")
         self.assertEqual(made, [self.path / "a", self.path / "a" / "b"])
         self.assertEqual(self.owners(), {OTHER_UID})

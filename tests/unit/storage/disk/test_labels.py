@@ -16,7 +16,7 @@ class LabelsTests(unittest.SynchronousTestCase):
         self.folder = Path(self.mktemp())
         self.one, self.other = DirectoryLabels(self.folder), DirectoryLabels(self.folder)
 
-    def test_disk_store_shows_the_latest_object_metadata_to_another_process(self) -> None:
+    def test_object_label_written_to_disk_is_visible_to_another_process(self) -> None:
         self.assertEqual(self.other.get("a/b"), "")
         self.one.add({"a/b": "first", "a/c": "its own"})
         self.assertEqual(self.other.get("a/b"), "first")
@@ -33,7 +33,7 @@ class LabelsTests(unittest.SynchronousTestCase):
             writing.write(b"ond\n")
         self.assertEqual(self.other.get("b"), "second")
 
-    def test_disk_store_deletes_expired_files_of_object_labels_when_it_starts_a_new_file(self) -> None:
+    def test_disk_store_deletes_expired_object_labels_when_it_starts_a_new_label_file(self) -> None:
         self.folder.mkdir()
         (self.folder / "2020-01-01").write_text("old label\n")
         os.utime(self.folder / "2020-01-01", (0, time.time() - KEPT_SECONDS - 60))

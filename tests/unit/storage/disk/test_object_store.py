@@ -58,7 +58,7 @@ class DirectoryTests(unittest.TestCase):
         await self.store.delete(UNUSUAL_KEYS)
         self.assertEqual(self.files(), [])
 
-    async def test_disk_store_lists_the_keys_that_follow_any_given_key(self) -> None:
+    async def test_disk_store_can_start_a_listing_after_any_given_key(self) -> None:
         for key in UNUSUAL_KEYS:
             await self.store.put(key, b"")
         ordered = sorted(UNUSUAL_KEYS)
@@ -153,7 +153,7 @@ class DirectoryTests(unittest.TestCase):
                 await put
         await other
 
-    async def test_cancelled_put_to_the_disk_store_does_not_affect_other_puts(self) -> None:
+    async def test_cancelling_one_write_to_the_disk_store_does_not_cancel_another(self) -> None:
         given_up, other = self.store.put("a", b"1"), self.store.put("b", b"2")
         given_up.cancel()
         await other

@@ -74,7 +74,7 @@ class RootAccessTests(unittest.TestCase):
         (self.top / "file").symlink_to("folder/secret")
         self.assertEqual(read_file_safely(self.top / "file", 99)[0], b"secret")
 
-    def test_root_drops_privileges_before_following_state_directory_symlinks(self) -> None:
+    def test_root_drops_its_privileges_before_it_follows_a_symlink_in_the_state_directory(self) -> None:
         self.assertRaises(OSError, open_lock_file, self.make_link("postgres.lock", self.closed / "new"))
         home = self.make_link("postgres", self.closed)
         self.assertRaises(OSError, homes.make_home, self.theirs, homes.SystemAccount("", *OTHER))
@@ -87,7 +87,7 @@ class RootAccessTests(unittest.TestCase):
         startup.clear_sockets(home, self.closed, 1)
         self.assertEqual(set(os.listdir(self.closed)), {"PG_VERSION", ".s.PGSQL.1", "data.ready", "secret"})
 
-    def test_symlink_in_the_state_directory_cannot_make_root_act_as_an_unrelated_user(self) -> None:
+    def test_root_does_not_switch_to_the_user_who_owns_the_target_of_a_symlink(self) -> None:
         third = self.top / "third"
         (third / "data").mkdir(parents=True)
         for path in (third, third / "data"):
@@ -108,14 +108,14 @@ class RootAccessTests(unittest.TestCase):
             with self.assertRaisesRegex(client.ServerNotRunning, "nothing listens"):
                 client.exchange_lines(self.theirs, {}, timeout=1)
 
-    def test_root_privileges_stay_dropped_until_the_outer_of_two_nested_with_blocks_ends(self) -> None:
+    def test_root_privileges_stay_dropped_when_a_nested_context_manager_exits(self) -> None:
         with act_in(self.theirs):
             with act_in(self.theirs):
                 self.assertRaises(PermissionError, self.secret.read_text)
             self.assertRaises(PermissionError, self.secret.read_text)
         self.assert_untouched()
 
-    async def test_root_accesses_the_disk_store_as_the_owner_of_its_directory(self) -> None:
+    async def test_disk_store_drops_root_privileges_before_it_accesses_files(self) -> None:
         self.assertEqual(find_directory_owner(self.make_link("place", self.closed)), OTHER)
         store = DirectoryObjectStore(self.theirs, reactor=reactor, owner=find_directory_owner(self.theirs))
         self.addCleanup(store.close)
@@ -144,10 +144,10 @@ class RootAccessTests(unittest.TestCase):
             host.give_backups_to_server(path)
         self.assertEqual((self.closed.stat().st_uid, (self.top / "new").stat().st_uid), (0, OTHER.uid))
 
-    def test_root_does_not_switch_to_the_owner_of_a_directory_if_that_user_cannot_reach_it(self) -> None:
+    def test_root_does_not_act_as_a_directory_owner_who_cannot_access_the_parent_directory(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))
 
-    def test_owner_of_a_disk_store_is_taken_from_its_subfolders_if_root_owns_the_top_folder(self) -> None:
+    def test_disk_store_uses_the_owner_of_the_subfolders_if_root_owns_the_top_folder(self) -> None:
         self.assertIsNone(find_store_owner(self.top))
         for name in ("objects", "arriving"):
             self.theirs = self.theirs.rename(self.top / name)

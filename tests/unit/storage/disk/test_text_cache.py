@@ -16,7 +16,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
 
-    def test_trimming_the_search_text_cache_keeps_the_most_recently_used_files(self) -> None:
+    def test_disk_cache_for_search_texts_evicts_the_least_recently_used_files(self) -> None:
         cache = TextCache(self.directory, 1 << 20)
         for moment, name in enumerate("cadb"):
             cache.write(name, b"")
@@ -27,13 +27,13 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(os.listdir(self.directory), [])
 
-    def test_cache_of_search_texts_counts_empty_files_towards_its_size_limit(self) -> None:
+    def test_disk_cache_for_text_packs_counts_empty_files_towards_its_size_limit(self) -> None:
         cache = TextCache(self.directory, 32 * EMPTY_FILE)
         for number in range(100):
             cache.write(str(number), b"")
         self.assertIn(len(os.listdir(self.directory)), range(30, 34))
 
-    def test_search_text_cache_neither_deletes_nor_counts_unrelated_files(self) -> None:
+    def test_cache_of_search_texts_ignores_unrelated_files_in_its_directory(self) -> None:
         self.directory.mkdir()
         letter = self.directory / "letter.txt"
         letter.write_bytes(bytes(64 * EMPTY_FILE))
@@ -44,7 +44,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(list(self.directory.iterdir()), [letter])
 
-    def test_cache_of_search_texts_does_not_write_through_a_symlink_or_hard_link(self) -> None:
+    def test_disk_cache_for_search_texts_never_overwrites_the_target_of_a_symlink_or_hard_link(self) -> None:
         self.directory.mkdir()
         letter = self.directory / "letter.txt"
         letter.write_bytes(b"letter")

@@ -14,7 +14,7 @@ class JsonTests(unittest.SynchronousTestCase):
         value = [{"subject": 'Größe "x" \\ \t 😀', "refs": ("a@x", "b@x"), "size": 7, "sent_at": None}]
         self.assertEqual(json.loads(write_json(value)), json.loads(json.dumps(value)))
 
-    def test_sanitizing_for_postgresql_removes_nul(self) -> None:
+    def test_nul_characters_are_removed_from_json_that_is_sent_to_postgresql(self) -> None:
         self.assertEqual(json.loads(write_json(["\0a\0\0b\0"])), ["ab"])
 
     def test_json_encoder_for_postgresql_removes_nul_but_keeps_the_literal_text_u0000(self) -> None:

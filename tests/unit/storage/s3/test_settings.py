@@ -35,7 +35,7 @@ class SettingsTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(len(find_s3_complaints(settings)), 8)
 
-    def test_s3_multipart_threshold_and_deadline_have_minimum_values(self) -> None:
+    def test_config_refuses_too_small_values_for_the_s3_deadline_and_multipart_threshold(self) -> None:
         for name, least, text in (
             ("multipart_threshold", 8_388_608, "multipart_threshold"),
             ("deadline", 15.0, "deadline"),

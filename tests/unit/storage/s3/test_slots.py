@@ -27,7 +27,7 @@ class SlotsTests(unittest.SynchronousTestCase):
         self.enter("r", reads=True)
         self.assertEqual(self.let_in, ["w0", "w1", "w2", "r"])
 
-    def test_s3_client_lets_read_requests_use_every_connection_of_the_pool(self) -> None:
+    def test_s3_client_may_use_all_connections_of_its_pool_for_reading(self) -> None:
         for number in range(5):
             self.enter(f"r{number}", reads=True)
         self.assertEqual(len(self.let_in), 4)

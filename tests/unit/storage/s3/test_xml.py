@@ -19,7 +19,7 @@ class XmlTests(unittest.SynchronousTestCase):
         self.assertEqual(page.objects, [("a+b c/ü", 12, 1767323045.0)])
         self.assertEqual((page.has_more, page.next_token), (True, "t0"))
 
-    def test_s3_listing_keys_are_decoded_only_if_url_encoded(self) -> None:
+    def test_s3_client_does_not_url_decode_keys_if_the_listing_has_no_encodingtype(self) -> None:
         page = xml.parse_listing(LISTING.replace(b"<EncodingType>url</EncodingType>", b""))
         self.assertEqual(page.objects[0][0], "a%2Bb+c/%C3%BC")
 
@@ -35,7 +35,7 @@ class XmlTests(unittest.SynchronousTestCase):
         for body in broken:
             self.assertRaises(ObjectStoreUnavailable, xml.parse_listing, body)
 
-    def test_parser_accepts_a_truncated_s3_listing_without_a_continuation_token(self) -> None:
+    def test_s3_parser_accepts_a_listing_that_is_marked_as_truncated_but_has_no_continuation_token(self) -> None:
         page = xml.parse_listing(LISTING.replace(b"t0", b""))
         self.assertEqual((page.has_more, page.next_token), (True, ""))
         page = xml.parse_listing(LISTING.replace(b">true<", b">false<"))
@@ -52,7 +52,7 @@ class XmlTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(xml.parse_listing(given, prefix).objects[0][0], "a+b c/ü", given)
 
-    def test_s3_client_relies_on_encodingtype_to_decode_keys_that_lack_the_requested_prefix(self) -> None:
+    def test_s3_client_decodes_listed_keys_outside_the_prefix_only_if_encodingtype_is_url(self) -> None:
         self.assertEqual(xml.parse_listing(LISTING, "other/").objects[0][0], "a+b c/ü")
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         self.assertEqual(xml.parse_listing(plain, "other/").objects[0][0], "a%2Bb+c/%C3%BC")
@@ -64,7 +64,7 @@ class XmlTests(unittest.SynchronousTestCase):
         page = xml.parse_listing(LISTING.replace(b".000Z", b".123456789Z"))
         self.assertAlmostEqual(page.objects[0][2], 1767323045.123456, 5)
 
-    def test_s3_xml_may_start_with_white_space_or_a_bom(self) -> None:
+    def test_s3_client_accepts_xml_that_starts_with_white_space_or_a_bom(self) -> None:
         error = b'<?xml version="1.0"?><Error><Code>A</Code><Message>b</Message></Error>'
         for before in (b"", b"  \r\n ", b"\xef\xbb\xbf", b"\n\xef\xbb\xbf"):
             self.assertEqual(xml.parse_error(before + error), ("A", "b"))
@@ -94,7 +94,7 @@ class XmlTests(unittest.SynchronousTestCase):
         self.assertEqual(xml.parse_deletion_errors(b""), [])
         self.assertEqual(xml.parse_deletion_errors(b" \n"), [])
 
-    def test_html_page_as_s3_delete_response_is_a_temporary_error(self) -> None:
+    def test_s3_client_raises_a_temporary_error_if_a_delete_is_answered_with_an_html_page(self) -> None:
         self.assertRaises(ObjectStoreUnavailable, xml.parse_deletion_errors, b"<html><body/></html>")
 
     def test_error_document_in_an_s3_delete_response_is_reported(self) -> None:

@@ -122,7 +122,7 @@ class GmailLabelTests(SynchronousTestCase):
         self.assertEqual(read(b'X-Gmail-Labels: "Bob, Ann",Inbox\nA: b\n\n').mailboxes, ("Bob, Ann", "INBOX"))
         self.assertEqual(read(b"X-Gmail-Labels: Categories\nA: b\n\n").mailboxes, ("Categories",))
 
-    def test_operator_can_map_gmail_labels_of_an_unknown_language(self) -> None:
+    def test_gmail_import_lets_the_operator_say_which_foreign_labels_mean_inbox_or_unread(self) -> None:
         data = b"X-Gmail-Labels: Innhold,Ulestur\nA: b\n\n"
         self.assertEqual(read(data).foreign_labels, ("Innhold", "Ulestur"))
         found = header_notes.read_notes(

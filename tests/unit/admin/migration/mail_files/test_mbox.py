@@ -17,7 +17,7 @@ def split_mbox(data: bytes, size_max: int = 10_000) -> list[bytes | None]:
 class MboxTests(SynchronousTestCase):
     """Where messages begin."""
 
-    def test_mbox_is_split_at_dated_from_lines_followed_by_a_header(self) -> None:
+    def test_mbox_reader_splits_messages_at_separator_lines_with_various_date_formats(self) -> None:
         self.assertEqual(
             split_mbox(FROM + b"Subject: a\n\nA\n\n" + FROM + b"Subject: b\n\nB\n"),
             [b"Subject: a\n\nA\n", b"Subject: b\n\nB\n"],
@@ -59,7 +59,7 @@ class MboxTests(SynchronousTestCase):
         data = b"From bob@example.net\nReceived: x\nSubject: a\n\nFrom me to you\nPro: a\nContra: b\n"
         self.assertEqual(split_mbox(data), [data.partition(b"\n")[2]])
 
-    def test_mbox_reader_unescapes_from_lines_only_if_all_of_them_are_escaped(self) -> None:
+    def test_mbox_reader_keeps_the_escaping_of_a_message_that_also_has_an_unescaped_from_line(self) -> None:
         self.assertEqual(split_mbox(b"From \nA: b\n\n>From x\n>>From y\n\n"), [b"A: b\n\nFrom x\n>From y\n"])
         # A writer that leaves "From " lines unquoted has not quoted other lines either.
         self.assertEqual(split_mbox(FROM + b"A: b\n\nFrom x\n>From y\n"), [b"A: b\n\nFrom x\n>From y\n"])
@@ -87,7 +87,7 @@ class MboxTests(SynchronousTestCase):
         found = split_mbox((FROM + b"Content-Length: 9000\nA: b\n\nx\n\n") * 50)
         self.assertEqual((len(found), len(put_back)), (50, 1))
 
-    def test_mbox_reader_treats_two_consecutive_from_lines_as_one_separator(self) -> None:
+    def test_mbox_reader_treats_two_separator_lines_in_a_row_as_one(self) -> None:
         self.assertEqual(split_mbox(FROM + b"From - Mon Jan 05 10:00:00 2026\nA: b\n\n"), [b"A: b\n"])
 
     def test_mbox_reader_reads_a_very_long_line_up_to_the_message_size_limit(self) -> None:

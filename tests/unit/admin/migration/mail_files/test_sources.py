@@ -222,7 +222,7 @@ class GuardTests(SourcesCase):
         self.assertEqual((found, len(wrong)), ([], 1))
         self.assertIn("links are not followed", wrong[0])
 
-    def test_import_does_not_follow_a_folder_swapped_for_a_symlink(self) -> None:
+    def test_import_refuses_a_folder_that_is_replaced_by_a_symlink_while_the_import_runs(self) -> None:
         found, wrong = self.read_after_replacing(self.file.parent, lambda path: path.symlink_to(self.secret.parent))
         self.assertEqual((found, len(wrong)), ([], 1))
         self.assertIn("links are not followed", wrong[0])

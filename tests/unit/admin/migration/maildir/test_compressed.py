@@ -42,7 +42,7 @@ class NoMailTests(SynchronousTestCase):
             with self.assertRaisesRegex(PathUnreadable, "it is not a mail message"):
                 unpack_message(data, 10_000)
 
-    def test_maildir_import_recognises_unusual_messages_as_mail(self) -> None:
+    def test_maildir_import_recognises_a_file_as_mail_despite_nul_bytes_or_a_missing_header(self) -> None:
         for data in (
             MAIL,
             b"Subject: NUL\r\n\r\nA\0B\r\n",

@@ -14,7 +14,7 @@ ONE, TWO, THREE = "1767600000.M1P1.mail,S=60", "1767600100.M2P2.mail,S=61", "176
 class Pop3NameTests(SynchronousTestCase):
     """`courierpop3dsizelist`."""
 
-    def test_import_reads_pop3_uidls_from_every_version_of_the_courier_size_list(self) -> None:
+    def test_import_reads_pop3_uidls_from_every_version_of_the_courierpop3dsizelist_file(self) -> None:
         for data, expected in (
             (b"/3 9 1400000000\n%b:2,S 60 7:1400000000:0\n", "UID7-1400000000"),
             (b"/2 9 1400000000\n%b 60 7:1400000000\n", "UID7-1400000000"),

@@ -82,7 +82,7 @@ class Dovecot24Tests(DoveadmCase):
         ):
             self.assertEqual(self.answer(inbox, other), copy, inbox)
 
-    def test_dovecot_migration_makes_its_temporary_copy_without_compression_or_encryption(self) -> None:
+    def test_migration_tells_doveadm_not_to_compress_or_encrypt_the_temporary_maildir(self) -> None:
         mail = f"{self.folder}/Mail"
         self.assertTrue(self.answer(mail, f"{mail}/.x", plugins="mail_compress mail_crypt").is_copy)
         self.assertIn(

@@ -98,7 +98,7 @@ class UidListTests(SynchronousTestCase):
             self.assertEqual(uidlist.parse_uidlist(data).uid_validity, 0, data)
         self.assertEqual(uidlist.parse_uidlist(b""), uidlist.UidList())
 
-    def test_dovecot_uidlist_round_trips(self) -> None:
+    def test_dovecot_uidlist_is_unchanged_after_writing_and_parsing(self) -> None:
         entries = [(uidlist.UidListEntry(1), "a,S=1"), (uidlist.UidListEntry(5, "x.1", "Gcd "), "b")]
         found = uidlist.parse_uidlist(uidlist.format_uidlist(7, 9, "ab" * 16, entries))
         self.assertEqual((found.uid_validity, found.uid_next, found.complaints), (7, 9, []))

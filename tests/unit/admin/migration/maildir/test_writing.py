@@ -31,14 +31,14 @@ class OwnerTests(SynchronousTestCase):
         writing.write_messages(str(self.path), ".Work", [writing.MessageToWrite("1.a", b"A: b\r\n", ":2,S", 0.0)])
         return {one.stat().st_ino for one in self.path.rglob("*")}
 
-    def test_maildir_export_as_root_gives_files_the_owner_of_the_parent_folder(self) -> None:
+    def test_maildir_export_as_root_chowns_new_files_to_the_owner_of_the_target_directory(self) -> None:
         self.patch(os, "geteuid", lambda: 0)
         made = self.write()
         owner = self.path.stat()
         self.assertEqual(len(made), 7)
         self.assertEqual(self.given, dict.fromkeys(made, (owner.st_uid, owner.st_gid)))
 
-    def test_maildir_export_without_root_does_not_change_file_owners(self) -> None:
+    def test_maildir_export_does_not_change_file_owners_when_run_by_a_non_root_user(self) -> None:
         self.patch(os, "geteuid", lambda: 1000)
         self.write()
         self.assertEqual(self.given, {})

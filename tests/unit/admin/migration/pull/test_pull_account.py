@@ -121,7 +121,7 @@ class FailedMessageTests(PullCase):
         self.pull(remote_server, preserve_uids=True)
         self.assertEqual(self.uids(), [1, 3, 4, 5 + LATE_UID_GAP])
 
-    def test_import_from_an_imap_server_fetches_an_oversized_message_once_the_limit_is_raised(self) -> None:
+    def test_import_from_an_imap_server_fetches_a_skipped_message_after_the_size_limit_is_raised(self) -> None:
         remote_server = FakeRemoteServer(INBOX=[1])
         remote_server.size = 2_000
         self.assertIn("2000 octets", self.pull(remote_server).problems[0])

@@ -204,7 +204,7 @@ class AnswerTests(SynchronousTestCase):
                 self.assertEqual(list(self.remote.fetch_messages(self.work, [5]).errors), [5])
             self.assertEqual(self.remote.fetch_messages(self.work, [9]).bodies, {9: b"a"})
 
-    def test_imap_import_skips_only_the_message_whose_size_cannot_be_fetched(self) -> None:
+    def test_import_from_an_imap_server_skips_only_the_message_whose_size_cannot_be_fetched(self) -> None:
         refused = ("NO", [b"cannot be read"])
         uids = [b"1 (UID 5 FLAGS ())", b"2 (UID 6 FLAGS ())"]
         sizes = [b"2 (UID 6 FLAGS () RFC822.SIZE 30)"]

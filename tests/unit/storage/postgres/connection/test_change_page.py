@@ -24,7 +24,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.addCleanup(os.close, descriptor)
         self.one, self.other = ChangePage(descriptor), ChangePage(descriptor)
 
-    def test_marking_one_mailbox_as_changed_in_the_change_page_does_not_affect_other_mailboxes(self) -> None:
+    def test_change_page_marks_one_mailbox_as_changed_without_affecting_the_others(self) -> None:
         before, beside = self.other.read_mark((7, -3)), self.other.read_mark((8,))
         self.assertEqual(self.other.read_mark((7, -3)), before)
         self.one.write_change((-3,))
@@ -57,7 +57,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
                 self.assertNotIn(board.read_mark((7,)), seen)
                 seen.add(board.read_mark((7,)))
 
-    def test_cached_mailbox_stays_valid_if_it_already_has_the_modseq_shown_in_the_change_page(self) -> None:
+    def test_cached_mailbox_stays_valid_if_its_modseq_matches_the_change_page(self) -> None:
         mark = self.other.read_mark((7, 8))
         self.one.write_modseq(7, 5)
         # Until a mailbox is named its cell has another number.
@@ -85,7 +85,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.other.write_modseq(7, 9)
         self.assertFalse(self.one.is_unchanged_since(mark, ((7, 9),)))
 
-    def test_recording_mailbox_changes_on_the_change_page_does_not_mark_everything_as_changed(self) -> None:
+    def test_change_page_keeps_its_global_marker_when_individual_mailboxes_change(self) -> None:
         everything = self.one.read_mark(())
         self.one.write_change(range(-CELLS, CELLS))
         self.one.write_change((2**62, -(2**62)))
@@ -105,7 +105,7 @@ class AnswerCacheTests(unittest.SynchronousTestCase):
         for _ in range(2):
             self.known.store(key, tuple((one, 5) for one in about), self.known.mark_scope(key), f"of {key}")
 
-    def test_cached_query_result_is_dropped_when_an_account_or_mailbox_it_depends_on_changes(self) -> None:
+    def test_query_cache_drops_a_result_only_when_its_account_or_mailbox_changes(self) -> None:
         self.store_answer("a", 1, 2)
         self.board.write_change((3,))
         self.assertEqual(self.known.get("a"), "of a")
@@ -113,7 +113,7 @@ class AnswerCacheTests(unittest.SynchronousTestCase):
         self.assertIsNone(self.known.get("a"))
         self.assertEqual(self.known.get("a", first=1), "of a")
 
-    def test_newer_modseq_invalidates_a_cached_query_result(self) -> None:
+    def test_cached_query_result_is_dropped_when_the_modseq_of_the_mailbox_increases(self) -> None:
         self.board.write_modseq(1, 4)
         self.store_answer("a", 1)
         self.board.write_modseq(1, 5)
@@ -195,7 +195,7 @@ class HeartbeatTests(unittest.SynchronousTestCase):
         self.clock.pump([0.5] * int(2 * (CURRENT_TIME - 1)))
         self.assertFalse(self.feed.is_current)
 
-    def test_change_feed_is_not_considered_current_if_it_is_connected_to_a_standby(self) -> None:
+    def test_change_feed_counts_as_stale_while_connected_to_a_standby_database(self) -> None:
         self.connection.answer((True,))
         self.assertFalse(self.feed.is_current)
 

@@ -32,7 +32,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual([self.choose_host(old, new), self.choose_host(new, old)], ["b", "b"])
         self.assertIn("it is on timeline 1, but b is on timeline 2", self.reasons["a"])
 
-    def test_postgres_primary_with_the_latest_timeline_is_chosen(self) -> None:
+    def test_database_client_prefers_the_primary_with_the_later_timeline_even_if_it_is_read_only(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", timeline=2, is_writable=False)), "b")
 
     def test_database_client_refuses_a_primary_if_a_standby_has_a_later_postgresql_timeline(self) -> None:
@@ -50,7 +50,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
     def test_two_addresses_of_the_same_postgres_server_count_as_one_primary(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", started_at="a")), "a")
 
-    def test_read_only_postgres_server_is_chosen_as_primary_only_if_none_is_writable(self) -> None:
+    def test_database_client_chooses_a_read_only_server_only_if_no_server_is_writable(self) -> None:
         first, second = make_status("a", is_writable=False), make_status("b", is_writable=False)
         self.assertEqual(self.choose_host(first, second, make_status("c")), "c")
         self.assertEqual(self.choose_host(first, second), "a")

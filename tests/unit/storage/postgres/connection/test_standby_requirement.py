@@ -32,14 +32,14 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
         requirement.record_state(is_required=False)
         self.assertFalse(requirement.needs_checks)
 
-    def test_slow_commit_succeeds_if_the_standby_confirmed_it(self) -> None:
+    def test_commit_succeeds_even_if_the_standby_takes_30_seconds_to_confirm_it(self) -> None:
         self.assertIsNone(self.successResultOf(self.confirm(seconds=30)))
 
-    def test_commit_outcome_is_unknown_if_the_standby_is_removed_before_it_confirms_the_commit(self) -> None:
+    def test_slow_commit_raises_commit_unknown_if_postgresql_no_longer_requires_a_standby(self) -> None:
         self.answer = False
         self.failureResultOf(self.confirm(seconds=3), CommitUnknown)
 
-    def test_commit_is_acknowledged_5_seconds_late_if_postgresql_just_stopped_requiring_a_standby(self) -> None:
+    def test_commit_waits_5_seconds_when_postgresql_stops_requiring_a_standby(self) -> None:
         self.answer = False
         confirming = self.confirm(seconds=0.01)
         self.clock.advance(4.9)

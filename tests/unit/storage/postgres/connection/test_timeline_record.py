@@ -12,7 +12,7 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
         self.file = Path(self.mktemp())
         self.record = TimelineRecord(str(self.file))
 
-    def test_another_process_reads_the_latest_saved_postgres_timeline(self) -> None:
+    def test_saved_postgres_timeline_id_is_read_back_from_the_file_with_the_latest_value(self) -> None:
         for timeline in (2, 3):
             self.record.save_timeline("7", timeline)
         self.assertEqual(TimelineRecord(str(self.file)).read_timelines(), {"7": 3})
@@ -36,7 +36,7 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
         self.record.save_timeline("", 0)
         self.assertFalse(self.file.exists())
 
-    def test_saving_the_postgres_timeline_replaces_a_symlink_instead_of_following_it(self) -> None:
+    def test_database_client_does_not_follow_a_symlink_when_it_writes_the_timeline_file(self) -> None:
         target = self.file.with_name("target")
         target.write_text('{"7": 9}')
         self.file.symlink_to("target")

@@ -43,20 +43,20 @@ class TrustTests(unittest.SynchronousTestCase):
         os.environ["SSL_CERT_FILE"] = "/nowhere"
         self.assertIn("/nowhere, which cannot be read", str(trust.find_trust_complaint("verify-full", HOSTS)))
 
-    def test_database_tls_respects_the_root_crt_of_libpq_in_the_home_directory(self) -> None:
+    def test_database_client_keeps_the_default_ca_file_of_libpq_if_that_file_exists(self) -> None:
         (self.home / ".postgresql" / "root.crt").write_text("one of its own")
         for mode in ("verify-ca", "verify-full"):
             self.assertIsNone(trust.find_root_certificates(mode))
             self.assertIsNone(trust.find_trust_complaint(mode, HOSTS))
 
-    def test_verifying_the_database_certificate_without_any_ca_certificate_is_reported_as_an_error(self) -> None:
+    def test_database_client_reports_an_error_if_sslmode_needs_a_ca_certificate_and_none_exists(self) -> None:
         self.assertIn("needs a ca_file", str(trust.find_trust_complaint("verify-ca", HOSTS)))
         self.patch(trust, "BUNDLES", ("/nowhere",))
         self.assertIsNone(trust.find_trust_complaint("verify-full", ["/run/postgresql"]))
         self.assertIn("no certificates to trust", str(trust.find_trust_complaint("verify-full", HOSTS)))
         self.assertIsNone(trust.find_trust_complaint("require", HOSTS))
 
-    def test_database_client_looks_for_no_client_certificate_in_an_unreadable_home_directory(self) -> None:
+    def test_database_client_disables_client_certificates_if_the_home_directory_is_unreadable(self) -> None:
         self.assertNotIn("sslcertmode", make_connection_parameters(DatabaseSettings()))
 
         def refuse(path: str) -> None:

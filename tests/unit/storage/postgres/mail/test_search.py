@@ -71,7 +71,7 @@ class StatementTests(unittest.SynchronousTestCase):
         self.assertIn("LIKE", text)
         self.assertIn("%\\%\\_%", parameters.values())
 
-    def test_search_reports_a_database_timeout_as_an_exceeded_limit(self) -> None:
+    def test_search_raises_a_limit_error_if_the_database_query_times_out(self) -> None:
         nothing: Any = None
         away: Any = BusyDatabase()
         store = search.MessageSearcher(away, StoragePolicy(), nothing)
