@@ -12,7 +12,7 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.s3.client import S3ObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
 from tests.contract.objects import PackStoreContract
-from tests.integration import fake_s3, s3_server
+from tests.integration.s3 import fake_s3, s3_server
 
 
 class CheckedS3ObjectsTests(PackStoreContract, unittest.TestCase):

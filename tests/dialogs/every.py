@@ -54,7 +54,7 @@ def every_dialog(folder: str, *, over_memory: bool, begun: bool = False) -> Call
     """
 
     def decorate(cls: T) -> T:
-        for path in sorted((FOLDER / folder).glob("*.txt")):
+        for path in sorted((FOLDER / folder).rglob("*.txt")):
             dialog = script.read(path)
             if (over_memory or not dialog.memory_only) and (dialog.begin or not begun):
                 test = _test(dialog)

@@ -18,7 +18,7 @@ class MetricsTests(unittest.TestCase):
     async def measure_increase(self, name: str, dialog: str, **labels: str) -> float:
         """Return what one dialog adds to a metric."""
         before = read_metric(name, **labels)
-        await run_in_memory("imap", script.read(FOLDER / "imap" / f"{dialog}.txt"), piece=None)
+        await run_in_memory("imap", script.read(next((FOLDER / "imap").rglob(f"{dialog}.txt"))), piece=None)
         return read_metric(name, **labels) - before
 
     async def test_metric_counts_imap_notify_responses_by_type(self) -> None:

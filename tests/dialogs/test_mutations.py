@@ -35,7 +35,7 @@ UNUSUAL_WORDS = (
 )
 _DIALOG_COMMANDS = [
     step.text
-    for path in sorted((Path(__file__).parent / "imap").glob("*.txt"))
+    for path in sorted((Path(__file__).parent / "imap").rglob("*.txt"))
     for step in script.read(path).steps
     if step.who == "C" and step.how == ":" and len(step.text) < 400 and "{" not in step.text
 ]

@@ -1,6 +1,6 @@
 """An S3 server with random faults: it fails as real ones do, answers wrongly, and can be stopped and started again.
 
-It is `tests.integration.fake_s3`, which checks signatures and checksums, with a fault chosen for each request.
+It is `tests.integration.s3.fake_s3`, which checks signatures and checksums, with a fault chosen for each request.
 """
 
 import random
@@ -13,7 +13,7 @@ from twisted.web.http import Request
 from twisted.web.server import NOT_DONE_YET
 
 from sora import aio
-from tests.integration.fake_s3 import ACCESS, REGION, SECRET, FakeS3, Fault, Server
+from tests.integration.s3.fake_s3 import ACCESS, REGION, SECRET, FakeS3, Fault, Server
 
 
 class AnswerFault(Enum):

@@ -31,7 +31,8 @@ from sora.storage.packs import find_slot
 from sora.storage.seal import CHUNK, TAG, compute_sealed_size
 from tests.contract.mail import message, new_message
 from tests.faults.environment import SKIP_LONG
-from tests.integration import test_backup, warm
+from tests.integration import warm
+from tests.integration.admin import test_backup
 from tests.integration.database import server
 from tests.memory.store import MemoryObjects
 

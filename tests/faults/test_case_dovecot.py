@@ -15,7 +15,7 @@ from twisted.internet.threads import deferToThread
 
 from tests.faults.dovecot_process import DovecotProcess, explain_missing_dovecot
 from tests.faults.environment import SKIP_LONG
-from tests.integration.test_admin import USER, AdminCase
+from tests.integration.admin.test_admin import USER, AdminCase
 
 MESSAGES = int(os.environ.get("SORA_DOVECOT_MESSAGES", "5000"))
 MAILBOXES = ("INBOX", "Work", "Work/2026", "Work/2026/Entw&APw-rfe", "&ZeVnLIqe-", "50% off", "Sent Items", "a b")

@@ -9,7 +9,7 @@ from twisted.internet import reactor
 from sora import aio
 from tests.faults.database_fault_case import DatabaseFaultCase
 from tests.faults.faulty_s3 import TEMPORARY_FAULTS, AnswerFault, RandomS3Faults
-from tests.integration.fake_s3 import Fault
+from tests.integration.s3.fake_s3 import Fault
 from tests.integration.serving import message
 
 QUICK = '[uploader]\nwake_interval = "0.1s"\nretry_interval = "0.1s"\nretry_max = "1s"\nlease = "1s"\n'

@@ -8,12 +8,12 @@ from twisted.internet import reactor
 from sora import aio
 from sora.embedded import status as cluster
 from tests.faults.environment import SKIP_LONG
-from tests.integration.embedded_states import SKIP, OwnerProcess, run
-from tests.integration.embedded_versions import VersionTests
+from tests.integration.embedded.embedded_states import SKIP, OwnerProcess, run
+from tests.integration.embedded.embedded_versions import VersionTests
 
 
 class KilledUpgradeTests(VersionTests):
-    """The kill between the last steps is in `tests/integration/test_embedded_versions.py`."""
+    """The kill between the last steps is in `tests/integration/embedded/test_embedded_versions.py`."""
 
     if SKIP_LONG or SKIP:
         skip = SKIP_LONG or SKIP

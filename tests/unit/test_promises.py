@@ -72,12 +72,12 @@ class PromisesTests(unittest.SynchronousTestCase):
             self.assertTrue(name in found or NAMED.search(text), name)
 
     def test_every_protocol_test_script_begins_with_a_description(self) -> None:
-        dialogs = sorted((ROOT / "tests" / "dialogs").glob("*/*.txt"))
+        dialogs = sorted((ROOT / "tests" / "dialogs").rglob("*.txt"))
         self.assertGreater(len(dialogs), 300)
         self.assertEqual([path.name for path in dialogs if not path.read_text().startswith("## ")], [])
 
     def test_every_documented_client_scenario_has_an_imap_test_script(self) -> None:
-        dialogs = (path.read_text() for path in (ROOT / "tests" / "dialogs" / "imap").glob("*.txt"))
+        dialogs = (path.read_text() for path in (ROOT / "tests" / "dialogs" / "imap").rglob("*.txt"))
         found = {name for text in dialogs for cases in NAMED_CASES.findall(text) for name in cases.split(", ")}
         self.assertEqual(tuple(listed(DIALOGS.read_text())), CLIENTS)
         self.assertEqual(set(CLIENTS) - found, set())

@@ -13,7 +13,7 @@ from sora.protocols.sasl.passwords import hash_password
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.integration.clients.programs import environment
 from tests.integration.clients.working import MAILBOXES, PATIENCE, Reader, Sender, Worker
-from tests.integration.proxying import ProxyTests
+from tests.integration.proxy.proxying import ProxyTests
 from tests.integration.serving import ANNA, HOST, in_thread
 
 DOVECOT_HOST: Final = "127.0.0.2"

@@ -8,7 +8,7 @@ from typing import Any
 
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.integration.clients.programs import free_ports
-from tests.integration.proxying import Client, ProxyTests
+from tests.integration.proxy.proxying import Client, ProxyTests
 from tests.integration.serving import ANNA, HOST, TIMEOUT, in_thread
 
 

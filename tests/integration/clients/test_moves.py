@@ -9,7 +9,7 @@ from tests.integration.clients.dovecot_server import PASSWORD
 from tests.integration.clients.lab import require_programs
 from tests.integration.clients.moving import TO_DOVECOT, TO_SORA, MovingTests
 from tests.integration.clients.programs import run
-from tests.integration.proxying import Client
+from tests.integration.proxy.proxying import Client
 from tests.integration.serving import ANNA, HOST, in_thread
 
 

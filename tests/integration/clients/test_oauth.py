@@ -15,7 +15,7 @@ from twisted.trial import unittest
 from tests.integration.clients.lab import Lab, require_programs
 from tests.integration.clients.programs import run
 from tests.integration.clients.test_curl import LOGIN_DENIED
-from tests.integration.issuer_server import IssuerServer
+from tests.integration.servers.issuer_server import IssuerServer
 
 OAUTH = """
 [oauth]

@@ -17,12 +17,12 @@ from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
+from tests.integration.admin.test_maildir import OpenStores
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.integration.clients.programs import free_ports
 from tests.integration.database import DatabaseTests
-from tests.integration.issuer_server import IssuerServer
+from tests.integration.servers.issuer_server import IssuerServer
 from tests.integration.serving import HOST, in_thread, message
-from tests.integration.test_maildir import OpenStores
 
 ANNA = "anna@example.org"
 MASTER = """

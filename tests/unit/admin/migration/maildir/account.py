@@ -14,7 +14,7 @@ from sora.admin.migration.maildir import export_account, export_mailbox, import_
 from sora.config.model import Configuration
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.model import MailboxRow
-from tests.integration.dovecot_maildir import MaildirBuilder
+from tests.integration.admin.dovecot_maildir import MaildirBuilder
 from tests.memory.store import MemoryObjects, MemoryStore
 
 ANN = "ann@example.org"

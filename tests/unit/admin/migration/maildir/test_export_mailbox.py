@@ -5,7 +5,7 @@ from pathlib import Path
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox
 from tests.contract.mail import new_message
-from tests.integration.dovecot_maildir import contents, mail
+from tests.integration.admin.dovecot_maildir import contents, mail
 from tests.unit.admin.migration.maildir.account import ANN, AccountCase
 
 INBOX = "."

@@ -1,6 +1,6 @@
 """Tests of importing a Maildir folder as a mailbox."""
 
-from tests.integration.dovecot_maildir import mail
+from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.admin.migration.maildir.account import AccountCase
 
 

@@ -1,0 +1,447 @@
+"""Tests of backups made while mail arrives, and of restoring them."""
+
+import secrets
+import shutil
+import tempfile
+import time
+from collections.abc import Sequence
+from contextlib import closing
+from datetime import timedelta
+from pathlib import Path
+from typing import Any
+
+import attrs
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred, fail
+from twisted.trial import unittest
+
+from sora import aio
+from sora.admin.backup import create
+from sora.admin.backup import repository as repository_module
+from sora.admin.backup.create import BackupRun, BackupSource
+from sora.admin.backup.database_dump import DumpReader, connect_to_database
+from sora.admin.backup.place import open_place
+from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
+from sora.app.wiring.storage import Closers, close_all
+from sora.config.load import parse_configuration
+from sora.config.location import HOST_FILE
+from sora.config.model import Configuration
+from sora.config.storage import UploaderSection
+from sora.core.errors import Busy, ObjectStoreUnavailable
+from sora.core.flags import SEEN, FlagChangeMode
+from sora.jobs.packing import BodyPacker
+from sora.jobs.upload import Uploader
+from sora.storage.disk.object_store import DirectoryObjectStore
+from sora.storage.interfaces.model import FetchWant, FlagChange, NewMailbox
+from sora.storage.packing import PackingObjectStore
+from sora.storage.postgres.schema import migrate
+from sora.storage.postgres.store import PostgresStore
+from tests.contract.mail import message, new_message
+from tests.integration import warm
+from tests.integration.database import DatabaseTests, server
+from tests.integration.prepared import make_state
+from tests.integration.s3 import s3_server
+
+ANN = "ann@example.org"
+KEY = "07" * 32
+CONFIGURATION = """
+[database]
+hosts = ["{hosts}"]
+user = "sora"
+name = "{name}"
+allow_unsafe = true
+[storage]
+objects = "{objects}"
+"""
+SCHEMA = """
+SELECT pg_get_indexdef(indexrelid) || indisvalid FROM pg_index JOIN pg_class AS c ON c.oid = indrelid
+ WHERE relnamespace = 'public'::regnamespace AND NOT relispartition
+UNION SELECT conname || pg_get_constraintdef(oid) FROM pg_constraint WHERE contype = 'f'
+UNION SELECT pg_get_triggerdef(oid) || tgenabled::text FROM pg_trigger WHERE NOT tgisinternal ORDER BY 1
+"""
+NUMBERS = """
+SELECT {0}(uid), {0}(modseq), {0}(email_id), (SELECT max(id) FROM accounts), (SELECT max(uid_validity) FROM mailboxes)
+  FROM messages
+"""
+BUCKET = """
+[backup.s3]
+endpoint = "{endpoint}"
+disable_tls = true
+path_style = true
+access_key = "test"
+secret_key = "test"
+"""
+
+
+def make_directory(case: Any) -> Path:
+    """Return a directory that PostgreSQL can enter and that is removed after the test."""
+    directory = Path(tempfile.mkdtemp(prefix="sora-test-backup-"))
+    directory.chmod(0o755)
+    case.addCleanup(shutil.rmtree, directory)
+    return directory
+
+
+class BackupCase(DatabaseTests):
+    """An external PostgreSQL, a directory of objects, and an encrypted directory of backups."""
+
+    timeout = 300
+    sealing_keys: Sequence[bytes] = ()
+
+    async def _set_up(self) -> None:
+        await super()._set_up()
+        self.directory = make_directory(self)
+        self.objects = self.open_directory("live")
+        self.account = await self.store.accounts.create(ANN, "hash", [NewMailbox("INBOX")])
+        self.inbox = (await self.store.mailboxes.find(self.account, "INBOX")).id
+
+    def open_directory(self, name: str) -> DirectoryObjectStore:
+        objects = DirectoryObjectStore(self.directory / name, reactor=reactor)
+        self.addCleanup(objects.close)
+        return objects
+
+    async def open_repository(self) -> BackupRepository:
+        repository = BackupRepository(self.open_directory("backup"), reactor, key=bytes.fromhex(KEY))
+        await repository.open(create=True)
+        return repository
+
+    def make_run(self, repository: BackupRepository, **options: Any) -> BackupRun:
+        source = BackupSource(database=self.settings, objects=self.objects, sealing_keys=self.sealing_keys)
+        return BackupRun(source, repository, reactor, lambda *_: None, **options)
+
+    async def back_up(self, repository: BackupRepository) -> Backup:
+        outcome = await self.make_run(repository).run()
+        self.assertEqual((outcome.lost, outcome.only_in_backup), ([], []))
+        return outcome.backup
+
+    async def add_messages(self, *mails: bytes) -> list[str]:
+        """Store messages whose bodies are objects at once; returns their keys."""
+        news = [new_message(self.inbox, raw) for raw in mails]
+        for new in news:
+            await self.objects.put(new.body.object_key, new.body.data or b"")
+            new.body = attrs.evolve(new.body, data=None)
+        await self.store.messages.insert(news)
+        return [new.body.object_key for new in news]
+
+    def configure(self, name: str) -> Configuration:
+        """Return the configuration of another server, with a database and a directory of its own."""
+        values = {"hosts": server().directory, "name": name}
+        return parse_configuration(CONFIGURATION.format(objects=self.directory / "restored", **values))
+
+    def create_database(self) -> str:
+        """Create an empty database."""
+        name = server().create()
+        self.addCleanup(server().drop, name)
+        return name
+
+    async def run_restore(
+        self, chosen: ChosenBackup, name: str, *, replace: bool = False
+    ) -> tuple[BackupRestoreResult, RestoreRun]:
+        """Restore a backup into a database."""
+        run = RestoreRun(self.configure(name), chosen, reactor, lambda *_: None)
+        closers: Closers = []
+        try:
+            return await run.restore_everything(closers, replace=replace), run
+        finally:
+            await close_all(closers)
+
+    async def restore(
+        self, repository: BackupRepository, backup: Backup, name: str, *, replace: bool = False
+    ) -> tuple[PostgresStore, RestoreRun]:
+        """Restore a backup into a database, and return a store on it."""
+        chosen = await choose_backup(repository, None)
+        chosen = attrs.evolve(chosen, source=attrs.evolve(chosen.source, backup=backup))
+        result, run = await self.run_restore(chosen, name, replace=replace)
+        self.assertEqual(result.losses, [])
+        store = PostgresStore(attrs.evolve(self.settings, name=name), reactor)
+        self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
+        await store.start()
+        return store, run
+
+    async def read(self, store: PostgresStore) -> dict[int, Any]:
+        """Return what clients see of the messages in INBOX, by UID."""
+        opened = await store.mailboxes.open(self.account, "INBOX", claim_recent=False)
+        columns = opened.columns
+        rows = await store.messages.fetch(opened.mailbox.id, columns.uids, FetchWant.BODY_REF | FetchWant.INTERNAL_DATE)
+        return {
+            row.uid: (row.internal_date, row.ref and row.ref.hash, flags, modseq, columns.keywords.get(row.uid))
+            for row, flags, modseq in zip(rows, columns.flags, columns.modseqs, strict=True)
+        }
+
+
+class BackupTests(BackupCase):
+    """Backups of a server that runs."""
+
+    # Covers P1 of docs/develop/promises.md.
+    async def test_backup_contains_all_mail_that_was_acknowledged_before_it_started(self) -> None:
+        packer = BodyPacker(self.store.bodies, PackingObjectStore(self.objects))
+        uploader = Uploader(
+            self.store.bodies, self.objects, clock=reactor, settings=UploaderSection(wake_interval=0.01), packer=packer
+        )  # type: ignore[arg-type]
+        uploader.startService()
+        acknowledged: dict[int, float] = {}
+        ended = False
+
+        async def deliver() -> None:
+            while not ended:
+                mails = [message(f"number {len(acknowledged)}.{part}", text="x" * 900 * part) for part in range(7)]
+                for stored in await self.store.messages.insert([new_message(self.inbox, raw) for raw in mails]):
+                    acknowledged[stored.uid] = time.time()  # type: ignore[union-attr]
+
+        delivering = aio.start(deliver())
+        repository = await self.open_repository()
+        await self.back_up(repository)
+        await self.store.messages.store_flags(self.inbox, [FlagChange((2, 5), FlagChangeMode.ADD, SEEN, ("kept",))])
+        backup = await self.back_up(repository)
+        ended = True
+        await delivering
+        await uploader.stopService()
+
+        restored, run = await self.restore(repository, backup, self.create_database())
+        expected = {uid for uid, at in acknowledged.items() if at < backup.moment.timestamp()}
+        live, found = await self.read(self.store), await self.read(restored)
+        self.assertGreater(len(expected), 7)
+        self.assertLessEqual(expected, found.keys())
+        self.assertEqual(found, {uid: live[uid] for uid in found})
+        self.assertEqual((await run.check()).findings, [])
+        # Clients know the UIDs of what came later.
+        [later] = await restored.messages.insert([new_message(self.inbox)])
+        self.assertGreater(later.uid, max(acknowledged))  # type: ignore[union-attr]
+
+    async def test_restore_keeps_privileges_granted_to_other_postgresql_roles(self) -> None:
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        chosen = await choose_backup(repository, None)
+        await self.run_restore(chosen, name)
+        server().execute(name, "GRANT SELECT ON messages, bodies TO pg_monitor")
+        server().execute(name, "GRANT USAGE ON uid_validities TO PUBLIC")
+        rights = (
+            "SELECT relname::text, relacl::text FROM pg_class WHERE relname IN ('messages', 'bodies', 'uid_validities')"
+        )
+        before = sorted(server().execute(name, rights))
+        server().execute(name, "CREATE TABLE added (); ALTER TABLE added OWNER TO sora; GRANT ALL ON added TO PUBLIC")
+        await self.run_restore(chosen, name, replace=True)
+        self.assertEqual(sorted(server().execute(name, rights)), before)
+
+    async def test_restoring_a_backup_twice_never_reuses_uids_or_modseqs(self) -> None:
+        repository, name = await self.open_repository(), self.create_database()
+        backup = await self.back_up(repository)
+        earlier = attrs.evolve(backup, moment=backup.moment - timedelta(days=30))
+        seen: list[tuple[int, ...]] = []
+        # The same database twice, and then another host a month later.
+        for chosen, target in ((backup, name), (backup, name), (earlier, self.create_database())):
+            store, _ = await self.restore(repository, chosen, target, replace=True)
+            await store.messages.insert([new_message(self.inbox) for _ in range(300)])
+            await store.accounts.create("bob@example.org", "hash", [NewMailbox("INBOX")])
+            await store.stop()
+            seen += [server().execute(target, NUMBERS.format(end))[0] for end in ("min", "max")]
+        for last, first in zip(seen[1::2], seen[2::2], strict=False):
+            self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
+
+    async def test_restore_warns_if_it_makes_a_former_password_or_api_key_valid_again(self) -> None:
+        server().execute(
+            self.settings.name,
+            "INSERT INTO sessions SELECT 's', account_id, id, '', '', now(), now() + '1 day' FROM secrets;"
+            "INSERT INTO api_keys (name, hash, access) VALUES ('panel', 'x', 'read')",
+        )
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        chosen = await choose_backup(repository, None)
+        for _ in range(2):
+            self.assertEqual((await self.run_restore(chosen, name, replace=True))[0].warnings, [])
+        self.assertEqual(server().execute(name, "SELECT id FROM sessions"), [])
+        server().execute(
+            name,
+            "UPDATE secrets SET hash = 'other'; UPDATE accounts SET status = 'suspended'; DELETE FROM api_keys;"
+            "INSERT INTO holds SELECT id, now(), '' FROM accounts",
+        )
+        self.assertEqual(
+            (await self.run_restore(chosen, name, replace=True))[0].warnings,
+            [
+                f"a former password of {ANN} is valid again",
+                f"the account {ANN} is active again",
+                f"the account {ANN} is no longer on hold",
+                "the former API key panel is valid again",
+            ],
+        )
+
+    async def test_database_restore_keeps_tables_in_other_schemas_and_warns_if_it_drops_a_view(self) -> None:
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        chosen = await choose_backup(repository, None)
+        await self.run_restore(chosen, name)
+        server().execute(name, "CREATE TABLE notes AS SELECT 1 AS id; ALTER TABLE notes OWNER TO sora")
+        with self.assertRaisesRegex(BackupFailed, "move notes to another schema"):
+            await self.run_restore(chosen, name, replace=True)
+        server().execute(name, "CREATE SCHEMA own; ALTER TABLE notes SET SCHEMA own")
+        server().execute(name, "CREATE VIEW own.users AS SELECT address FROM addresses")
+        result, _ = await self.run_restore(chosen, name, replace=True)
+        self.assertEqual(result.warnings, ["the view own.users was dropped with its tables: create it again"])
+        self.assertEqual(server().execute(name, "SELECT id FROM own.notes"), [(1,)])
+
+    async def test_columns_that_the_operator_added_do_not_prevent_a_restore(self) -> None:
+        await self.add_messages(message("kept"))
+        for table, column, kind in (("accounts", "note", "text DEFAULT 'a'"), ("messages", '"My Tags"', "int[]")):
+            server().execute(self.settings.name, f"ALTER TABLE {table} ADD {column} {kind}")
+            self.addCleanup(server().execute, self.settings.name, f"ALTER TABLE {table} DROP {column}")
+        repository, name = await self.open_repository(), self.create_database()
+        await self.back_up(repository)
+        result, _ = await self.run_restore(await choose_backup(repository, None), name)
+        left_out = [warning.partition(" is no ")[0] for warning in result.warnings]
+        self.assertEqual(left_out, ["accounts.note", "messages.My Tags"])
+        self.assertEqual(server().execute(name, "SELECT count(*) FROM messages"), [(1,)])
+        added = "SELECT attname FROM pg_attribute WHERE attname = 'My Tags'"
+        self.assertEqual(server().execute(name, added), [])
+
+    async def test_old_partitions_of_the_delivery_log_are_not_dropped_during_a_backup(self) -> None:
+        old = "deliveries_20010101"
+        server().execute(
+            self.settings.name,
+            f"CREATE TABLE {old} PARTITION OF deliveries FOR VALUES FROM ('2001-01-01') TO ('2001-01-02');"
+            f"ALTER TABLE {old} OWNER TO sora",
+        )
+        with closing(connect_to_database(self.settings)) as dump:
+            dump.cursor().execute("LOCK TABLE deliveries IN ACCESS SHARE MODE")
+            self.assertEqual(await self.store.deliveries.expire_deliveries(86_400), [])
+        self.assertEqual(await self.store.deliveries.expire_deliveries(86_400), [old])
+
+    async def test_schema_migration_during_a_backup_fails_and_says_that_a_backup_is_running(self) -> None:
+        deltas = migrate.load_deltas()
+        later = attrs.evolve(deltas[-1], version=deltas[-1].version + 1, sql="ALTER TABLE messages ADD added integer")
+        self.patch(migrate, "load_deltas", lambda: [*deltas, later])
+        self.patch(migrate, "_LOCK_TRIES", 1)
+        self.patch(migrate, "_LOCK_WAIT", "1ms")
+        with closing(connect_to_database(self.settings)) as dump, self.assertRaisesRegex(Busy, "while a backup"):
+            dump.cursor().execute("LOCK TABLE messages IN ACCESS SHARE MODE")
+            await migrate.migrate_database(self.settings, reactor)
+
+    async def test_restore_needs_the_replace_option_to_overwrite_a_database_that_has_accounts(self) -> None:
+        repository = await self.open_repository()
+        backup = await self.back_up(repository)
+        name = self.create_database()
+        restored, _ = await self.restore(repository, backup, name)
+        await restored.messages.insert([new_message(self.inbox)])
+        with self.assertRaisesRegex(BackupFailed, "stop every sora server"):
+            await self.restore(repository, backup, name, replace=True)
+        await restored.stop()
+        with self.assertRaisesRegex(BackupFailed, "has 1 accounts: --replace"):
+            await self.restore(repository, backup, name)
+        closers: Closers = []
+        run = RestoreRun(self.configure(name), await choose_backup(repository, None), reactor, lambda *_: None)
+        self.assertIn("stays", (await run.restore_everything(closers, replace=False, may_survive=True)).warnings[0])
+        await close_all(closers)
+        broken = attrs.evolve(backup, dump=(*backup.dump, "00" * 32))
+        with self.assertRaisesRegex(BackupFailed, "is missing"):
+            await self.restore(repository, broken, name, replace=True)
+        self.assertEqual(server().execute(name, "SELECT count(*) FROM messages"), [(1,)])
+        restored, _ = await self.restore(repository, backup, name, replace=True)
+        self.assertEqual(await self.read(restored), {})
+        self.assertEqual(await restored.checks.find_contradictions(), [])
+
+
+class HostileDumpTests(BackupCase):
+    """Dumps with more than rows."""
+
+    async def test_restore_does_not_execute_sql_statements_found_in_a_dump(self) -> None:
+        await self.add_messages(message("one"))
+        repository = await self.open_repository()
+        backup = await self.back_up(repository)
+        mark = self.directory / "mark"
+        self.directory.chmod(0o777)
+        statements = (
+            f"\\! touch {mark}\nCOPY accounts FROM PROGRAM 'touch {mark}';\nCREATE TABLE planted ();\n"  # noqa: S608
+            "SELECT pg_catalog.setval('bodies_id_seq', 1, true); DELETE FROM messages;\n"
+            'COPY "switches FROM stdin; DELETE FROM messages; --" (name) FROM stdin;\nx\n\\.\n'
+            "COPY pg_catalog.pg_class (relname) FROM stdin;\nx\n\\.\n"
+        )
+        hostile = attrs.evolve(backup, dump=(*backup.dump, await repository.write_chunk(statements.encode())))
+        name = self.create_database()
+        restored, _ = await self.restore(repository, hostile, name)
+        self.assertFalse(mark.exists())
+        self.assertEqual(server().execute(name, "SELECT to_regclass('planted')"), [(None,)])
+        self.assertEqual(await self.read(restored), await self.read(self.store))
+        self.assertEqual(server().execute(name, SCHEMA), server().execute(self.settings.name, SCHEMA))
+
+    async def test_backup_stops_the_database_dump_if_writing_to_the_repository_fails(self) -> None:
+        await self.store.messages.insert([new_message(self.inbox, message("a", text="x" * 60_000)) for _ in range(3)])
+        readers: list[Any] = []
+        self.patch(create, "DumpReader", lambda settings: readers.append(DumpReader(settings)) or readers[-1])
+        self.patch(repository_module, "CHUNK_MAX", 1)
+        repository = await self.open_repository()
+        self.patch(repository, "write_chunk", lambda _: fail(ObjectStoreUnavailable("away")))
+        with self.assertRaises(ObjectStoreUnavailable):
+            await self.back_up(repository)
+        self.assertFalse(readers[0]._thread.is_alive())
+        self.assertTrue(readers[0]._connection.closed)
+
+    def test_backup_fails_if_the_database_dump_ends_early(self) -> None:
+        self.patch(DumpReader, "_write_dump", lambda _, file: (file.write(b"a\n"), 1 / 0))
+        reader = DumpReader(self.settings)
+        self.addCleanup(reader.stop)
+        self.assertRaises(BackupFailed, reader.read)
+
+
+class BucketTests(BackupCase):
+    """Backups in a bucket."""
+
+    async def open_repository(self) -> BackupRepository:
+        settings = s3_server.server().settings(f"mail-{secrets.token_hex(4)}")
+        await s3_server.make_bucket(settings)
+        configuration = parse_configuration(BUCKET.format(endpoint=settings.endpoint))
+        closers: Closers = []
+        self.addCleanup(close_all, closers)
+        repository = open_place(configuration, f"s3://{settings.bucket}/mx", reactor, closers)
+        await repository.open(create=True)
+        return repository
+
+    async def test_second_backup_is_incremental_and_restores_completely(self) -> None:
+        repository = await self.open_repository()
+        mails = [message(f"number {number}", text="x" * 70_000) for number in range(10)]
+        keys = await self.add_messages(*mails)
+        await self.back_up(repository)
+        first = repository.written
+        backup = await self.back_up(repository)
+        self.assertGreater(first, 700_000)
+        self.assertLess(repository.written - first, first / 4)
+        restored, _ = await self.restore(repository, backup, self.create_database())
+        self.assertEqual(await self.read(restored), await self.read(self.store))
+        found = [await self.open_directory("restored").get(key) for key in keys]
+        self.assertEqual(found, mails)
+
+
+class BackupCommandTests(unittest.TestCase):
+    """The commands, with the embedded PostgreSQL."""
+
+    def test_lost_state_directory_is_restored_by_one_command(self) -> None:
+        directory = make_directory(self)
+        state, config = directory / "state", directory / "sora.toml"
+        make_state(state)
+        config.write_text(f'[embedded]\nstate = "{state}"\n[backup]\nkey = "{KEY}"\n')
+
+        def run(*words: str) -> str:
+            return warm.run("sora-admin", "--config", str(config), *words).stdout
+
+        run("accounts", "create", "--email", ANN, "--no-password")
+        self.assertIn("is complete", run("backup", "--to", str(directory / "backup")))
+        (directory / "backup").rename(directory / "moved")
+        refused = warm.run("sora-admin", "--config", str(config), "backup", "--to", f"{directory}/backup/", expect=1)
+        self.assertIn("had backups and is empty now", refused.stderr)
+        (directory / "moved").rename(directory / "backup")
+        shutil.rmtree(state)
+        self.assertIn("is restored", run("restore", "--from", str(directory / "backup")))
+        self.assertIn(ANN, run("accounts", "list"))
+        (directory / "key").write_text(KEY)
+        words = ("--from", str(directory / "backup"), "--key-file", str(directory / "key"), "--state", str(state))
+        warm.run("sora-admin", "restore", *words, "--files", str(directory / "files"))
+        self.assertEqual((directory / "files" / config.relative_to("/")).read_text(), config.read_text())
+        self.check_mistakes(directory)
+
+    def check_mistakes(self, directory: Path) -> None:
+        """Try to restore from wrong paths, and on a host without a configuration."""
+        restore = ("sora-admin", "restore", "--key-file", "key", "--from")
+        for wrong in (".", "backup/objects"):
+            refused = warm.run(*restore, wrong, "--list", cwd=directory, expect=1)
+            self.assertIn(f"there are backups in {directory / 'backup'}:", refused.stderr)
+        if not HOST_FILE.exists():
+            self.assertIn("--new-host", warm.run(*restore, "backup", cwd=directory, expect=1).stderr)
+            self.assertFalse((directory / "var").exists())

@@ -1,0 +1,1 @@
+"""Tests of several cells, and of moves between them."""

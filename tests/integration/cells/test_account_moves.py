@@ -1,0 +1,494 @@
+"""Accounts and domains move between two cells while they are in use."""
+
+# ruff: noqa: S608  the pieces are constants and ids
+
+from collections.abc import Awaitable, Callable
+from typing import Any, Final
+from unittest import mock, skipIf
+
+import attrs
+from blake3 import blake3
+from twisted.internet.defer import Deferred
+
+from sora import aio
+from sora.admin.move.mover import AccountMover, MoveReport, find_subject
+from sora.core.errors import AccountMoved, Busy, ConfigurationInvalid, Corrupt, Impossible, NoSuchAccount, NoSuchCell
+from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
+from sora.core.ids import BodyId, MailboxId
+from sora.core.rights import RightsEdit, parse_rights
+from sora.jobs.packing import BodyPacker
+from sora.storage.interfaces.blobs import UploadedBlob
+from sora.storage.interfaces.model import NewMailbox
+from sora.storage.postgres.cells.directory import PostgresCellDirectory
+from sora.storage.postgres.cells.own_cell import OwnCell
+from sora.storage.postgres.mail.retention import MessageAgeLimits
+from sora.storage.postgres.moves.bodies import BodyRowCopier
+from sora.storage.postgres.moves.copier import RowCopier
+from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
+from sora.storage.postgres.schema.moved_tables import MOVED_TABLES
+from sora.storage.postgres.store import PostgresStore
+from tests.contract.base import ADDRESS, FIRST, HASH, StoreContract
+from tests.contract.mail import new_message
+from tests.faults.environment import SKIP_LONG
+from tests.integration import database
+from tests.integration.cells.cells import CellTests
+
+BOB: Final = "bob@example.org"
+ALIAS: Final = "alice@example.net"
+DOMAIN: Final = "example.org"
+MORE_ROWS: Final = """
+INSERT INTO sessions SELECT 's', {account}, id, '', '', now(), now() + '1 day' FROM secrets;
+INSERT INTO sessions SELECT 'old', {account}, id, '', '', now(), 'epoch' FROM secrets WHERE account_id = {account};
+INSERT INTO push_subscriptions (id, account_id, session_id, device_client_id, url, verification_code, expires_at)
+VALUES ('p', {account}, 's', '', '', '', now() + '1 day');
+INSERT INTO identities (account_id, address, identity) VALUES ({account}, 'a@example.org', '{{}}');
+INSERT INTO address_books (account_id, name) VALUES ({account}, 'Club');
+SELECT add_contact_cards({account}, '{{0,0}}', '{{a,b}}', '{{1,2}}', '{{"",3}}', 9, 99);
+INSERT INTO quotas (account_id) VALUES ({account});
+INSERT INTO vacations VALUES ({account}, true, NULL, NULL, 'Grüße', 'away', 7);
+INSERT INTO remembered VALUES ({account}, 'new', now() + '1 day'), ({account}, 'old', 'epoch');
+INSERT INTO annotations VALUES (NULL, {account}, '/private/a', 'x'), ({inbox}, NULL, '/shared/a', '\\x00ff');
+INSERT INTO linked_accounts VALUES ({account});
+INSERT INTO thread_links VALUES ({account}, -9223372036854775808, 1), ({account}, 9223372036854775807, 1);
+INSERT INTO linked_mailboxes VALUES ({inbox}, 1, 1);
+INSERT INTO thread_moves VALUES ({inbox}, 1, 1, 1);
+INSERT INTO mailbox_events (mailbox_id, script, cause, who, runs, changed)
+VALUES ({inbox}, 's', 'APPEND', '', '{{1,1}}', '');
+SELECT submit_mail({account}, 'I', 1, 1, '{{}}', 0, 'alice@example.org', '{{x@example.com}}', '{{NULL}}', 'head', 0,
+                   (SELECT min(body_id) FROM messages WHERE mailbox_id = {inbox}), 10)
+"""
+BODY_COLUMNS: Final = {
+    "body_id": "(SELECT hash FROM bodies WHERE id = t.body_id)",
+    "bodies": "ARRAY(SELECT (SELECT hash FROM bodies WHERE id = b) FROM unnest(t.bodies) AS b)",
+    "": "NULL",
+}
+
+
+class CommandKilled(BaseException):
+    """Ends a move at once."""
+
+
+class MoveTestCase(StoreContract, CellTests):
+    """Alice is in the cell `one`, which is `self.store`."""
+
+    store: PostgresStore  # type: ignore[assignment]
+    one: PostgresStore
+    two: PostgresStore
+
+    def setUp(self) -> "Deferred[None]":  # type: ignore[override]
+        return Deferred.fromCoroutine(StoreContract.setUp(self))
+
+    async def make_store(self) -> Any:
+        await self._set_up()
+        self.one, self.two = [(await self.cells.open_cell(name)).store for name in ("one", "two")]
+        for name in ("one", "two"):
+            await self.pretend_node(name)
+        return self.one
+
+    async def make_mover(self, cell: str, name: str = ADDRESS) -> AccountMover:
+        return AccountMover(self.cells, await find_subject(self.cells, name), cell, aio.get_reactor())
+
+    async def move(self, cell: str, name: str = ADDRESS) -> MoveReport:
+        report = await (await self.make_mover(cell, name)).move()
+        self.store = (await self.cells.open_cell(cell)).store
+        return report
+
+    async def move_with_step(
+        self, owner: type, step: str, action: Callable[[], Awaitable[Any]], name: str = ADDRESS, *, before: bool = False
+    ) -> None:
+        """Move to the other cell, and act once after or `before` a step."""
+        original, actions = getattr(owner, step), [action]
+
+        async def run_step(*args: Any, **kwargs: Any) -> Any:
+            if before and actions:
+                await actions.pop()()
+            result = await original(*args, **kwargs)
+            if actions:
+                await actions.pop()()
+            return result
+
+        with mock.patch.object(owner, step, run_step):
+            await self.move("two" if self.store is self.one else "one", name)
+        self.assertEqual(actions, [])
+
+    async def kill_after(self, owner: type, step: str) -> None:
+        """Start a move that is killed after a step, without the chance to clean up."""
+        dead = mock.patch.object(SourceMarks, "mark_leaving", side_effect=Busy)
+
+        async def kill() -> None:
+            dead.start()
+            raise CommandKilled
+
+        try:
+            with self.assertRaises(CommandKilled):
+                await self.move_with_step(owner, step, kill)
+        finally:
+            dead.stop()
+
+    async def assert_fails(self, kind: type[Exception], work: Awaitable[Any], text: str = "") -> None:
+        with self.assertRaises(kind) as caught:
+            await work
+        self.assertIn(text, str(caught.exception))
+
+    async def furnish_account(self) -> None:
+        """Give Alice rows in nearly all tables, and bodies that are staged and packed."""
+        store = self.store
+        await store.accounts.add_alias(self.account, ALIAS)
+        await self.fill(5, keywords=("Word",))
+        storage = await self.cells.open_cell("one")
+        claimed = await store.bodies.claim_uploads(10, 60)
+        await BodyPacker(store.bodies, storage.objects).pack([(upload.ref, upload.data) for upload in claimed], {})
+        await self.fill(33, flags=DELETED)
+        await store.messages.expunge(self.inbox, None, self.actor)
+        await store.messages.remove(self.work, (await self.fill(2, self.work))[:1], self.actor)
+        await store.deleted_mail.open_view(self.account, self.work, grace=3600)
+        await self.fill(1, (await store.mailboxes.create(self.account, NewMailbox("Old"))).id)
+        await store.mailboxes.delete(self.account, "Old", self.actor)
+        await store.messages.set_foreign_unique_ids(self.inbox, {1: "first"})
+        await store.scripts.store_script(self.account, "s", b"keep;", count_max=5)
+        await store.scripts.activate(self.account, "s")
+        blob = UploadedBlob(id="U1", media_type="a/b", size=1, data=b"x", object_key=None)
+        await store.blobs.add(self.account, blob, lasts=60, size_max=100)
+        self.sql("one", MORE_ROWS.format(account=self.account, inbox=self.inbox))
+
+    def read_rows(self, cell: str) -> dict[str, list[Any]]:
+        """Return all rows of the moved tables, without what differs between cells."""
+        parts = []
+        for table in MOVED_TABLES:
+            own = "{" + ",".join(["body_id", "bodies", *table.own_columns]) + "}"
+            row = f"(to_jsonb(t) - '{own}'::text[])::text || coalesce({BODY_COLUMNS[table.body_column]}::text, '')"
+            which = "id > 0" if table.name == "accounts" else "true"
+            parts.append(f"ARRAY(SELECT {row} FROM {table.name} AS t WHERE {which} ORDER BY 1)")
+        rows: Any = self.sql(cell, "SELECT " + ", ".join(parts))[0]
+        return dict(zip([table.name for table in MOVED_TABLES], rows, strict=True))
+
+    async def assert_served_by(self, cell: str) -> None:
+        """Check that only one cell serves Alice, that it can read all bodies, and that both cells are consistent."""
+        self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), cell)
+        self.assertEqual(await self.cells.directory.list_moves(), [])
+        storage = await self.cells.open_cell(cell)
+        self.assertIsNotNone(await storage.store.accounts.find_login_account(ADDRESS))
+        refs = await storage.store.checks.list_bodies(after=BodyId(0), limit=1000)
+        contents: Any = await storage.bodies.read_bodies(refs)
+        self.assertEqual([blake3(contents[ref.id]).digest() for ref in refs], [ref.hash for ref in refs])
+        other = self.two if cell == "one" else self.one
+        self.assertNotIn(ADDRESS, [row.address for row in await other.accounts.list_accounts()])
+        for store in (self.one, self.two):
+            self.assertEqual(await store.checks.find_contradictions(), [])
+
+    async def collect_everything(self, store: PostgresStore) -> None:
+        for _ in range(5):
+            await store.bodies.collect_garbage(grace=0, generation=0, limit=1000)
+
+    async def run_jobs(self, store: PostgresStore) -> None:
+        """Run the statements that work on all accounts, and check that they find nothing to do."""
+        await self.collect_everything(store)
+        self.assertEqual(await store.outbox.claim(10, 60), [])
+        self.assertEqual(await store.mailbox_events.claim(10, 60), [])
+        self.assertEqual(await store.push_subscriptions.claim_due(None, limit=10, lease=60), [])
+        await store.outbox.delete_expired(failed=0, submissions=0)
+        await store.accounts.record_credential_uses([1])
+        self.assertEqual((await store.retention.expire(MessageAgeLimits(0), after=MailboxId(0), limit=9)).messages, 0)
+
+
+class AccountMoveTests(MoveTestCase):
+    async def test_moving_an_account_to_another_cell_and_back_preserves_all_its_database_rows(self) -> None:
+        await self.furnish_account()
+        rows = self.read_rows("one")
+        self.assertEqual((await self.move("two", ALIAS)).messages, 6)
+        self.assertEqual(self.read_rows("two"), rows)
+        self.assertEqual(await self.cells.directory.find_reservation(ALIAS), "two")
+        await self.assert_served_by("two")
+        await self.assert_fails(AccountMoved, self.one.accounts.find_recipients([ALIAS]))
+        self.assertEqual(await self.one.outbox.list_messages(), [])
+
+        for old, new in (("Work", "x"), ("Sent", "Work"), ("x", "Sent")):
+            await self.store.mailboxes.rename(self.account, old, new)
+        await self.store.mailboxes.delete(self.account, "Sent", self.actor)
+        await self.store.accounts.make_primary(self.account, ALIAS)
+        await self.store.accounts.make_primary(self.account, ADDRESS)
+        await self.store.accounts.set_password(self.account, "{PLAIN}new")
+        await self.change([1], FlagChangeMode.ADD, FLAGGED)
+        self.assertEqual(await self.fill(1), [39])
+        await self.collect_everything(self.two)
+        rows = self.read_rows("two")
+        await self.move("one")
+        self.assertEqual(self.read_rows("one"), rows)
+        await self.assert_served_by("one")
+        self.assertEqual(len(await self.one.outbox.claim(10, 60)), 1)
+
+    async def test_moving_an_account_also_copies_last_moment_changes(self) -> None:
+        uids = await self.fill(3)
+
+        async def use_account() -> None:
+            await self.fill(1)
+            await self.change(uids[:1], FlagChangeMode.ADD, SEEN)
+            await self.store.messages.remove(self.inbox, uids[1:2], self.actor)
+            await self.fill(1, (await self.store.mailboxes.create(self.account, NewMailbox("New"))).id)
+
+        await self.move_with_step(SourceMarks, "pause", use_account, before=True)
+        self.assertEqual((await self.read_uids(), await self.read_uids("New")), ([1, 3, 4], [1]))
+        self.assertEqual(await self.read_flags(1), (SEEN, set()))
+        await self.assert_served_by("two")
+
+    async def test_account_is_locked_in_both_databases_at_the_end_of_its_move(self) -> None:
+        await self.furnish_account()
+        bob = await self.one.accounts.create(BOB, HASH, FIRST)
+        bobs_inbox = (await self.one.mailboxes.find(bob, "INBOX")).id
+
+        async def try_everything() -> None:
+            for cell, store in (("one", self.one), ("two", self.two)):
+                self.store, rows = store, self.read_rows(cell)
+                await self.assert_fails(AccountMoved, store.accounts.find_login_account(ADDRESS))
+                await self.assert_fails(AccountMoved, self.fill(1))
+                await self.assert_fails(AccountMoved, self.change([1], FlagChangeMode.ADD, SEEN))
+                await self.assert_fails(AccountMoved, store.messages.remove(self.inbox, [1], self.actor))
+                await self.assert_fails(AccountMoved, store.mailboxes.create(self.account, NewMailbox("New")))
+                await self.assert_fails(AccountMoved, store.deleted_mail.open_view(self.account, self.inbox, grace=9))
+                await self.assert_fails(AccountMoved, store.accounts.set_password(self.account, HASH))
+                await self.assert_fails(AccountMoved, store.scripts.activate(self.account, None))
+                await self.assert_fails(AccountMoved, store.sessions.end(self.account, "s"))
+                await self.run_jobs(store)
+                self.assertEqual(self.read_rows(cell), rows)
+                self.assertEqual(await store.checks.find_contradictions(), [])
+            refused, stored = [self.one.messages.insert([new_message(box)]) for box in (self.inbox, bobs_inbox)]
+            await self.assert_fails(AccountMoved, refused)
+            self.assertEqual([getattr(message, "uid", None) for message in await stored], [1])
+
+        # Lets the tests take as long as they like.
+        with mock.patch("sora.storage.postgres.moves.marks.PAUSE_TIME", 3600):
+            await self.move_with_step(SourceMarks, "leave", try_everything, before=True)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_moving_an_account_waits_for_its_open_write_transaction(self) -> None:
+        writer, late = [database.server().connect(self.databases["one"]).cursor() for _ in range(2)]
+        self.addCleanup(writer.connection.close)
+        self.addCleanup(late.connection.close)
+        late.execute("BEGIN; SELECT count(*) FROM mailboxes")
+
+        async def write_slowly() -> None:
+            writer.execute(f"BEGIN; INSERT INTO subscriptions VALUES ({self.account}, 'Slow')")
+            aio.get_reactor().callLater(0.1, writer.execute, "COMMIT")
+
+        await self.move_with_step(SourceMarks, "pause", write_slowly, before=True)
+        self.assertIn(("Slow",), self.sql("two", "SELECT name FROM subscriptions"))
+        with self.assertRaises(Exception) as caught:
+            late.execute(f"UPDATE mailboxes SET uid_next = 9 WHERE id = {self.inbox}")
+        self.assertEqual(getattr(caught.exception, "pgcode", None), "SO013")
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_moving_an_account_waits_for_outgoing_mail_in_flight(self) -> None:
+        await self.furnish_account()
+        sending: list[int] = []
+
+        async def claim() -> None:
+            sending.extend(message.id for message in await self.one.outbox.claim(1, 3600))
+            aio.get_reactor().callLater(0.2, self.one.outbox.record_sent, sending)
+
+        await self.move_with_step(SourceMarks, "pause", claim, before=True)
+        self.assertEqual((len(sending), await self.two.outbox.list_messages()), (1, []))
+        self.assertEqual(self.sql("two", "SELECT outcome FROM submission_recipients"), [("sent",)])
+
+    async def test_moving_an_account_also_copies_mail_that_arrives_at_the_last_moment(self) -> None:
+        async def deliver_late() -> None:
+            self.sql("one", "UPDATE move_marks SET until = now()")
+            await self.fill(1)
+
+        await self.move_with_step(SourceMarks, "leave", deliver_late, before=True)
+        self.assertEqual(await self.read_uids(), [1])
+
+    async def test_moving_an_account_reuses_an_identical_message_body_in_the_target_database(
+        self,
+    ) -> None:
+        message = new_message(self.inbox)
+        await self.insert(message)
+        for address in (BOB, "carol@example.org"):
+            inbox = await self.one.mailboxes.find(await self.one.accounts.create(address, HASH, FIRST), "INBOX")
+            await self.one.messages.insert_all_or_none([attrs.evolve(message, mailbox=inbox.id)])
+        await self.move("two", "carol@example.org")
+        await self.move("two")
+        await self.collect_everything(self.one)
+        counts = "SELECT (SELECT count(*) FROM bodies), (SELECT count(*) FROM messages)"
+        self.assertEqual((self.sql("one", counts), self.sql("two", counts)), ([(1, 1)], [(1, 2)]))
+
+    async def test_old_database_keeps_a_moved_account_until_the_grace_period_ends(self) -> None:
+        await self.furnish_account()
+        await self.one.recoveries.set_hold(self.account, "court")
+        await self.move("two")
+        rows = self.read_rows("one")
+        await self.one.bodies.collect_garbage(grace=3600, generation=0, limit=1000)
+        self.assertEqual(self.read_rows("one"), rows)
+        await self.collect_everything(self.one)
+        self.assertEqual({name: rows for name, rows in self.read_rows("one").items() if rows}, {})
+        self.assertEqual(self.sql("one", "SELECT count(*) FROM bodies"), [(0,)])
+        self.assertEqual(self.sql("two", "SELECT reason FROM holds"), [("court",)])
+
+    async def test_uidvalidity_keeps_increasing_after_an_account_is_moved(self) -> None:
+        await self.store.mailboxes.adopt_uid_numbering(self.work, (await self.read_row()).uid_validity + 10**6, 1)
+        before = (await self.read_row("Work")).uid_validity
+        await self.move("two")
+        self.assertGreater((await self.store.mailboxes.create(self.account, NewMailbox("New"))).uid_validity, before)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_highestmodseq_survives_a_failover_during_an_account_move(self) -> None:
+        async def fail_over() -> None:
+            self.sql("one", "UPDATE database_epoch SET number = number + 1")
+            seen.append((await self.read_row()).highest_modseq)
+
+        seen: list[int] = []
+        self.sql("two", "UPDATE database_epoch SET number = 7")
+        await self.move_with_step(SourceMarks, "leave", fail_over, before=True)
+        self.assertEqual([(await self.read_row()).highest_modseq], seen)
+
+    async def test_moving_an_account_copies_its_large_jmap_blobs_to_the_new_object_store(self) -> None:
+        await (await self.cells.open_cell("one")).objects.put("account/1/ab/cd.ef", b"large")
+        blob = UploadedBlob(id="U1", media_type="a/b", size=5, data=None, object_key="account/1/ab/cd.ef")
+        await self.one.blobs.add(self.account, blob, lasts=60, size_max=100)
+        await self.move("two")
+        ((key,),) = self.sql("two", "SELECT object_key FROM uploaded_blobs JOIN discarded_objects USING (object_key)")
+        self.assertEqual(await (await self.cells.open_cell("two")).objects.get(str(key)), b"large")
+
+    async def test_alias_becomes_free_in_the_old_cell_when_a_moved_account_gives_it_up(self) -> None:
+        await self.one.accounts.add_alias(self.account, ALIAS)
+        await self.move("two")
+        await self.two.accounts.remove_alias(self.account, ALIAS)
+        bob = await self.one.accounts.create(BOB, HASH, FIRST, aliases=[ALIAS])
+        self.assertEqual((await self.one.accounts.find_recipients([ALIAS]))[ALIAS].account, bob)
+
+
+class InterruptedMoveTests(MoveTestCase):
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_moving_an_account_can_be_resumed_after_the_command_is_killed_at_any_step(self) -> None:
+        steps = [
+            *((PostgresCellDirectory, "begin_move"), (TargetMarks, "mark_arriving"), (BodyRowCopier, "carry_bodies")),
+            *((SourceMarks, "pause"), (SourceMarks, "leave"), (TargetMarks, "activate")),
+            *((PostgresCellDirectory, "place"), (SourceMarks, "settle")),
+        ]
+        for number, (owner, step) in enumerate(steps, 1):
+            await self.fill(1)
+            await self.kill_after(owner, step)
+            cell = "two" if number % 2 else "one"
+            await self.move(cell)
+            self.assertEqual(await self.read_uids(), list(range(1, number + 1)), step)
+        await self.assert_served_by("one")
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_undoing_an_interrupted_account_move_leaves_nothing_in_the_target_database(self) -> None:
+        await self.furnish_account()
+        rows = self.read_rows("one")
+        await self.kill_after(AccountMover, "_copy_rest")
+        await self.assert_fails(Impossible, self.move("one"), "--abort")
+        await (await self.make_mover("two")).undo()
+        self.assertEqual(self.read_rows("one"), rows)
+        await self.fill(1)
+        await self.assert_served_by("one")
+        await self.run_jobs(self.two)
+        self.assertEqual({name: rows for name, rows in self.read_rows("two").items() if rows}, {})
+        self.assertEqual(self.sql("two", "SELECT count(*) FROM bodies"), [(0,)])
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_undoing_a_move_fails_once_the_account_has_left_its_old_cell(self) -> None:
+        await self.kill_after(SourceMarks, "leave")
+        await self.assert_fails(Impossible, (await self.make_mover("two")).undo(), "has left one already")
+        await self.collect_everything(self.one)
+        await self.move("two")
+        await self.assert_served_by("two")
+
+    async def test_account_move_aborts_if_another_command_undoes_or_restarts_it_meanwhile(self) -> None:
+        async def undo() -> None:
+            await (await self.make_mover("two")).undo()
+
+        await self.fill(1)
+        await self.assert_fails(Impossible, self.move_with_step(SourceMarks, "leave", undo, before=True), "taken over")
+        await self.fill(1)
+        await self.assert_served_by("one")
+        first = self.move_with_step(RowCopier, "copy_round", lambda: self.move("two"), before=True)
+        await self.assert_fails(Impossible, first, "taken over")
+        await self.assert_served_by("two")
+        self.assertEqual(await self.read_uids(), [1, 2])
+
+    async def test_account_stays_usable_after_its_move_fails_on_a_missing_message_body(self) -> None:
+        await self.fill(1)
+        self.sql("one", "DELETE FROM staged_bodies; UPDATE bodies SET stored = true")
+        await self.assert_fails(Corrupt, self.move("two"), "sora-admin check")
+        self.assertEqual(await self.fill(1), [2])
+
+
+class SharingMoveTests(MoveTestCase):
+    async def share(self, mailbox: MailboxId, identifier: str, rights: str = "lr") -> None:
+        await self.store.grants.change_rights(
+            mailbox, identifier, RightsEdit.REPLACE, parse_rights(rights), negative=False
+        )
+
+    async def test_account_move_is_refused_if_the_target_cell_uses_an_unexpected_object_store(self) -> None:
+        self.sql("two", "UPDATE own_cell SET objects = NULL")
+        await self.assert_fails(Impossible, self.move("two"), "no node of two has started")
+        self.cells = await self.open_cells()
+        for used in ("the directory /srv/other", "the bucket mail", "the bucket mail with the prefix two/"):
+            await OwnCell(self.two.database).record_object_store(used)
+            await self.assert_fails(ConfigurationInvalid, self.move("two"), f"the nodes of that cell use {used}:")
+        self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
+        lookups = await (await self.open_cells(serving=True)).reach_cell("two")
+        self.assertEqual(await lookups.store.accounts.find_recipients(["nobody@example.com"]), {})
+
+    async def test_moving_an_account_is_refused_if_the_cell_is_unknown_or_the_account_shares_a_mailbox(self) -> None:
+        bobs_inbox = (await self.one.mailboxes.find(await self.one.accounts.create(BOB, HASH, FIRST), "INBOX")).id
+        await self.one.grants.create_group("$staff@example.org")
+        await self.assert_fails(NoSuchCell, self.move("three"))
+        await self.assert_fails(NoSuchAccount, self.move("two", "nobody@example.org"))
+        await self.assert_fails(NoSuchAccount, self.move("two", "example.com"))
+        pairs = (self.inbox, BOB), (self.inbox, "anyone"), (self.inbox, "$staff@example.org")
+        for mailbox, identifier in (*pairs, (bobs_inbox, ADDRESS), (bobs_inbox, "anyone")):
+            await self.share(mailbox, identifier)
+            await self.assert_fails(Impossible, self.move("two"), "shares INBOX with")
+            await self.share(mailbox, identifier, "")
+        await self.one.grants.set_group_membership("$staff@example.org", ADDRESS, member=True)
+        await self.assert_fails(Impossible, self.move("two"), "is a member of $staff@example.org")
+        self.sql("two", "INSERT INTO schema_version VALUES (9999, 14)")
+        try:
+            await self.assert_fails(Impossible, self.move("two", DOMAIN), "the target 9999")
+        finally:
+            self.sql("two", "DELETE FROM schema_version WHERE version = 9999")
+        self.assertEqual((await (await self.make_mover("two", DOMAIN)).plan()).accounts, 2)
+        self.assertEqual((await self.move("one")).outcome, "unchanged")
+        self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
+        self.assertEqual(self.sql("one", "TABLE move_marks") + self.sql("two", "TABLE accounts"), [])
+
+    async def test_moving_an_account_fails_if_the_user_shares_a_mailbox_during_the_move(self) -> None:
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        moving = self.move_with_step(SourceMarks, "pause", lambda: self.share(self.inbox, BOB), before=True)
+        await self.assert_fails(Impossible, moving, "shares INBOX with")
+        self.assertEqual(await self.fill(1), [1])
+
+    async def test_moving_a_domain_includes_its_groups_shared_mailboxes_and_newly_created_accounts(self) -> None:
+        grants, rows = self.one.grants, {}
+        await self.fill(1)
+        await grants.create_group("$staff@example.org")
+        await grants.create_domain_mailbox(None, "Team/Plans", parse_rights("lr"), self.account)
+        await self.share(self.work, "$staff@example.org")
+
+        async def add_bob() -> None:
+            bob = await self.one.accounts.create(BOB, HASH, FIRST)
+            await grants.set_group_membership("$staff@example.org", BOB, member=True)
+            await self.share(self.inbox, BOB)
+            self.sql("one", f"SELECT note_seen({bob}, {self.inbox}, '{{1,1}}', true, 2)")
+            rows.update(self.read_rows("one"))
+
+        await self.move_with_step(SourceMarks, "pause", add_bob, DOMAIN, before=True)
+        self.assertEqual(self.read_rows("two"), rows)
+        await self.assert_served_by("two")
+        placement = await self.cells.directory.find_placement(DOMAIN)
+        self.assertEqual(placement and (placement.home, placement.cells), ("two", ("two",)))
+        await self.assert_fails(AccountMoved, grants.create_group("$late@example.org"))
+        await self.move("one", DOMAIN)
+        self.assertEqual(self.read_rows("one"), rows)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_account_can_return_alone_to_its_old_cell_after_its_whole_domain_was_moved(self) -> None:
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.move("two", DOMAIN)
+        await self.move("one")
+        await self.one.grants.read_directory(self.account)
+        await self.one.grants.create_group("$staff@example.org")
+        await self.assert_served_by("one")
+        await self.assert_fails(AccountMoved, self.one.accounts.find_login_account(BOB))

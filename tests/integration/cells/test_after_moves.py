@@ -1,0 +1,200 @@
+"""What must still hold after a move: mail for those who stay, the rules of a domain, and the way back after a loss."""
+
+import json
+from functools import partial
+from unittest import skipIf
+
+from twisted.internet.defer import succeed
+from twisted.internet.task import Clock
+
+from sora import aio
+from sora.admin.move.abandoned_moves import end_abandoned_moves
+from sora.admin.move.mover import AccountMover
+from sora.admin.move.placement import place_domain
+from sora.app.wiring.cell_lookups import AccountsOfAllCells
+from sora.core.errors import AccountMoved, Impossible
+from sora.core.quota import QuotaLimits
+from sora.jobs.lost_accounts import LostAccountKeeper
+from sora.mail.forwards import ForwardEditor, ForwardRules, find_holders
+from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
+from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
+from tests.contract.base import ADDRESS, FIRST, HASH
+from tests.faults.environment import SKIP_LONG
+from tests.integration import warm
+from tests.integration.cells.test_account_moves import BOB, DOMAIN, MoveTestCase
+from tests.integration.serving import in_thread
+
+CATCH_ALL, OLD, UNKNOWN = "*@example.org", "old@example.org", "nobody@example.org"
+
+
+class FiguresAfterMoveTests(MoveTestCase):
+    async def test_moving_a_domain_to_another_cell_preserves_its_quota_usage(self) -> None:
+        await self.fill(2)
+        before = await self.one.quotas.set_domain_limits(DOMAIN, QuotaLimits(messages=10))
+        self.assertEqual(before.messages, 2)
+        for cell in ("two", "one"):
+            await self.move(cell, DOMAIN)
+            self.assertEqual(await self.store.quotas.read_domain_usage(DOMAIN), before)
+
+
+class StayingAccountTests(MoveTestCase):
+    async def test_domain_can_be_moved_to_a_cell_that_already_has_some_of_its_accounts(self) -> None:
+        await place_domain(self.cells, DOMAIN, "two")
+        await self.two.accounts.create(BOB, HASH, FIRST)
+        self.assertEqual((await self.move("two", DOMAIN)).outcome, "unchanged")
+        await place_domain(self.cells, DOMAIN, "one")
+        self.assertEqual((await self.move("two", DOMAIN)).accounts, 1)
+        self.assertEqual([await self.cells.directory.find_reservation(name) for name in (ADDRESS, BOB)], ["two", "two"])
+
+    async def name_holder(self, address: str) -> str | None:
+        (holder,) = await find_holders(self.one.accounts, [address])
+        return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
+
+    async def test_catch_all_alias_does_not_capture_mail_for_other_accounts_when_its_account_moves(self) -> None:
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        for alias in (CATCH_ALL, OLD):
+            await self.one.accounts.add_alias(self.account, alias)
+
+        async def look_up() -> None:
+            found = [await self.name_holder(address) for address in (BOB, ADDRESS, OLD, UNKNOWN)]
+            self.assertEqual(found, [BOB, "elsewhere", "elsewhere", "elsewhere"])
+
+        await self.move_with_step(SourceMarks, "leave", look_up)
+        await look_up()
+        lookups = AccountsOfAllCells(self.cells, "two", self.two, aio.get_reactor())
+        rows = await lookups.find_recipients([UNKNOWN, BOB, CATCH_ALL])
+        self.assertEqual({name: row.address for name, row in rows.items()}, {BOB: BOB, CATCH_ALL: ADDRESS})
+        for alias in (CATCH_ALL, OLD):
+            await self.two.accounts.remove_alias(self.account, alias)
+        found = [await self.name_holder(address) for address in (BOB, ADDRESS, OLD, UNKNOWN)]
+        self.assertEqual(found, [BOB, "elsewhere", None, None])
+
+
+class MovedMemberTests(MoveTestCase):
+    async def test_forwarding_between_two_accounts_survives_a_move_to_another_database(self) -> None:
+        bob = await self.one.accounts.create(BOB, HASH, FIRST)
+        for owner, member in ((bob, self.account), (self.account, bob)):
+            await self.one.accounts.set_forward(owner, ForwardRow(targets=(ForwardTarget(OLD, member),)))
+        await self.move("two")
+        for store, owner, member in ((self.one, bob, ADDRESS), (self.two, self.account, BOB)):
+            forward = await store.accounts.find_forward(owner)
+            self.assertEqual(forward and [target.address for target in forward.targets], [member])
+        await ForwardEditor(self.one.accounts, ForwardRules()).set_own_forward(BOB, bob, [ADDRESS], keep_copy=True)
+        await self.two.accounts.create("eve@two.example", HASH, FIRST)
+        editor = ForwardEditor(
+            self.one.accounts, ForwardRules(), find_cell_accounts=lambda _: succeed(self.two.accounts)
+        )
+        with self.assertRaisesRegex(Impossible, "no account has"):
+            await editor.check_targets("list@example.org", None, ["nobody@two.example"], groups={})
+
+
+class DomainRuleTests(MoveTestCase):
+    async def test_account_still_requires_a_second_factor_after_it_is_moved_to_another_cell(self) -> None:
+        await self.one.second_factors.set_required(DOMAIN, is_required=True)
+        await self.move("two")
+        login = await self.two.accounts.find_login_account(ADDRESS)
+        self.assertTrue(login and login.credentials[0].has_second_factor)
+        await self.two.second_factors.set_required("new.example", is_required=True)
+        self.assertEqual(await self.cells.router.find_cell("new.example"), "two")
+
+    async def test_domain_still_requires_a_second_factor_after_it_moves_to_another_cell_and_back(self) -> None:
+        await self.one.second_factors.set_required(DOMAIN, is_required=True)
+        await self.move("two", DOMAIN)
+        await place_domain(self.cells, DOMAIN, "one")
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        self.assertTrue(await self.one.second_factors.is_required(DOMAIN))
+        await self.assert_served_by("two")
+
+
+class AbandonedMoveTests(MoveTestCase):
+    timeout = 300
+
+    async def test_interrupted_account_move_is_cleaned_up_even_if_the_cell_directory_has_no_record_of_it(self) -> None:
+        await self.fill(1)
+        for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):
+            await self.kill_after(owner, step)
+            self.assertEqual(await end_abandoned_moves(self.cells), [])
+            self.assertEqual(len(self.sql("one", "TABLE move_marks")), 1)
+            self.sql("directory", "DELETE FROM moves")
+            self.assertEqual(await end_abandoned_moves(self.cells), [])
+            await self.assert_served_by(cell)
+        self.store = self.two
+        self.assertEqual(await self.read_uids(), [1])
+        self.assertEqual(self.sql("one", "SELECT settled_at IS NOT NULL FROM move_marks"), [(True,)])
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_old_cell_does_not_purge_a_moved_account_that_the_new_cell_has_lost(self) -> None:
+        await self.kill_after(AccountMover, "_switch_cells")
+        self.sql("directory", "DELETE FROM moves")
+        self.sql("two", "DELETE FROM accounts WHERE id > 0")
+        (line,) = await end_abandoned_moves(self.cells)
+        self.assertIn(f"{ADDRESS} is in no cell", line)
+        await self.collect_everything(self.one)
+        self.assertEqual(self.sql("one", "SELECT state FROM move_marks"), [("left",)])
+
+    async def test_old_cell_keeps_its_copy_of_a_moved_account_if_the_new_cell_has_lost_the_account(self) -> None:
+        bob = await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.fill(1)
+        for address in (ADDRESS, BOB):
+            await self.move("two", address)
+        await self.two.accounts.set_status(bob, AccountStatus.DELETED)
+        await self.two.accounts.purge(bob)
+        await self.collect_everything(self.two)
+        self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
+
+        async def let_a_day_pass() -> list[tuple[object, ...]]:
+            self.sql("one", "UPDATE move_marks SET settled_at = now() - interval '1 day'; DELETE FROM leases")
+            await keeper.step()
+            for _ in range(5):
+                await self.one.bodies.collect_garbage(grace=3600, generation=0, limit=1000)
+            return self.sql("one", "SELECT address FROM addresses")
+
+        keeper = LostAccountKeeper(self.cells.keep_lost_accounts, self.one.leases, clock=Clock(), interval=60)
+        self.assertEqual(await let_a_day_pass(), [(ADDRESS,)])
+        await self.two.accounts.create(ADDRESS, HASH, FIRST)
+        self.assertEqual(await let_a_day_pass(), [])
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_purging_an_account_after_a_move_to_another_cell_does_not_make_it_count_as_lost(self) -> None:
+        bob = await self.one.accounts.create(BOB, HASH, FIRST)
+        carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
+        await self.one.accounts.set_status(bob, AccountStatus.DELETED)
+        await self.move("two", DOMAIN)
+        await self.two.accounts.set_status(carol, AccountStatus.DELETED)
+        await self.move("one", DOMAIN)
+        await self.move("two", DOMAIN)
+        await self.two.accounts.purge(bob)
+        await self.collect_everything(self.two)
+        self.assertEqual(self.sql("two", "SELECT id FROM accounts WHERE status = 'deleted'"), [])
+        self.assertEqual(await self.cells.keep_lost_accounts(), {})
+        self.sql("two", "DELETE FROM accounts WHERE id > 0")
+        self.assertEqual(await self.cells.keep_lost_accounts(), {ADDRESS: "one"})
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_restore_refuses_to_replace_a_cell_with_the_backup_of_another_cell(self) -> None:
+        place = str(self.home / "backups")
+        await self.run_command("backup", "--cell", "one", "--to", place)
+        await self.cells.close()
+        restore = ("restore", "--from", place, "--replace", "--cell")
+        self.assertIn("cannot replace the cell two", await self.run_command(*restore, "two", code=1))
+        self.assertEqual(self.sql("two", "SELECT name FROM own_cell"), [("two",)])
+
+    async def run_command(self, *words: str, code: int = 0) -> str:
+        config = self.home / "admin.toml"
+        config.write_text(f'{self.write_cells()}[embedded]\nstate = "{self.home / "state"}"\n')
+        done = await in_thread(partial(warm.run, "sora-admin", *words, "--config", str(config), expect=code))
+        return str(done.stdout) + str(done.stderr)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_moved_account_can_be_restored_from_a_backup_of_its_old_database(self) -> None:
+        await self.fill(2)
+        await self.move("two")
+        self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
+        self.assertIn("is in no cell", await self.run_command("cells", "sync", code=1))
+        place = str(self.home / "backups")
+        await self.run_command("backup", "--cell", "one", "--to", place)
+        self.assertIn("another database", await self.run_command("backup", "--cell", "two", "--to", place, code=1))
+        restored = await self.run_command("restore", "--cell", "two", "--from", place, "--email", ADDRESS, "--json")
+        self.assertEqual(json.loads(restored.splitlines()[0])["messages"], 2)
+        self.assertIn("agrees", await self.run_command("cells", "sync"))

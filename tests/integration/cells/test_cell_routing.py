@@ -1,0 +1,226 @@
+"""Two cells with a node each behind one proxy: all protocols, the lookups for Postfix, and administration."""
+
+import http.client
+import imaplib
+import itertools
+import json
+import poplib
+import smtplib
+import socket
+from base64 import b64encode
+from contextlib import closing
+from typing import Any
+from unittest import skipIf
+
+from sora.admin.move.mover import AccountMover, find_subject
+from sora.aio import get_reactor, returns_deferred
+from sora.app.processes import garbage
+from sora.app.single_process import SingleProcessServer
+from sora.config.load import parse_configuration
+from tests.faults.environment import SKIP_LONG
+from tests.integration.cells.cells import CELL_HOSTS, CellTests
+from tests.integration.serving import RunningServer, in_thread
+
+ANN, BEN, PASSWORD = "ann@a.example", "ben@b.example", "correct horse battery"
+_PROXIES = {
+    "imap": "imap_proxy",
+    "pop3": "pop3_proxy",
+    "lmtp": "lmtp_proxy",
+    "managesieve": "managesieve_proxy",
+    "http_user_api": "user_api_proxy",
+}
+_LOOKUPS = ("socketmap", "policy", "dovecot_auth")
+_API_KEY = "key-of-the-test"
+_CELL_SETTINGS = 'refresh_interval = "1h"\ntimeout = "60s"'
+"""Routes change only when a refusal makes a process ask, so that each test meets outdated ones."""
+
+
+class CellRoutingTests(CellTests):
+    timeout = 300
+
+    async def _set_up(self) -> None:
+        await super()._set_up()
+        self.patch(garbage, "freeze_objects", lambda: None)
+        self.numbers = itertools.count()
+        self.nodes: dict[str, SingleProcessServer] = {}
+        self.ports = dict.fromkeys((*_PROXIES, *_LOOKUPS, "http_api"), 0)
+        for cell, host in CELL_HOSTS.items():
+            extras = {"http_user_api": "webmail = true\n", "http_api": f'api_key = "{_API_KEY}"\n'}
+            servers = "".join(
+                f'[servers.{kind}]\naddr = "{host}:{port}"\n{extras.get(kind, "")}' for kind, port in self.ports.items()
+            )
+            node = self.nodes[cell] = await self.start(cell, self.write_node(cell, _CELL_SETTINGS) + servers)
+            assert node.apis is not None
+            api_address: Any = node.apis.listeners["http_api"].bound_address
+            self.ports = {**RunningServer(node).ports, "http_api": api_address.port}
+        await self.cells.directory.place("two", domains=["b.example"])
+        for address in (ANN, BEN):
+            status, _ = await in_thread(self.call_api, "POST", "/accounts", {"email": address, "password": PASSWORD})
+            self.assertEqual(status, 201)
+        self.proxy = await self.start_proxy("proxy")
+
+    async def start(self, name: str, text: str) -> SingleProcessServer:
+        text += "[auth]\nbcrypt_cost = 10\n[local_cache]\nenabled = false\n"
+        configuration = parse_configuration(text).with_state_directory(self.home / f"state-{name}")
+        server = SingleProcessServer(configuration, reactor=get_reactor())
+        self.addCleanup(lambda: server.stopService() if server.running else None)
+        server.startService()
+        await server.ready
+        return server
+
+    async def start_proxy(self, name: str) -> dict[str, int]:
+        servers = "".join(
+            f'[servers.{kind}]\ntype = "{proxy}"\naddr = "127.0.0.1:0"\nremote_port = {self.ports[kind]}\n'
+            for kind, proxy in _PROXIES.items()
+        )
+        return RunningServer(await self.start(name, self.write_cells(_CELL_SETTINGS) + servers)).ports
+
+    def call_api(self, method: str, path: str, body: Any = None) -> tuple[int, Any]:
+        with closing(http.client.HTTPConnection("127.0.0.1", self.ports["http_api"], timeout=60)) as connection:
+            return request(connection, method, f"/api/v1{path}", body, {"Authorization": f"Bearer {_API_KEY}"})[:2]
+
+    def deliver(self, *recipients: str) -> list[int]:
+        """Send one message through the proxy, and return the final reply code of each recipient."""
+        with smtplib.LMTP("127.0.0.1", self.proxy["lmtp"], timeout=60) as client:
+            client.ehlo()
+            client.mail("sender@elsewhere.example")
+            codes = [client.rcpt(recipient)[0] for recipient in recipients]
+            if 250 in codes:
+                client.docmd("DATA")
+                client.send(b"Subject: %d\r\n\r\nhello\r\n.\r\n" % next(self.numbers))
+            return [client.getreply()[0] if code == 250 else code for code in codes]
+
+    def count_messages(self, address: str) -> int:
+        with imaplib.IMAP4("127.0.0.1", self.proxy["imap"], timeout=60) as client:
+            client.login(address, PASSWORD)
+            client.select("INBOX")
+            return len(client.search(None, "TEXT", "hello")[1][0].split())
+
+    def look_up(self, question: str) -> str:
+        data = f"{len(question)}:{question},".encode()
+        return exchange(self.ports["socketmap"], data, b",").partition(":")[2].removesuffix(",").strip()
+
+    @returns_deferred
+    async def test_proxy_routes_every_protocol_to_the_cell_that_holds_the_account(self) -> None:
+        for cell in CELL_HOSTS:
+            self.assertEqual(self.sql(cell, "SELECT objects FROM own_cell"), [(f"the directory {self.home / cell}",)])
+        await in_thread(self.use_mail_protocols)
+        await in_thread(self.use_one_http_connection)
+
+    def use_mail_protocols(self) -> None:
+        self.assertEqual(
+            self.deliver(ANN, "Ben+list@B.example", "nobody@b.example", "x@c.example"), [250, 250, 550, 550]
+        )
+        # The proxy has not read the routes of these addresses.
+        for alias in ("sales@a.example", "*@c.example"):
+            self.assertEqual(self.call_api("PUT", f"/accounts/{BEN}/aliases/{alias}")[0], 200)
+        self.assertEqual(self.deliver("sales@a.example", "x@c.example"), [250, 250])
+        self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/ann@b.example")[0], 200)
+        self.assertEqual(self.count_messages("ann@b.example"), 1)
+        self.assertEqual(self.count_messages(BEN), self.sql("two", "SELECT count(*) FROM messages")[0][0])
+        with closing(poplib.POP3("127.0.0.1", self.proxy["pop3"], timeout=60)) as client:
+            client.user(BEN)
+            client.pass_(PASSWORD)
+            self.assertGreater(client.stat()[0], 1)
+        sign_in = b'AUTHENTICATE "PLAIN" "%b"\r\nLOGOUT\r\n' % encode_plain(BEN)
+        self.assertNotIn("\nNO", exchange(self.proxy["managesieve"], sign_in, b"the connection ends"))
+
+    def use_one_http_connection(self) -> None:
+        port = self.proxy["http_user_api"]
+        page = {"Origin": f"http://127.0.0.1:{port}", "Sec-Fetch-Site": "same-origin"}
+        with closing(http.client.HTTPConnection("127.0.0.1", port, timeout=60)) as browser:
+            self.assertEqual(request(browser, "GET", "/")[0], 200)
+            first_socket, cookies = browser.sock, {}
+            for address in (BEN, ANN):
+                # The cookie of the other user must not decide.
+                sign_in = {"address": address, "password": PASSWORD}
+                status, _, headers = request(browser, "POST", "/webmail/session", sign_in, page | cookies.get(BEN, {}))
+                self.assertEqual(status, 200)
+                cookies[address] = {"Cookie": headers["Set-Cookie"].partition(";")[0]}
+            for address in (BEN, ANN, BEN):
+                session = request(browser, "GET", "/.well-known/jmap", None, page | cookies[address])[1]
+                self.assertEqual(session["username"], address)
+            account = session["primaryAccounts"]["urn:ietf:params:jmap:mail"]
+            using = ["urn:ietf:params:jmap:core", "urn:ietf:params:jmap:mail"]
+            calls = {"using": using, "methodCalls": [["Email/query", {"accountId": account}, "a"]]}
+            found = request(browser, "POST", "/jmap/api", calls, page | cookies[BEN])[1]["methodResponses"][0][1]
+            self.assertGreater(len(found["ids"]), 1)
+            content = json.dumps({"email": ANN, "password": PASSWORD}).encode()
+            headers = {"Content-Type": "application/json", "Expect": "100-continue"}
+            browser.request("POST", "/user/v1/auth/login", iter((content[:9], content[9:])), headers)
+            self.assertEqual(browser.getresponse().status, 200)
+            self.assertIs(browser.sock, first_socket)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    @returns_deferred
+    async def test_proxy_reroutes_an_open_http_connection_after_the_account_is_moved(self) -> None:
+        headers = {"Authorization": f"Basic {b64encode(f'{ANN}:{PASSWORD}'.encode()).decode()}"}
+        with closing(http.client.HTTPConnection("127.0.0.1", self.proxy["http_user_api"], timeout=60)) as client:
+            self.assertEqual((await in_thread(request, client, "GET", "/.well-known/jmap", None, headers))[0], 200)
+            await AccountMover(self.cells, await find_subject(self.cells, ANN), "two", get_reactor()).move()
+            # The refusal by the former cell makes the proxy read the new route.
+            self.assertEqual(await in_thread(self.deliver, ANN), [250])
+            self.assertEqual((await in_thread(request, client, "GET", "/.well-known/jmap", None, headers))[0], 200)
+
+    @returns_deferred
+    async def test_one_node_answers_postfix_lookups_and_admin_requests_for_all_cells(self) -> None:
+        await in_thread(self.ask_as_postfix)
+        await in_thread(self.ask_as_administrator)
+
+    def ask_as_postfix(self) -> None:
+        questions = (f"recipients {BEN}", "recipients x@b.example", "domains b.example", "domains c.example")
+        self.assertEqual([*map(self.look_up, questions)], [f"OK {BEN}", "NOTFOUND", "OK b.example", "NOTFOUND"])
+        for recipient, action in ((BEN, "DUNNO"), ("x@b.example", "550"), ("x@c.example", "DUNNO")):
+            question = f"request=smtpd_access_policy\nrecipient={recipient}\n\n".encode()
+            self.assertIn(f"action={action}", exchange(self.ports["policy"], question, b"\n\n"))
+        sign_in = b"VERSION\t1\t0\nCPID\t1\nAUTH\t1\tPLAIN\tservice=smtp\tsecured\trip=127.0.0.1\tresp=%b\n"
+        answer = exchange(self.ports["dovecot_auth"], sign_in % encode_plain(BEN), b"user=")
+        self.assertIn("\nOK\t1", answer)
+
+    def ask_as_administrator(self) -> None:
+        self.assertGreater(self.call_api("GET", f"/accounts/{BEN}")[1]["account_id"], 2**40)
+        first = self.call_api("GET", "/accounts?limit=1")[1]
+        second = self.call_api("GET", f"/accounts?limit=1&after={first['next_after']}")[1]
+        self.assertEqual([page["accounts"][0]["email"] for page in (first, second)], [ANN, BEN])
+        self.assertEqual(len(self.call_api("GET", "/domains")[1]["domains"]), 2)
+        self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/{BEN}")[0], 409)
+
+    @returns_deferred
+    async def test_outage_of_one_cell_defers_mail_only_for_the_recipients_in_that_cell(self) -> None:
+        self.assertEqual(await in_thread(self.deliver, ANN, BEN), [250, 250])
+        self.assertEqual(await in_thread(self.look_up, f"recipients {BEN}"), f"OK {BEN}")
+        self.sql("directory", "UPDATE directory_state SET is_ready = false")
+        self.assertEqual(await in_thread(self.deliver, ANN, BEN, "x@b.example"), [250, 250, 451])
+        self.assertEqual(await in_thread(self.count_messages, BEN), 2)
+        self.assertEqual(await in_thread(self.look_up, f"recipients {BEN}"), f"OK {BEN}")
+        self.assertIn("TEMP", await in_thread(self.look_up, "recipients x@b.example"))
+        await self.nodes["one"].stopService()
+        self.assertEqual(await in_thread(self.deliver, ANN, BEN), [451, 250])
+        self.proxy = await self.start_proxy("restarted")
+        self.assertEqual(await in_thread(self.deliver, BEN), [451])
+        with self.assertRaisesRegex(imaplib.IMAP4.error, "UNAVAILABLE"):
+            await in_thread(self.count_messages, BEN)
+
+
+def encode_plain(address: str) -> bytes:
+    return b64encode(f"\0{address}\0{PASSWORD}".encode())
+
+
+def exchange(port: int, data: bytes, end: bytes) -> str:
+    """Send data, and return the answer up to a text or the end of the connection."""
+    answer = b""
+    with socket.create_connection(("127.0.0.1", port), timeout=60) as connection:
+        connection.sendall(data)
+        while end not in answer and (piece := connection.recv(65_536)):
+            answer += piece
+    return answer.decode()
+
+
+def request(
+    connection: http.client.HTTPConnection, method: str, path: str, body: Any = None, headers: Any = None
+) -> tuple[int, Any, Any]:
+    content = None if body is None else json.dumps(body)
+    connection.request(method, path, content, {"Content-Type": "application/json", **(headers or {})})
+    answer = connection.getresponse()
+    data = answer.read()
+    return answer.status, json.loads(data) if "json" in answer.headers.get("Content-Type", "") else data, answer.headers

@@ -1,0 +1,117 @@
+"""Moves of sealed bodies between buckets, of push subscriptions and senders, and the rare branches of a move."""
+
+from typing import Any
+from unittest import mock, skipIf
+
+import attrs
+
+from sora import aio
+from sora.admin.move import mover, objects
+from sora.app.wiring.cell_lookups import AccountsOfAllCells
+from sora.core.errors import LimitReached, NotPermitted
+from sora.core.events import PUSH_SUBSCRIBED, get_objects_feed_id
+from sora.mail.outgoing_gate import OutgoingGate
+from sora.mime.originators import read_originators
+from sora.storage.packs import is_pack_key
+from sora.storage.postgres.moves.marks import SourceMarks
+from tests.contract.base import ADDRESS, FIRST, HASH
+from tests.contract.mail import new_message
+from tests.faults.environment import SKIP_LONG
+from tests.integration import database
+from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN, MoveTestCase
+from tests.integration.s3 import fake_s3
+
+SEALING = f'[storage.sealing]\nenabled = true\nactive = "k"\nkeys = {{ k = "{"07" * 32}" }}\n'
+SUBSCRIPTION = """
+INSERT INTO push_subscriptions (id, account_id, device_client_id, url, verification_code, expires_at)
+VALUES ('p', {account}, '', '', '', now() + '1 day')
+"""
+
+
+class SealedMoveTests(MoveTestCase):
+    """Each cell has a prefix of one bucket, and seals its bodies."""
+
+    async def _set_up(self) -> None:
+        self.bucket = fake_s3.Server(aio.get_reactor())
+        self.addCleanup(self.bucket.stop)
+        await super()._set_up()
+
+    def write_cells(self, settings: str = "") -> str:
+        text = super().write_cells(settings)
+        for cell in ("one", "two"):
+            text = text.replace(
+                f'objects = "{self.home / cell}"\n',
+                f'[pool.s3]\nendpoint = "{self.bucket.endpoint}"\nbucket = "mail"\nprefix = "{cell}/"\n'
+                f'access_key = "{fake_s3.ACCESS}"\nsecret_key = "{fake_s3.SECRET}"\nregion = "{fake_s3.REGION}"\n'
+                "path_style = true\ndisable_tls = true\n",
+            )
+        return text + SEALING
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_message_bodies_stay_encrypted_when_their_account_moves_to_another_s3_bucket(self) -> None:
+        await self.furnish_account()
+        with mock.patch.object(objects, "encode_label", wraps=objects.encode_label) as encode:  # type: ignore[attr-defined]
+            await self.move("two")
+        self.assertEqual({place.address for call in encode.call_args_list for place in call.args[0]}, {ADDRESS})
+        stored = self.bucket.s3.objects
+        for key in [key for key in stored if key.startswith("one/")]:
+            del stored[key]
+        await self.assert_served_by("two")
+        self.assertTrue(any(is_pack_key(key.removeprefix("two/")) for key in stored))
+        self.assertEqual([key for key, (data, _) in stored.items() if b"\x89sora-S1" not in data], [])
+
+
+class MoveDetailTests(MoveTestCase):
+    async def test_moving_an_account_activates_its_push_subscriptions_in_the_new_cell(self) -> None:
+        carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
+        message = new_message((await self.one.mailboxes.find(carol, "INBOX")).id)
+        await self.insert(message)
+        await self.move("two", "carol@example.org")
+        self.sql("two", "DELETE FROM messages; UPDATE bodies SET condemned_at = now()")
+        self.store = self.one
+        await self.insert(attrs.evolve(message, mailbox=self.inbox))
+        self.sql("one", SUBSCRIPTION.format(account=self.account))
+        listener = database.server().connect(self.databases["two"])
+        self.addCleanup(listener.close)
+        listener.cursor().execute("LISTEN sora")
+        self.patch(mover, "PAUSE_TIME", -1)
+        with mock.patch.object(SourceMarks, "renew_pause", autospec=True) as renew:
+            await self.move("two")
+        renew.assert_awaited()
+        self.assertEqual(self.sql("two", "SELECT condemned_at FROM bodies"), [(None,)])
+        wanted = f"{get_objects_feed_id(self.account)}:0:{PUSH_SUBSCRIBED}"
+        while not any(notice.payload == wanted for notice in listener.notifies):
+            await aio.sleep(aio.get_reactor(), 0.01)
+            listener.poll()
+        self.assertEqual(len(await self.two.push_subscriptions.claim_due([self.account], limit=9, lease=60)), 1)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_milter_still_enforces_the_sending_rules_of_a_moved_account(self) -> None:
+        await self.one.accounts.add_alias(self.account, ALIAS)
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        lookups: Any = AccountsOfAllCells(self.cells, "one", self.one, aio.get_reactor())
+        gate = OutgoingGate(lookups, lookups, hostname="mail.example.org", rate_limit=3)
+
+        async def send(login: str, author: str, recipients: int = 1) -> str:
+            return await gate.admit_submitted(
+                login, author, read_originators(f"From: {author}\r\n".encode()), recipients
+            )
+
+        await send(ADDRESS, ADDRESS, 2)
+        await self.move("two")
+        await self.assert_fails(NotPermitted, send(ADDRESS, BOB))
+        await self.assert_fails(NotPermitted, send(BOB, ALIAS))
+        self.assertEqual(await send(ADDRESS, ALIAS), "example.net")
+        await self.assert_fails(LimitReached, send(ADDRESS, ADDRESS))
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_moving_a_domain_to_another_cell_also_moves_its_groups(self) -> None:
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.move("two", BOB)
+        await self.two.second_factors.set_required(DOMAIN, is_required=True)
+        await self.move("two")
+        self.assertTrue(await self.two.second_factors.is_required(DOMAIN))
+        await self.one.accounts.create("carol@example.com", HASH, FIRST)
+        await self.one.grants.create_group("$staff@example.com")
+        await self.move("two", "example.com")
+        self.assertEqual([len(self.sql(cell, "TABLE groups")) for cell in ("one", "two")], [0, 1])

@@ -1,0 +1,213 @@
+"""T5 on sockets: the data after a PROXY header is served normally, by both transports, with and without TLS."""
+
+import contextlib
+import socket
+import tempfile
+from ipaddress import ip_network
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from sora.core.listening import UnixAddress
+from sora.core.origin import ForwardedOrigin
+from sora.net.connection_limits import TrustedProxies
+from sora.net.listeners import bind_socket, serve_socket
+from sora.net.proxied_port import ProxiedPort
+from tests.integration.net.transports import Recorder, SteppedReactorCase
+from tests.unit.protocols.wire.headers import CLIENT, binary, line
+
+LOOPBACK = [ip_network("127.0.0.0/8")]
+ORIGIN = ForwardedOrigin(address=CLIENT, port=56324)
+
+
+class ProxiedPortCase(SteppedReactorCase):
+    """A port behind proxies, and what it logs."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.lines: list[str] = []
+        self.patch(ProxiedPort, "log", self)
+        self.server.on_data = lambda server, data: server.transport.write(data)
+
+    def warn(self, text: str, **values: Any) -> None:
+        """Record a warning in place of the log."""
+        self.lines.append(text.format(**values))
+
+    def connect_and_send(self, *pieces: bytes) -> socket.socket:
+        """Connect and send some pieces, each seen by the server before the next one leaves."""
+        client = socket.create_connection(self.listening.getsockname())
+        self.addCleanup(client.close)
+        client.setblocking(False)
+        self.turn()
+        for piece in pieces:
+            client.send(piece)
+            self.turn(2)
+        return client
+
+    def assert_closed(self, client: socket.socket) -> None:
+        """Assert that the connection closes without data; unread bytes turn the close into a reset."""
+        with contextlib.suppress(ConnectionResetError):
+            self.assertEqual(self.read_to_end(client), b"")
+
+    def assert_echo(self, client: socket.socket) -> None:
+        """Send data, over TLS if configured, and assert that it is echoed."""
+        speaking = self.handshake(client) if self.secure else client
+        speaking.send(b"some words")
+        self.assertEqual(self.read(speaking, 10), b"some words")
+
+
+class RequiredHeaderCase(ProxiedPortCase):
+    """A port that requires a PROXY header."""
+
+    proxies = TrustedProxies(networks=LOOPBACK, timeout=0.2)
+
+    # Covers T5 of docs/develop/promises.md.
+    def test_server_takes_the_client_address_from_the_proxy_protocol_header(self) -> None:
+        for header in (line(), binary(checksum=True)):
+            self.server = Recorder()
+            self.server.on_data = lambda server, data: server.transport.write(data)
+            self.factory.buildProtocol = lambda addr: self.server  # type: ignore[method-assign,assignment]
+            self.assert_echo(self.connect_and_send(header))
+            self.assertEqual((self.server.origin, self.server.received), (ORIGIN, b"some words"))
+
+    # Covers T5 of docs/develop/promises.md.
+    def test_proxy_protocol_header_is_parsed_even_if_it_arrives_one_octet_at_a_time(self) -> None:
+        header = binary()
+        client = self.connect_and_send(*(header[at : at + 1] for at in range(len(header))))
+        self.assert_echo(client)
+        self.assertEqual(self.server.origin, ORIGIN)
+
+    # Covers T5 of docs/develop/promises.md.
+    def test_server_closes_a_connection_that_sends_a_second_proxy_protocol_header(self) -> None:
+        self.assert_closed(self.connect_and_send(line() + binary()))
+        self.assertIn("two PROXY headers", self.lines[0])
+        self.assertEqual(self.more, [])
+
+    # Covers T5 of docs/develop/promises.md.
+    def test_invalid_proxy_header_is_logged_with_the_reason(self) -> None:
+        self.assert_closed(self.connect_and_send(line().replace(b"7", b"777", 1)))
+        self.assertIn("it has a wrong address", self.lines[0])
+
+    # Covers T5 of docs/develop/promises.md.
+    def test_server_closes_a_connection_that_lacks_the_required_proxy_protocol_header(self) -> None:
+        self.assert_closed(self.connect_and_send(b"\x16\x03\x01 or a1 NOOP"))
+        self.assertIn("begins without a PROXY header", self.lines[0])
+        self.assert_closed(self.connect_and_send(b"PROX"))
+        self.assertIn("no PROXY header has come within 0.2 seconds", self.lines[1])
+        self.assertEqual(self.more, [])
+
+    def test_connection_that_closes_without_sending_a_proxy_protocol_header_is_not_logged(self) -> None:
+        self.connect_and_send().close()
+        port: Any = self.port
+        self.until(lambda: not port.pending_connections)
+        self.assertEqual((self.lines, self.more), ([], []))
+
+    def test_stopping_a_listener_closes_connections_whose_proxy_protocol_header_is_incomplete(self) -> None:
+        client = self.connect_and_send(b"PROXY")
+        self.port.stopListening()
+        self.assert_closed(client)
+        self.assertEqual(self.reactor.getDelayedCalls(), [])
+
+    def test_proxy_protocol_header_is_trusted_if_it_arrives_over_a_unix_socket(self) -> None:
+        if self.secure:
+            return
+        # The path of a unix socket must be short.
+        directory = tempfile.TemporaryDirectory()
+        self.addCleanup(directory.cleanup)
+        path = f"{directory.name}/s"
+        listening = bind_socket(UnixAddress(path))
+        self.addCleanup(listening.close)
+        port = serve_socket(listening, self.factory, self.reactor, lean=self.lean, proxies=TrustedProxies(networks=[]))
+        with socket.socket(socket.AF_UNIX) as client:
+            client.connect(path)
+            client.setblocking(False)
+            client.send(line())
+            self.assert_echo(client)
+        self.assertEqual(self.server.origin, ORIGIN)
+        self.wait_for_close()
+        port.stopListening()
+        self.turn(2)
+
+
+class UntrustedProxyCase(ProxiedPortCase):
+    """A port that does not trust this host as a proxy."""
+
+    proxies = TrustedProxies(networks=[ip_network("192.0.2.0/24")])
+
+    # Covers T5 of docs/develop/promises.md.
+    def test_proxy_header_from_an_untrusted_address_is_refused(self) -> None:
+        self.assert_closed(self.connect_and_send(line()))
+        self.assertIn("trusted_networks names no proxy there", self.lines[0])
+
+
+class OptionalHeaderCase(ProxiedPortCase):
+    """A port on which the PROXY header is optional."""
+
+    proxies = TrustedProxies(networks=LOOPBACK, is_required=False, timeout=0.2)
+
+    def test_listener_loses_no_data_if_a_client_omits_the_optional_proxy_header(self) -> None:
+        if self.secure:
+            self.assert_echo(self.connect_and_send())
+        else:
+            client = self.connect_and_send(b"P", b"R", b"IVATE")
+            self.assertEqual(self.read(client, 7), b"PRIVATE")
+        self.assertEqual(self.server.origin, None)
+
+    def test_server_greets_a_silent_client_if_the_proxy_protocol_is_optional(self) -> None:
+        self.server.on_made = lambda server: server.transport.write(b"hello")
+        client = self.connect_and_send()
+        self.until(lambda: self.more)
+        self.assertEqual(self.read(self.handshake(client) if self.secure else client, 5), b"hello")
+
+    def test_tls_port_disconnects_a_client_that_starts_with_neither_tls_nor_a_proxy_header(self) -> None:
+        if self.secure:
+            self.assert_closed(self.connect_and_send(b"P", b"ASS"))
+            self.assertIn("neither with a PROXY header nor with TLS", self.lines[0])
+
+
+class LeanClearRequiredTests(RequiredHeaderCase, SynchronousTestCase):
+    lean, secure = True, False
+
+
+class LeanSecureRequiredTests(RequiredHeaderCase, SynchronousTestCase):
+    lean, secure = True, True
+
+
+class StockClearRequiredTests(RequiredHeaderCase, SynchronousTestCase):
+    lean, secure = False, False
+
+
+class StockSecureRequiredTests(RequiredHeaderCase, SynchronousTestCase):
+    lean, secure = False, True
+
+
+class LeanClearUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
+    lean, secure = True, False
+
+
+class LeanSecureUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
+    lean, secure = True, True
+
+
+class StockClearUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
+    lean, secure = False, False
+
+
+class StockSecureUntrustedTests(UntrustedProxyCase, SynchronousTestCase):
+    lean, secure = False, True
+
+
+class LeanClearOptionalTests(OptionalHeaderCase, SynchronousTestCase):
+    lean, secure = True, False
+
+
+class LeanSecureOptionalTests(OptionalHeaderCase, SynchronousTestCase):
+    lean, secure = True, True
+
+
+class StockClearOptionalTests(OptionalHeaderCase, SynchronousTestCase):
+    lean, secure = False, False
+
+
+class StockSecureOptionalTests(OptionalHeaderCase, SynchronousTestCase):
+    lean, secure = False, True

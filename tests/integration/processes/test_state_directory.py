@@ -1,0 +1,62 @@
+"""The server and `sora-admin` find the same state directory from any working directory."""
+
+import os
+import signal
+from pathlib import Path
+
+from tests.integration import warm
+from tests.integration.clients.programs import environment, wait_until_listening
+from tests.integration.processes.test_service_process import DEMO, SERVERS, START, ProcessTests
+from tests.integration.warm import Program
+
+
+class StateDirectoryTests(ProcessTests):
+    """A configuration in one directory, programs started in others."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.work = self.directory / "work"
+        self.work.mkdir()
+        self.config.write_text(SERVERS.format(imap=self.imap, lmtp=self.lmtp))
+
+    def admin(self, *arguments: str, cwd: Path, code: int = 0) -> str:
+        done = warm.run("sora-admin", *arguments, cwd=cwd, env=environment(self.directory), expect=code)
+        return done.stdout + done.stderr
+
+    def serve(self, cwd: Path, *options: str) -> Program:
+        with self.log.open("ab") as log:
+            words = (*START, "sora", "--try", "--config", str(self.config), *options)
+            process = Program(*words, stdout=log, stderr=log, cwd=cwd)
+        self.addCleanup(self.stop, process)
+        wait_until_listening(self.imap, process, self.log)
+        return process
+
+    def stop(self, process: Program) -> None:
+        if process.poll() is None:
+            process.send_signal(signal.SIGTERM)
+        process.wait(60)
+
+    def test_admin_command_does_not_create_a_missing_state_directory(self) -> None:
+        for arguments in ((), ("--config", str(self.config)), ("--state", str(self.directory / "none"))):
+            said = self.admin("accounts", "list", *arguments, cwd=self.work, code=2)
+            self.assertIn("no server has stored anything in ", said)
+        self.assertEqual(sorted(os.listdir(self.directory)), ["sora.toml", "work"])
+        self.assertEqual(os.listdir(self.work), [])
+
+    def test_state_directory_defaults_to_a_folder_next_to_the_configuration_file(self) -> None:
+        process = self.serve(self.work)
+        self.assertIn(DEMO, self.admin("accounts", "list", "--config", str(self.config), cwd=self.work))
+        self.stop(process)
+        self.assertTrue((self.directory / "var" / "demo-password").exists())
+        self.assertEqual(os.listdir(self.work), [])
+
+    def test_server_warns_if_it_falls_back_to_a_state_directory_in_the_working_directory(self) -> None:
+        kept = self.work / "var"
+        self.stop(self.serve(self.directory, "--state", str(kept)))
+        made = (kept / "demo-password").read_text()
+        self.stop(self.serve(self.work))
+        self.assertIn(f'write state = "{kept}" into [embedded] of {self.config}', self.log.read_text())
+        self.assertEqual((kept / "demo-password").read_text(), made)
+        self.assertFalse((self.directory / "var").exists())
+        said = self.admin("accounts", "list", "--config", str(self.config), cwd=self.work, code=2)
+        self.assertIn(f"there is a state directory in {kept}", said)

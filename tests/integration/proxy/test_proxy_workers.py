@@ -1,0 +1,42 @@
+"""A proxy node with real worker processes needs no database and follows configuration changes."""
+
+import signal
+import time
+from collections.abc import Callable
+
+from sora.app.control.client import SOCKET_NAME, send_control_request
+from tests.integration.processes.test_service_process import LIMIT, ProcessTests
+from tests.integration.processes.worker_processes import HOST, children
+
+
+class ProxyWorkerTests(ProcessTests):
+    """Two workers that pass on IMAP."""
+
+    def configure_backend(self, port: int) -> None:
+        """Write a configuration with a backend on some port; nothing has to listen there."""
+        self.config.write_text(
+            f'[process]\nworkers = 2\n[embedded]\nstate = "{self.state}"\n'
+            f'[servers.imap_proxy]\naddr = "{HOST}:{self.imap}"\nremote_addrs = ["{HOST}:{port}"]\n'
+        )
+
+    def list_backends(self) -> list[list[str]]:
+        """Return the servers that each worker knows."""
+        return [[one["backend"] for one in answer] for answer in send_control_request(self.state, "backends list")]
+
+    def until(self, question: Callable[[], bool]) -> None:
+        """Wait until something is true."""
+        deadline = time.monotonic() + LIMIT
+        while not question():
+            self.assertLess(time.monotonic(), deadline, self.log.read_text())
+            time.sleep(0.05)
+
+    def test_proxy_workers_reload_their_backends_on_sighup_without_a_database(self) -> None:
+        self.configure_backend(1)
+        process = self.twistd(ports=(self.imap,))
+        self.until((self.state / SOCKET_NAME).exists)
+        self.assertEqual(sorted(children(process.pid)), ["0", "1"])
+        self.assertEqual(self.list_backends(), [[f"{HOST}:1"]] * 2)
+        self.configure_backend(2)
+        process.send_signal(signal.SIGHUP)
+        self.until(lambda: self.list_backends() == [[f"{HOST}:2"]] * 2)
+        self.assertFalse((self.state / "postgres").exists())

@@ -1,0 +1,1 @@
+"""Tests of the protocols and of sign-ins, over sockets and PostgreSQL."""

@@ -1,0 +1,458 @@
+"""Accounts from a real OpenLDAP server and from an SQL query, in PostgreSQL."""
+
+import imaplib
+import itertools
+import json
+import math
+import re
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any
+
+from twisted.internet import reactor
+from twisted.internet.defer import fail, succeed
+from twisted.internet.threads import deferToThread
+
+from sora import aio
+from sora.app.wiring.user_directory import attach_user_directory
+from sora.auth.build import make_authenticator
+from sora.auth.certificate import CertificateNames
+from sora.auth.tokens import TokenIdentity
+from sora.auth.usable_credentials import PAGE_PROTOCOL
+from sora.config.load import parse_configuration
+from sora.core.errors import AccountExists, AuthenticationFailed, DirectoryUnavailable
+from sora.directory.sync import DirectorySync, DirectorySyncReport
+from sora.jobs.directory_sync import LEASE, DirectorySyncJob
+from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.protocols.sasl.passwords import generate_password
+from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.credentials import NewCredential
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
+from sora.storage.interfaces.sessions import NewSession
+from tests.integration import database
+from tests.integration.cells.cells import CellTests
+from tests.integration.servers.ldap_server import SEARCHER, SECRET, SUFFIX, get_slapd
+from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, message
+
+BEN, CY = "ben@example.org", "cy@example.org"
+NOWHERE = "ldap://127.0.0.1:1"
+_numbers = itertools.count()
+
+
+class DirectoryCase(ServiceTests):
+    """A store with a user directory and an authenticator."""
+
+    async def attach(self, text: str) -> None:
+        configuration = parse_configuration(f"[auth]\nbcrypt_cost = 10\nthrottle = false\n{text}")
+        self.attached = await self.open()
+        self.accounts = self.attached.accounts
+        self.users = attach_user_directory(configuration, configuration.directory, self.attached, reactor, [])
+        self.addCleanup(self.users.client.close)
+        self.authenticator = make_authenticator(configuration.auth, self.accounts, reactor, directory=self.users)
+        self.authenticator.adopt(
+            bcrypt_cost=4, cache_ttl=None, hashing_queue=100, rules=[self.authenticator.throttle.rules]
+        )
+        self.authenticator.start()
+        self.addCleanup(aio.returns_deferred(self.authenticator.stop))
+
+    async def sign_in(self, address: str, password: str) -> int | None:
+        try:
+            user = await self.authenticator.sign_in(address, password, mechanism="PLAIN", protocol="imap", peer="")
+        except AuthenticationFailed:
+            return None
+        return user.account
+
+    async def sign_in_with_token(self, address: str, token: str) -> int | None:
+        """Sign in with a token that a provider has issued for an address."""
+        issuer: Any = SimpleNamespace(verify=lambda _: succeed(TokenIdentity(address, math.inf)))
+        try:
+            user = await self.authenticator.sign_in_with_token(
+                "", token, mechanism="XOAUTH2", protocol="imap", peer="", verifier=issuer
+            )
+        except AuthenticationFailed:
+            return None
+        return user.account
+
+    async def sync(self, **options: bool) -> DirectorySyncReport:
+        return await DirectorySync(self.users).run(**options)
+
+    async def assert_deferred(self, work: Any) -> str:
+        return str(await self.assertFailure(aio.start(work), DirectoryUnavailable))
+
+
+class LdapDirectoryTests(DirectoryCase):
+    """Each test has its own part of the tree."""
+
+    async def _set_up(self) -> None:
+        self.slapd = get_slapd()
+        await super()._set_up()
+        name = f"test{next(_numbers)}"
+        self.base = f"ou={name},{SUFFIX}"
+        self.slapd.add(self.base, objectClass="organizationalUnit", ou=name)
+
+    def add_person(self, uid: str, **attributes: Any) -> str:
+        dn = f"uid={uid},{self.base}"
+        values = {"cn": uid.title(), "sn": uid, "mail": f"{uid}@example.org", "userPassword": f"{uid}'s wörd"}
+        self.slapd.add(dn, objectClass=["inetOrgPerson", "inetLocalMailRecipient"], uid=uid, **values | attributes)
+        return dn
+
+    def make_text(self, common: str = "", **changed: Any) -> str:
+        settings = {"urls": [self.slapd.url], "base": self.base, "bind_dn": SEARCHER, "bind_password": SECRET}
+        settings |= {"page_size": 2, "password_time_attribute": "description", **changed}
+        lines = "".join(f"{name} = {json.dumps(value)}\n" for name, value in settings.items() if value is not None)
+        head = '[directory]\ndomains = ["example.org"]\nunknown_ttl = "0s"\ntimeout = "30s"'
+        return f"{head}\n{common}\n[directory.ldap]\n{lines}"
+
+    async def test_new_ldap_user_can_receive_mail_and_log_in(self) -> None:
+        self.add_person("ben", mail="Ben@Example.ORG", mailLocalAddress="b@example.org", userPassword="word")
+        _, running = await self.serve(self.make_text())
+        refused = await deferToThread(running.deliver, message("hello"), "B+x@example.org", ANNA, CY)
+        self.assertEqual({address: code for address, (code, _) in refused.items()}, {CY: 550})
+
+        def count_messages() -> list[Any]:
+            with imaplib.IMAP4(HOST, running.ports["imap"], timeout=30) as client:
+                client.login(BEN, "word")
+                return client.select("INBOX")[1]
+
+        self.assertEqual(await deferToThread(count_messages), [b"1"])
+        self.assertEqual(len(await deferToThread(running.inbox)), 1)
+
+    async def test_ldap_user_can_log_in_only_with_the_right_password(self) -> None:
+        self.add_person("ben")
+        self.add_person("anna")
+        await self.attach(self.make_text())
+        for name, password in ((BEN, ""), (BEN, "\0"), (BEN, "wrong"), ("b*@example.org", "ben's wörd")):
+            self.assertIsNone(await self.sign_in(name, password))
+        self.assertFalse(await self.users.client.check_password(await self.users.find_person(BEN), b""))
+        account = await self.sign_in(BEN, "ben's wörd")
+        self.assertIsNotNone(account)
+        self.assertIsNone(await self.sign_in(ANNA, "anna's wörd"))
+        self.assertEqual(await self.sign_in(ANNA, PASSWORD), self.account)
+        self.assertTrue((await self.accounts.find_login_account(BEN)).main_credential.hash.startswith("{DIRECTORY}"))
+
+    async def test_old_ldap_password_is_accepted_until_its_cache_entry_expires(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text())
+        now = [1e9]
+        self.authenticator._cache._clock = lambda: now[0]
+        account = await self.sign_in(BEN, "ben's wörd")
+        self.slapd.change(dn, userPassword="new")
+        self.assertEqual(await self.sign_in(BEN, "ben's wörd"), account)
+        now[0] += self.users.password_ttl
+        self.assertIsNone(await self.sign_in(BEN, "ben's wörd"))
+
+    async def test_changing_an_ldap_password_ends_the_users_login_sessions(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text())
+        account = await self.sign_in(BEN, "ben's wörd")
+        credential = (await self.accounts.find_login_account(BEN)).main_credential.id
+        session = NewSession(id="s", account=account, credential=credential, client="", peer="")
+        await self.store.sessions.add(session, lifetime=3600, count_max=9)
+        self.slapd.change(dn, userPassword="new", description="1")
+        self.assertEqual(await self.sign_in(BEN, "new"), account)
+        self.assertEqual(await self.store.sessions.list_sessions(account), [])
+        self.assertIsNone(await self.sign_in(BEN, "ben's wörd"))
+        self.assertEqual(await self.sign_in(BEN, "new"), account)
+        self.slapd.change(dn, userPassword="newer", description="2")
+        await self.sync()
+        self.assertIsNone(await self.sign_in(BEN, "new"))
+
+    async def test_renamed_ldap_user_keeps_the_account_and_its_local_alias(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text())
+        account = await self.sign_in(BEN, "ben's wörd")
+        await self.accounts.add_alias(account, "local@example.org")
+        self.slapd.change(dn, mail=CY)
+        self.slapd.admin.rename_s(dn, "uid=cy")
+        self.assertEqual(await self.sign_in(CY, "ben's wörd"), account)
+        await self.sync()
+        row = await self.accounts.read_account(CY)
+        self.assertEqual((row.id, row.address, row.aliases), (account, CY, ("local@example.org",)))
+        self.assertEqual((await self.sync()).changed, 0)
+
+    async def test_new_ldap_user_with_the_address_of_a_deleted_user_gets_a_new_account(self) -> None:
+        dn = self.add_person("ben")
+        self.add_person("cy")
+        await self.attach(self.make_text("create_all = true"))
+        await self.sync()
+        old = await self.accounts.read_account(BEN)
+        self.slapd.admin.delete_s(dn)
+        self.add_person("ben", userPassword="other")
+        self.assertIsNone(await self.sign_in(BEN, "other"))
+        await self.sync()
+        self.assertNotIn(await self.sign_in(BEN, "other"), (None, old.id))
+        former = await self.accounts.read_account(f"former-{old.id}@example.org")
+        self.assertEqual((former.id, former.status, former.aliases), (old.id, AccountStatus.SUSPENDED, ()))
+
+    async def test_ldap_user_cannot_log_in_to_the_account_of_the_previous_owner_of_their_address(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text())
+        old = await self.sign_in_with_token(BEN, "first")
+        self.slapd.change(dn, mail=CY)
+        self.assertIsNone(await self.sign_in_with_token(BEN, "of somebody outside the filter"))
+        self.add_person("next", mail=BEN)
+        self.assertIsNone(await self.sign_in_with_token(BEN, "second"))
+        shown = CertificateNames((BEN,), math.inf)
+        signing_in = self.authenticator.sign_in_with_certificate(shown, "", mechanism="", protocol="imap", peer="")
+        await self.assertFailure(aio.start(signing_in), AuthenticationFailed)
+        await self.accounts.set_password(old, None)
+        self.assertIsNone(await self.sign_in_with_token(BEN, "second"))
+        await self.sync()
+        self.assertNotIn(await self.sign_in_with_token(BEN, "second"), (None, old))
+        self.assertEqual(await self.sign_in_with_token(CY, "third"), old)
+
+    async def test_oauth_login_by_alias_fails_after_ldap_reassigns_the_alias(self) -> None:
+        dn = self.add_person("ben")
+        await self.attach(self.make_text())
+        account = await self.sign_in_with_token(BEN, "first")
+        for alias in (CY, "local@example.org"):
+            await self.accounts.add_alias(account, alias)
+            self.assertEqual(await self.sign_in_with_token(alias, "second"), account)
+        self.add_person("cy")
+        self.assertIsNone(await self.sign_in_with_token(CY, "third"))
+        self.slapd.admin.delete_s(dn)
+        self.assertIsNone(await self.sign_in_with_token("local@example.org", "third"))
+
+    async def test_cached_oauth_token_is_accepted_while_the_ldap_server_is_down(self) -> None:
+        self.add_person("ben")
+        await self.attach(self.make_text())
+        account = await self.sign_in_with_token(BEN, "first")
+        self.patch(self.users.client, "run", lambda _: fail(DirectoryUnavailable("127.0.0.1 is away")))
+        self.assertEqual(await self.sign_in_with_token(BEN, "first"), account)
+        self.assertEqual(await self.sign_in_with_token(ANNA, "second"), self.account)
+        self.assertNotIn("127.0.0.1", await self.assert_deferred(self.sign_in_with_token(BEN, "third")))
+
+    async def test_ldap_password_works_only_in_the_webmail_once_the_domain_requires_a_second_factor(self) -> None:
+        self.add_person("ben")
+        await self.attach(self.make_text())
+        account = await self.sign_in(BEN, "ben's wörd")
+        await self.store.second_factors.set_required("example.org", is_required=True)
+        self.assertIsNone(await self.sign_in(BEN, "ben's wörd"))
+        user = await self.authenticator.sign_in(BEN, "ben's wörd", mechanism="HTTP", protocol=PAGE_PROTOCOL, peer="")
+        self.assertEqual(user.account, account)
+
+    async def test_ldap_sync_does_not_take_over_an_administrator_account_or_a_mailing_list(self) -> None:
+        self.add_person("anna")
+        self.add_person("ben")
+        await self.attach(self.make_text("adopt_accounts = true"))
+        await self.store.administrators.set_rights(self.account, None)
+        team = await self.accounts.create(BEN, None, DEFAULT_MAILBOXES)
+        await self.accounts.set_forward(team, ForwardRow(targets=(ForwardTarget(ANNA, self.account),), is_list=True))
+        report = await self.sync()
+        self.assertEqual([await self.sign_in(ANNA, "anna's wörd"), await self.sign_in(BEN, "ben's wörd")], [None, None])
+        self.assertEqual(["directory link" in problem for problem in report.problems], [True, True])
+
+    async def test_two_ldap_users_who_swap_addresses_keep_their_accounts(self) -> None:
+        ben, cy = self.add_person("ben"), self.add_person("cy")
+        await self.attach(self.make_text())
+        accounts = [await self.sign_in(BEN, "ben's wörd"), await self.sign_in(CY, "cy's wörd")]
+        self.slapd.change(ben, mail=CY)
+        self.slapd.change(cy, mail=BEN)
+        await self.sync()
+        rows = [await self.accounts.read_account(address) for address in (CY, BEN)]
+        self.assertEqual([(row.id, row.aliases) for row in rows], [(account, ()) for account in accounts])
+
+    async def test_mail_is_deferred_if_two_ldap_users_have_the_recipient_address(self) -> None:
+        self.add_person("ben", mailLocalAddress="both@example.org")
+        self.add_person("cy", mailLocalAddress="both@example.org")
+        await self.attach(self.make_text())
+        await self.sign_in(BEN, "ben's wörd")
+        await self.assert_deferred(self.accounts.find_recipients(["both@example.org"]))
+        self.assertEqual(len((await self.sync()).problems), 1)
+        self.assertEqual((await self.accounts.read_account(BEN)).aliases, ())
+
+    async def test_ldap_sync_suspends_the_account_of_a_removed_user_until_the_user_returns(self) -> None:
+        dn, *_ = [self.add_person(uid) for uid in ("ben", "cy", "di")]
+        await self.attach(self.make_text("create_all = true"))
+        self.assertEqual((await self.sync()).created, 3)
+        await self.accounts.set_status((await self.accounts.read_account(CY)).id, AccountStatus.SUSPENDED)
+        self.slapd.change(dn, mail=[])
+        self.assertEqual((await self.sync()).suspended, 1)
+        self.assertIn(BEN, await self.accounts.find_recipients([BEN]))
+        self.slapd.change(dn, mail=BEN)
+        await self.sync()
+        statuses = [(await self.accounts.read_account(address)).status for address in (BEN, CY)]
+        self.assertEqual(statuses, [AccountStatus.ACTIVE, AccountStatus.SUSPENDED])
+        await self.attach(self.make_text(filter="(uid=nobody)"))
+        self.assertEqual(await self.sync(), DirectorySyncReport(held=2))
+        self.assertEqual((await self.sync(force=True)).suspended, 2)
+
+    async def test_ldap_sync_fails_if_the_server_returns_a_truncated_list_of_users(self) -> None:
+        for uid in ("ben", "cy", "di"):
+            self.add_person(uid)
+        await self.attach(self.make_text(bind_dn=None, bind_password=None))
+        self.assertIn("size limit", await self.assert_deferred(self.sync()))
+
+    async def test_mail_to_an_unknown_address_is_deferred_while_the_ldap_server_is_down(self) -> None:
+        self.add_person("ben")
+        await self.attach(self.make_text(urls=[NOWHERE, self.slapd.url]))
+        account = await self.sign_in(BEN, "ben's wörd")
+        app_password, hash = generate_password()
+        await self.store.credentials.add(account, NewCredential(hash=hash, name="phone"), count_max=9)
+        for wrong in ({"urls": [NOWHERE]}, {"bind_password": "wrong"}, {"base": f"ou=missing,{SUFFIX}"}):
+            await self.attach(self.make_text(**wrong))
+            self.assertEqual(list(await self.accounts.find_recipients([BEN, "*@example.org", "x@example.net"])), [BEN])
+            self.assertNotIn("127.0.0.1", await self.assert_deferred(self.accounts.find_recipients([CY])))
+            await self.assert_deferred(self.attached.quotas.read_rooms([CY]))
+            await self.assert_deferred(self.sign_in(BEN, "ben's wörd"))
+            self.assertEqual(await self.sign_in(BEN, app_password), account)
+
+    async def test_ldap_client_requires_a_trusted_certificate_that_matches_the_server_name(self) -> None:
+        self.add_person("ben")
+        trusted = {"starttls": True, "ca_file": str(self.slapd.certificate)}
+        await self.attach(self.make_text(starttls=True))
+        await self.assert_deferred(self.users.find_person(BEN))
+        await self.attach(self.make_text(urls=[self.slapd.url.replace("127.0.0.1", "localhost")], **trusted))
+        await self.assert_deferred(self.users.find_person(BEN))
+        await self.attach(self.make_text(**trusted))
+        self.assertIsNotNone(await self.users.find_person(BEN))
+
+    async def test_ldap_sync_job_imports_names_quotas_and_nested_groups(self) -> None:
+        dn = self.add_person("ben", cn="Ben Ö", roomNumber="2G")
+        inner, outer = f"cn=Sales Team,{self.base}", f"cn=all,{self.base}"
+        self.slapd.add(inner, objectClass="groupOfNames", cn="Sales Team", member=[dn, outer])
+        self.slapd.add(outer, objectClass="groupOfNames", cn="all", member=inner)
+        await self.attach(self.make_text(group_base=self.base, quota_attribute="roomNumber"))
+        self.assertIsNotNone((await self.attached.quotas.read_rooms([BEN]))[BEN])
+        await DirectorySyncJob(self.users).step()
+        self.assertIsNone(await self.store.leases.acquire(LEASE, "", seconds=1))
+        account = (await self.accounts.read_account(BEN)).id
+        self.assertEqual((await self.store.identities.list_identities(account))[0].settings.name, "Ben Ö")
+        self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 2 << 30)
+        self.assertEqual([members for _, members in await self.store.grants.list_groups()], [(BEN,), (BEN,)])
+        self.slapd.change(outer, member=SEARCHER)
+        await self.sync()
+        groups = {"$all@example.org": (), "$sales-team@example.org": (BEN,)}
+        self.assertEqual(dict(await self.store.grants.list_groups()), groups)
+
+    async def test_ldap_sync_removes_only_quotas_that_came_from_ldap(self) -> None:
+        dn = self.add_person("ben", roomNumber="2G")
+        await self.attach(self.make_text(quota_attribute="roomNumber"))
+        account = await self.sign_in(BEN, "ben's wörd")
+        self.slapd.change(dn, roomNumber=[])
+        await self.sync()
+        self.assertIsNone((await self.store.quotas.read_account_usage(account)).limits.storage)
+        await self.store.quotas.update_limits(account, {"storage": 5_000})
+        self.slapd.change(dn, cn="Benjamin")
+        self.assertEqual((await self.sync()).changed, 1)
+        self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
+
+    async def test_forwarding_to_an_ldap_group_makes_the_sync_create_accounts_for_its_members(self) -> None:
+        for name, uid in (("sales", "ben"), ("other", "cy")):
+            self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
+        await self.attach(self.make_text(group_base=self.base))
+        await self.accounts.set_forward(self.account, ForwardRow(targets=(ForwardTarget("$sales@example.org"),)))
+        self.assertEqual([(await self.sync(is_dry=is_dry)).created for is_dry in (True, False, False)], [1, 1, 0])
+        forward = (await self.accounts.find_recipients([ANNA]))[ANNA].forward
+        self.assertEqual([target.address for target in forward.targets], [BEN])
+
+    async def test_ldap_sync_updates_group_memberships_even_for_deleted_or_disabled_users(self) -> None:
+        ben, cy, di, ed = [self.add_person(uid) for uid in ("ben", "cy", "di", "ed")]
+        group = f"cn=staff,{self.base}"
+        self.slapd.add(group, objectClass="groupOfNames", cn="staff", member=[ben, cy, di, ed])
+        await self.attach(self.make_text("create_all = true", group_base=self.base))
+        await self.sync()
+        self.slapd.admin.delete_s(ben)
+        for dn in (cy, di):
+            self.slapd.change(dn, mail=[])
+        for members, kept in (([cy, di, ed], ["cy", "di", "ed"]), ([di, ed], ["di", "ed"])):
+            self.slapd.change(group, member=members)
+            await self.sync()
+            [(_, found)] = await self.store.grants.list_groups()
+            self.assertEqual(list(found), [f"{uid}@example.org" for uid in kept])
+
+    async def test_mail_for_an_ldap_user_without_an_id_attribute_is_deferred(self) -> None:
+        self.add_person("ben", employeeNumber="1")
+        self.add_person("cy")
+        await self.attach(self.make_text(id_attribute="employeeNumber"))
+        await self.assert_deferred(self.accounts.find_recipients([CY]))
+        self.assertIsNotNone(await self.sign_in(BEN, "ben's wörd"))
+        self.assertEqual(["uid=cy" in problem for problem in (await self.sync()).problems], [True])
+
+    async def test_address_of_an_ldap_user_cannot_become_an_alias_of_another_account(self) -> None:
+        self.add_person("ben", mailLocalAddress="b@example.org")
+        await self.attach(self.make_text())
+        for alias in (BEN, "b@example.org"):
+            await self.assertFailure(aio.start(self.users.check_aliases(ANNA, [CY, alias])), AccountExists)
+        await self.users.check_aliases(ANNA, [CY])
+        await self.users.check_aliases(BEN, ["b@example.org"])
+
+    async def test_ldap_sync_can_link_an_existing_local_account_to_its_ldap_user(self) -> None:
+        self.add_person("anna")
+        await self.attach(self.make_text("adopt_accounts = true"))
+        await self.sync()
+        self.assertEqual(await self.sign_in(ANNA, "anna's wörd"), self.account)
+        self.assertIsNone(await self.sign_in(ANNA, PASSWORD))
+        self.sql("DELETE FROM directory_links")
+        await self.attach(self.make_text())
+        await self.sync()
+        self.assertTrue(await self.users.links.remove_link(self.account))
+        self.assertIsNone(await self.sign_in(ANNA, "anna's wörd"))
+
+
+class SqlDirectoryTests(DirectoryCase):
+    """The documented query on tables like PostfixAdmin's."""
+
+    async def test_documented_sql_query_for_postfixadmin_works_as_a_user_directory(self) -> None:
+        password, hash = generate_password()
+        self.addCleanup(self.sql, "DROP TABLE mailbox, alias, domain")
+        self.sql(
+            """
+            CREATE TABLE domain AS SELECT text 'example.org' AS domain, true AS active;
+            CREATE TABLE alias AS SELECT varchar 'B@example.org' AS address, varchar 'ben@example.org' AS goto,
+                   true AS active;
+            INSERT INTO alias VALUES ('cy@example.org', 'ben@example.org', true);
+            CREATE TABLE mailbox AS SELECT username::varchar, varchar %s AS password, text 'Ben' AS name,
+                   5000000::bigint AS quota, text 'example.org' AS domain, now() AS created, true AS active
+              FROM unnest(ARRAY['ben@example.org', 'cy@example.org']) AS username
+            """,
+            (hash,),
+        )
+        page = (Path(__file__).parents[3] / "docs/operate/sql-directory.md").read_text()
+        query = re.findall(r'(?s)query = """.*?"""', page)[0]
+        await self.attach(
+            f'[directory]\ndomains = ["example.org"]\ntimeout = "30s"\n[directory.sql]\nname = "{self.settings.name}"\n'
+            f'hosts = ["{self.settings.socket_dir}"]\n{query}\n'
+        )
+        self.assertEqual((await self.accounts.find_recipients(["b@example.org"]))["b@example.org"].address, BEN)
+        self.assertIsNone(await self.sign_in("x'or'%s@example.org", password))
+        self.assertIsNone(await self.sign_in(CY, "wrong"))
+        self.assertIsNotNone(await self.sign_in(CY, password))
+        self.sql("UPDATE mailbox SET active = false WHERE username = %s", (CY,))
+        self.assertEqual(await self.sync(), DirectorySyncReport(people=1, suspended=1))
+        self.assertIsNone(await self.sign_in(CY, password))
+
+    async def test_sql_user_directory_finds_no_user_if_its_database_cannot_encode_the_address(self) -> None:
+        server, name = database.server(), f"{self.settings.name}_latin"
+        server.execute("postgres", f"CREATE DATABASE {name} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
+        self.addCleanup(server.drop, name)
+        await self.attach(
+            f'[directory]\ndomains = ["example.org"]\ntimeout = "30s"\n[directory.sql]\nname = "{name}"\n'
+            f'hosts = ["{server.directory}"]\n'
+            """query = "SELECT 1 AS id, text 'zoë@example.org' AS address, NULL AS aliases, '' AS password_hash"\n"""
+        )
+        self.assertIsNone(await self.sign_in("日本@example.org", "word"))
+        self.assertEqual(await self.accounts.find_recipients(["€@example.org"]), {})
+        self.assertEqual(len(await self.users.client.find_by_addresses(["ж@example.org", "zoë@example.org"])), 1)
+
+
+class OtherCellDirectoryTests(CellTests):
+    """Postfix and verifying proxies sign in the accounts of all cells."""
+
+    async def test_sql_user_directory_confirms_the_owner_of_an_address_in_another_cell(self) -> None:
+        name = self.databases["directory"]
+        self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
+        query = "SELECT *, NULL::text[] AS aliases, '' AS password_hash FROM people"
+        cells = await self.open_cells(
+            f'[directory]\ndomains = ["example.org"]\ntimeout = "30s"\n[directory.sql]\nname = "{name}"\n'
+            f'hosts = ["{database.server().directory}"]\nquery = "{query}"\n'
+        )
+        await cells.directory.place("two", domains=["example.org"])
+        await cells.router.refresh()
+        one, two = [(await cells.open_cell(cell)).store for cell in ("one", "two")]
+        await two.accounts.set_password((await two.accounts.find_login_account(BEN)).account, None)
+        login = await two.accounts.find_login_account(BEN)
+        self.assertTrue(await one.user_directory.confirm_address(login, BEN, b"of the owner"))
+        for change in ("id = '2'", f"id = '1', address = '{CY}'"):
+            self.sql("directory", f"UPDATE people SET {change}")  # noqa: S608
+            self.assertFalse(await one.user_directory.confirm_address(login, BEN, b"of the next holder"))

@@ -1,0 +1,125 @@
+"""Functions of the webmail that need no mail, called in a browser."""
+
+import json
+import re
+import urllib.request
+from typing import Any
+
+from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
+
+EVENT = """BEGIN:VCALENDAR
+METHOD:CANCEL
+BEGIN:VTIMEZONE
+TZID:Odd
+DTSTART:19700101T000000
+END:VTIMEZONE
+BEGIN:VEVENT
+DTSTART%s
+SUMMARY;LANGUAGE=en:A\\, b\\n
+ c
+ORGANIZER;CN="Doe: J.":mailto:j@example.org
+BEGIN:VALARM
+SUMMARY:no
+END:VALARM
+END:VEVENT
+END:VCALENDAR"""
+
+ZONED = """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:2027%s END:VEVENT BEGIN:VTIMEZONE TZID:Own
+BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH=10 END:STANDARD
+BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
+END:VTIMEZONE END:VCALENDAR""".replace(" ", "\n")
+PASTED = {
+    "a@x.net\r\nb@x.net c@x.net": [(None, "a@x.net"), (None, "b@x.net"), (None, "c@x.net")],
+    "Ann A\ta@x.net\nb@x.net\tBob": [("Ann A", "a@x.net"), ("Bob", "b@x.net")],
+    '"A, Ann" <a@x.net> Bob <b@x.net>; Carl': [("A, Ann", "a@x.net"), ("Bob", "b@x.net"), (None, "Carl")],
+    'a"@x.net, b@x.net Carl <c@x.net>': [(None, 'a"@x.net'), (None, "b@x.net"), ("Carl", "c@x.net")],
+    "Doe, Jo <j@x.net>; Roe, Al B. <a@x.net>": [("Doe, Jo", "j@x.net"), ("Roe, Al B.", "a@x.net")],
+    "Doe, Jo <j@x.net>, Al <a@x.net>, Roe, Bo <b@x.net>": [
+        ("Doe, Jo", "j@x.net"),
+        ("Al", "a@x.net"),
+        ("Roe, Bo", "b@x.net"),
+    ],
+}
+
+
+class ModuleTests(WebmailTests):
+    """What functions return, for texts as other programs write them."""
+
+    async def test_webmail_parses_calendar_events_addresses_urls_and_search_queries(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            page = urllib.request.urlopen(user.url).read().decode()  # noqa: S310  our own server
+            [version] = set(re.findall(r"webmail/([0-9a-f]{12})/", page))
+
+            def call(module: str, function: str, *arguments: Any, then: str = "") -> Any:
+                given = ", ".join(map(json.dumps, arguments))
+                return user.browser.run(
+                    f"import('/webmail/{version}/{module}').then((module) => module.{function}({given}){then})"
+                )
+
+            def start(written: str) -> str:
+                return str(call("content/calendar.js", "readEvent", EVENT % written, then=".start.date.toISOString()"))
+
+            self.assertEqual(start(":20270108T143000Z"), "2027-01-08T14:30:00.000Z")
+            self.assertEqual(start(";TZID=America/New_York:20270708T143000"), "2027-07-08T18:30:00.000Z")
+            self.assertEqual(start(";TZID=America/New_York:20270314T023000"), "2027-03-14T07:30:00.000Z")
+            self.assertEqual(start(";TZID=Europe/Berlin:20271031T023000"), "2027-10-31T00:30:00.000Z")
+            self.assertEqual(start(";TZID=Europe/Berlin:20271031T090000"), "2027-10-31T08:00:00.000Z")
+            lasting = (EVENT % ":20270108T143000Z\nDURATION:+P1DT1H").replace("J.", "^'J^'")
+            found = call("content/calendar.js", "readEvent", lasting, then=".end.date.toISOString()")
+            self.assertEqual(found, "2027-01-09T15:30:00.000Z")
+            self.assertEqual(call("content/calendar.js", "readEvent", lasting, then=".organizer.name"), 'Doe: "J"')
+            event = call("content/calendar.js", "readEvent", EVENT % ";TZID=Odd:20270108T143000")
+            self.assertEqual((event["method"], event["summary"]), ("CANCEL", "A, b\nc"))
+            self.assertEqual((event["organizer"]["name"], event["start"]["zone"]), ("Doe: J.", "Odd"))
+            self.assertIsNone(call("content/calendar.js", "readEvent", "nothing"))
+            for written, meant in (("REQUEST", "CANCEL"), ("PUBLISH", "CANCEL"), ("REPLY", "REPLY")):
+                cancelled = EVENT.replace("CANCEL", written) % ":20270108T143000Z\nSTATUS:CANCELLED"
+                self.assertEqual(call("content/calendar.js", "readEvent", cancelled, then=".method"), meant)
+            for time, moment in (("0112T090000", "01-12T17"), ("0314T030000", "03-14T10"), ("1031T090000", "10-31T17")):
+                found = call("content/calendar.js", "readEvent", ZONED % time, then=".start.date.toISOString()")
+                self.assertEqual(found, f"2027-{moment}:00:00.000Z")
+
+            user.browser.ask("Emulation.setTimezoneOverride", timezoneId="Europe/Berlin")
+            for last, after in (("March 28", "2027, 2, 29"), ("October 31", "2027, 10, 1"), ("June 1", "2027, 5, 2")):
+                days = ", ".join(f"{{date: new Date({day}), isWholeDay: true}}" for day in ("2027, 0, 4", after))
+                shown = user.browser.run(f"{write_import('times.js')}.then((times) => times.formatRange({days}))")
+                self.assertIn(f"{last}, 2027", shown)
+
+            for text, people in PASTED.items():
+                found = call("writing/people.js", "parseAddresses", text)
+                self.assertEqual([(one["name"], one["email"]) for one in found], people, text)
+            link = call("writing/answering.js", "writeToLink", "mailto:a+1@x.net?subject=leave+k7%20x&BCC=b@x.net")
+            self.assertEqual(
+                (link["subject"], link["to"][0]["email"], link["bcc"][0]["email"]),
+                ("leave+k7 x", "a+1@x.net", "b@x.net"),
+            )
+
+            found = call("mail/search.js", "makeFilter", "from:a plan from:b cc:c -draft before:2027-01-08")
+            main, cc, excluded, before, senders = found["conditions"]
+            self.assertEqual((main, cc, list(before)), ({"text": "plan"}, {"cc": "c"}, ["before"]))
+            self.assertEqual(excluded, {"operator": "NOT", "conditions": [{"text": "draft"}]})
+            self.assertEqual(senders, {"operator": "OR", "conditions": [{"from": "a"}, {"from": "b"}]})
+
+            for address, route in (
+                ("#/F1/T2", ("mail", "F1", "T2", "")),
+                ("#/inbox/T2", ("mail", "", "T2", "")),
+                ("#/search/a%2Fb/T2", ("search", "", "T2", "a/b")),
+                ("#/%zz", ("mail", "", "", "")),
+                ("", ("mail", "", "", "")),
+            ):
+                found = call("routes.js", "parseAddress", address)
+                self.assertEqual(tuple(found[one] for one in ("page", "mailbox", "thread", "query")), route)
+                if route[0] == "search":
+                    self.assertEqual(call("routes.js", "address", found), address)
+
+            search = 'From:"Bob M" is:unread  has:attachment is:starred "two words" x'
+            found = call("mail/search.js", "parseSearch", search)
+            self.assertEqual((found["text"], found["from"], found["is"]), ('"two words" x', "Bob M", "unread starred"))
+            written = 'from:"Bob M" has:attachment is:unread is:starred "two words" x'
+            self.assertEqual(call("mail/search.js", "writeSearch", found), written)
+            self.assertEqual(call("mail/search.js", "parseSearch", written), found)
+            self.assertEqual(
+                call("mail/snippets.js", "splitSnippet", "a &lt;<mark>&amp;lt;</mark>"), ["a <", "&lt;", ""]
+            )
+
+        await self.visit(visit)

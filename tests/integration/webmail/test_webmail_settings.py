@@ -1,0 +1,131 @@
+"""Tests of the webmail's settings: filters, vacation replies, and restoring deleted mail."""
+
+import json
+from typing import Any
+
+from sora.sieve.compile import compile_script
+from tests.faults.test_case_relay import SmtpSink
+from tests.integration.webmail.test_webmail import make_message
+from tests.integration.webmail.test_webmail_writing import RELAY
+from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
+
+EXTENSIONS = ["comparator-i;unicode-casemap", "mailboxid"]
+RULES: list[dict[str, Any]] = [
+    {
+        "isOn": True,
+        "needsAll": False,
+        "conditions": [
+            {"part": "from", "test": "is", "value": 'a"b\\c'},
+            {"part": "subject", "test": "lacks", "value": 'ü"; stop; # rule {\r\n# rule {'},
+            {"part": "size", "test": "above", "value": "0.1"},
+        ],
+        "mailbox": {"id": "F1", "name": 'Work/"new"\\'},
+        "isRead": True,
+        "isStarred": True,
+        "forwardTo": "bob@example.net",
+        "stops": False,
+    },
+    {
+        "isOn": False,
+        "needsAll": True,
+        "conditions": [],
+        "mailbox": None,
+        "isRead": False,
+        "isStarred": False,
+        "forwardTo": "",
+        "stops": True,
+    },
+]
+TYPE = """(([selector, value]) => {
+  const field = document.querySelector(selector);
+  field.value = value;
+  field.dispatchEvent(new Event("input", { bubbles: true }));
+  field.dispatchEvent(new Event("change", { bubbles: true }));
+})(%s)"""
+
+
+class SettingsTests(WebmailTests):
+    """A user who changes how incoming mail is handled."""
+
+    def fill(self, user: WebmailUser, selector: str, value: str) -> None:
+        """Wait for a field and set its value."""
+        user.wait(f"document.querySelector({json.dumps(selector)})")
+        user.browser.run(TYPE % json.dumps([selector, value]))
+
+    async def test_webmail_user_can_set_up_a_working_filter_rule_and_vacation_reply(self) -> None:
+        sink = SmtpSink(lambda: None)
+        self.addCleanup(sink.server_close)
+        self.addCleanup(sink.shutdown)
+        self.tables = TABLE + RELAY.format(port=sink.server_address[1])
+
+        def visit(user: WebmailUser) -> None:
+            with self.answers.connect() as client:
+                client.create("Plans")
+            user.sign_in()
+            user.click("Settings")
+            self.fill(user, "[name=text]", "I am away.")
+            user.click("Answer automatically")
+            user.click("Save")
+            user.wait_for_text("Senders get your answer.")
+
+            user.click("Filters")
+            user.click("Add a rule")
+            self.fill(user, ".conditions .value", "bob")
+            mailbox = "[...document.querySelectorAll('.rule option')].find((one) => one.text === 'Plans').value"
+            self.fill(user, ".rule fieldset:last-of-type select", user.browser.run(mailbox))
+            user.click("Star")
+            user.click("Save")
+            user.wait_for_text("Move to Plans · Star")
+            user.wait_for_text("Saved.")
+            self.answers.deliver(make_message("Meeting"))
+            with self.answers.connect() as client:
+                client.select("Plans", readonly=True)
+                self.assertIn(b"\\Flagged", client.fetch("1", "(FLAGS)")[1][0])  # type: ignore[operator, arg-type]
+
+        await self.visit(visit)
+        await self.until(lambda: bool(sink.taken))
+        self.assertEqual(list(sink.taken), ["Auto: Meeting"])
+
+    async def test_webmail_reads_its_filter_rules_back_from_the_sieve_script_that_it_wrote(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.click("Settings")
+            user.wait("document.querySelector('.settings')")
+            module = write_import("settings/rules.js")
+
+            def call(function: str, *arguments: Any) -> Any:
+                given = ", ".join(map(json.dumps, arguments))
+                return user.browser.run(f"{module}.then((rules) => rules.{function}({given}))")
+
+            script = call("writeScript", RULES, 'other "one"', EXTENSIONS)
+            compile_script(script.encode())
+            read = {"rules": RULES, "also": 'other "one"', "isChanged": False}
+            self.assertEqual(call("readScript", script), read)
+            self.assertEqual(call("readScript", script.replace("\n", "\r\n")), read)
+            self.assertEqual(call("readScript", script + "keep;"), read | {"isChanged": True})
+            self.assertIsNone(call("readScript", "keep;"))
+
+        await self.visit(visit)
+
+    async def test_webmail_can_restore_an_expunged_message(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.answers.deliver(make_message("Precious"))
+            with self.answers.connect() as client:
+                client.select("INBOX")
+                client.store("1", "+FLAGS", "\\Deleted")
+                client.expunge()
+            user.sign_in()
+            user.wait_for_text("No messages here.")
+            user.click("Trash")
+            user.wait("document.querySelector('.list .title').innerText === 'Trash'")
+            user.click("Folder actions")
+            user.click("Bring back mail that was deleted for good")
+            user.wait_for_text("Precious")
+            user.click("Select all")
+            user.click("Bring back")
+            user.wait_for_text("1 message is back.")
+            for key in "gi":
+                user.browser.press(key)
+            user.wait_for_subjects("Precious")
+
+        await self.visit(visit)

@@ -1,0 +1,190 @@
+"""A simulated webmail user in a browser. All tests of a process share one browser, but no cookies."""
+
+import atexit
+import json
+import shutil
+import tempfile
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
+
+from twisted.internet import reactor
+from twisted.internet.defer import ensureDeferred
+from twisted.internet.threads import blockingCallFromThread
+
+from tests.integration.serving import ANNA, HOST, PASSWORD, RunningServer, ServiceTests, in_thread
+from tests.integration.webmail.browser import Browser, program
+
+TABLE = f"""
+[servers.http_user_api]
+addr = "{HOST}:0"
+webmail = true
+"""
+_FIND = """(() => {
+  const wanted = %s;
+  const said = (one) => [one.getAttribute("aria-label"), one.title, one.innerText].map((text) => (text ?? "").trim());
+  return [...document.querySelectorAll("button, a, summary, input, label")].find((one) =>
+    one.checkVisibility() && !one.closest("[inert]") &&
+      said(one).some((text) => text === wanted || text.startsWith(`${wanted} (`)));
+})()"""
+# An earlier action may be drawn only in the next frame, which moves the target. A hidden tab has no frames.
+_FIND_STEADY_PLACE = """(async () => {
+  const findPlace = () => {
+    const one = %s;
+    one?.scrollIntoView({block: "nearest"});
+    const box = one?.getBoundingClientRect();
+    return box ? [box.x + box.width / 2, box.y + box.height / 2] : null;
+  };
+  const before = findPlace();
+  await new Promise((done) => (document.hidden ? done() : requestAnimationFrame(() => setTimeout(done))));
+  const after = findPlace();
+  return String(before) === String(after) ? after : null;
+})()"""
+_HOLD = """(() => {
+  const ask = window.fetch;
+  const released = new Promise((resolve) => (window.release = resolve));
+  window.isHeld = false;
+  window.fetch = async (url, options) => {
+    const answer = await ask(url, options);
+    if (window.isHeld || !options?.body?.includes?.(%s)) return answer;
+    window.fetch = ask;
+    window.isHeld = true;
+    if (await released) throw new TypeError("the connection was lost");
+    return answer;
+  };
+})()"""
+_browsers: list[Browser] = []
+
+
+def write_import(path: str) -> str:
+    """Return a JavaScript expression that imports a module of the page, such as `mail/live.js`."""
+    return f"import(document.querySelector('script[type=module]').src.replace('main.js', {json.dumps(path)}))"
+
+
+def _open_browser() -> Browser:
+    if not _browsers:
+        profile = Path(tempfile.mkdtemp(prefix="sora-browser-"))
+        atexit.register(shutil.rmtree, profile, ignore_errors=True)
+        _browsers.append(Browser(profile))
+        atexit.register(_browsers[0].close)
+    else:
+        _browsers[0].open_page()
+    return _browsers[0]
+
+
+class WebmailUser:
+    """What a user does. Everything here blocks."""
+
+    def __init__(self, url: str) -> None:
+        self.url = url
+        self.browser = _open_browser()
+        self.browser.set_screen(1_280, 800)
+        self.browser.go(url)
+
+    def sign_in(self, address: str = ANNA, password: str = PASSWORD) -> None:
+        """Fill in the form, and wait for the mailboxes."""
+        self.wait("document.activeElement.name === 'address'")
+        self.browser.write(address)
+        self.browser.press("Tab")
+        self.browser.write(password)
+        self.browser.press("Enter")
+        self.wait("document.querySelector('.menu')")
+
+    def sign_in_again(self) -> None:
+        """Enter the password in the form that replaces the mail when the sign-in has ended."""
+        self.wait("document.querySelector('.sign-in button:enabled')")
+        self.browser.run("document.querySelector('.sign-in input[name=password]').focus()")
+        self.browser.write(PASSWORD)
+        self.browser.press("Enter")
+        self.wait("!document.querySelector('.sign-in')")
+
+    def wait(self, condition: str) -> None:
+        """Wait until an expression in the page is true."""
+        self.browser.wait(condition)
+
+    def hold_answer(self, method: str) -> None:
+        """Keep the answer to the next request with a JMAP method from the page, as a slow network does."""
+        self.browser.run(_HOLD % json.dumps(method))
+
+    def wait_until_held(self) -> None:
+        """Wait until the server has sent the answer that is kept from the page."""
+        self.wait("window.isHeld")
+
+    def release_answer(self, *, is_lost: bool = False) -> None:
+        """Let the answer that was kept arrive, or let its request fail."""
+        self.browser.run(f"window.release({json.dumps(is_lost)})")
+
+    def wait_for_text(self, text: str) -> None:
+        """Wait until a text can be read somewhere on the page, except in frames."""
+        self.wait(f"document.body.innerText.includes({json.dumps(text)})")
+
+    def click(self, label: str) -> None:
+        """Click on a button or link by its text or title, where it is visible."""
+        find = _FIND % json.dumps(label)
+        self.wait(find)
+        # The editor below a conversation moves whenever a message above it loads, so a click at a place could miss.
+        if self.browser.run(f"((one) => one?.closest('.composer.below') && (one.focus(), one.click(), true))({find})"):
+            return
+        place = None
+        while place is None:
+            self.wait(find)
+            place = self.browser.run(_FIND_STEADY_PLACE % find)
+        self.browser.click(*place)
+
+    def open_message(self, subject: str) -> None:
+        """Open a conversation from the list, and wait for its text."""
+        row = f"[...document.querySelectorAll('.row a')].find((one) => one.innerText.includes({json.dumps(subject)}))"
+        self.wait(row)
+        self.browser.run(f"{row}.click()")
+        self.wait(
+            f"document.querySelector('.reader .subject').innerText === {json.dumps(subject)}"
+            " && document.querySelector('.reader .content')"
+        )
+
+    def list_subjects(self) -> list[str]:
+        """Return the subjects in the list."""
+        found: list[str] = self.browser.run(
+            "[...document.querySelectorAll('.row .subject')].map((one) => one.innerText)"
+        )
+        return found
+
+    def wait_for_subjects(self, *subjects: str) -> None:
+        """Wait until the list has exactly these conversations."""
+        self.wait(
+            "JSON.stringify([...document.querySelectorAll('.row .subject')].map((one) => one.innerText))"
+            f" === {json.dumps(json.dumps(subjects, separators=(',', ':'), ensure_ascii=False))}"
+        )
+
+
+class WebmailTests(ServiceTests):
+    """A test with a server and a user of its webmail."""
+
+    answers: RunningServer
+    tables = TABLE
+    """The configuration of the server, beside what all integration tests have."""
+
+    async def _set_up(self) -> None:
+        if program() is None:
+            self.skipTest("there is no Chromium")
+        await super()._set_up()
+
+    async def visit(self, visitor: Callable[[WebmailUser], Any]) -> None:
+        """Start a server, run the visitor in a thread, and assert that the page logged no errors."""
+        self._sora, self.answers = await self.serve(self.tables)
+        port = self.answers.ports["http_user_api"]
+
+        def use() -> None:
+            user = WebmailUser(f"http://{HOST}:{port}/")
+            visitor(user)
+            self.assertEqual(user.browser.errors, [])
+
+        await in_thread(use)
+
+    def stop_server(self) -> None:
+        """Stop the server while its page is in use; call this from the visitor's thread."""
+        blockingCallFromThread(reactor, self._sora.stopService)
+
+    def start_server(self) -> None:
+        """Start it again at the same address."""
+        tables = self.tables.replace(f"{HOST}:0", f"{HOST}:{self.answers.ports['http_user_api']}")
+        self._sora, self.answers = blockingCallFromThread(reactor, lambda: ensureDeferred(self.serve(tables)))
