@@ -108,9 +108,10 @@ def plan_operations(
 ) -> list[MessageOperation]:
     """Return the operations that make a change of the Email that has these messages.
 
+    They run in the order of `MessageAction`, so flags are edited before a message moves.
     With `only_differences`, the operations name no flag that stays as it is, so that the user needs no right for it.
     """
-    # Step 1: copy, move and remove messages.
+    # Step 1: plan the copies, moves and removals.
     transfers = [] if change.mailboxes is None else _plan_mailboxes(change.email, messages, change.mailboxes)
 
     # Step 2: an Email is flagged if any of its messages is. If that message is removed, the others take its flag.
@@ -118,7 +119,7 @@ def plan_operations(
     staying = [copy for copy in messages if (copy.mailbox.row.id, copy.uid) not in removed]
     inherited_edits = _plan_inherited_flags(messages, staying, change.edits) if removed and staying else []
 
-    # Step 3: edit the flags of each message that needs it.
+    # Step 3: plan the edits of flags for each message that needs it.
     operations = []
     for copy in messages:
         edits = [edit for edit in change.edits if edit.find_needed_edits(copy.flags, copy.keywords)]

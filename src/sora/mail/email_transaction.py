@@ -72,6 +72,7 @@ class EmailTransaction:
         self._source_view = source_view
         self._target_view = target_view
         self._assumptions = PlanAssumptions(operations, target_view)
+        """Empty unless a message is copied or removed."""
         self._sources: dict[MailboxId, OpenMailbox] = {}
         """The mailboxes that have the messages."""
         self._statements: defaultdict[StatementKey, list[MessageOperation]] = defaultdict(list)
@@ -88,6 +89,7 @@ class EmailTransaction:
                 # Each Email has one operation, so an outdated one needs no rollback: the statement skips it.
                 written = await self._run_statements(store)
             else:
+                # `transact` begins a transaction, locks the mailboxes, calls the function and commits.
                 targets = {key.target for key in self._statements if key.target is not None}
                 locked = {*self._sources, *targets, *self._assumptions.mailboxes}
                 written = await store.transact(self._run_all_or_nothing, locking=locked)

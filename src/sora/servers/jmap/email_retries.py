@@ -28,7 +28,10 @@ class ChangeResults:
 async def write_changes(
     context: JmapContext, ids: Sequence[str], read_change: Callable[[AccountView, str], Awaitable[EmailChange]]
 ) -> ChangeResults:
-    """Change the Emails with these ids. `read_change` returns the wanted change of one, or raises `SetError`."""
+    """Change the Emails with these ids.
+
+    `read_change` returns the wanted change of one Email, or raises `SetError`. It is called again for each retry.
+    """
     results = ChangeResults()
 
     async def attempt(ids: Sequence[str]) -> dict[str, RetryReason]:

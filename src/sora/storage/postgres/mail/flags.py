@@ -1,7 +1,8 @@
 """Changes of flags: those that sessions of this process request at the same time share one statement.
 
-Nearly all requests change only flags, of one message in one mailbox. These have a faster statement, which skips
-messages that need more. The SQL function `store_flags` handles all other cases.
+Nearly all requests change only flags, of one message in one mailbox. These take the faster statements
+`_CHANGE_ONE` and `_CHANGE_ONE_EACH`, which skip messages that need more. All other cases take the SQL function
+`store_flags` in `schema/functions/flags.sql`.
 """
 
 from array import array
@@ -29,52 +30,56 @@ BATCH_MAX: Final = 64
 BULK_MIN: Final = 100
 """Messages from which on a request is sent alone and at once, so that it does not delay small ones."""
 
-# Locking reads the newest version of each row, and the update finds the rows by their keys. Replacing all flags also
-# replaces keywords, so messages with keywords are then skipped. So are mailboxes that have not entered the epoch.
-_FLAGGED: Final = """
+# Changes the system flags of one message in each of some mailboxes, and the counters of these mailboxes.
+# * The new flags are `flags & {keep_mask} | {added}`. Bit 1 is \Seen and bit 8 is \Deleted.
+# * Locking reads the newest version of each row, and the updates find the rows by their keys.
+# * Two kinds of messages are skipped: those whose keywords would be replaced too (`{keep_mask}` is 0), and those in
+#   mailboxes that have not entered the epoch.
+_CHANGE_TEMPLATE: Final = """
 WITH flagged AS MATERIALIZED (
     SELECT b.id, b.highest_modseq, b.changed_modseq, b.messages, m.uid, m.size, m.modseq, m.keywords,
-           m.flags AS was, (m.flags & {kept} | {added})::smallint AS now
-      FROM {asked}
-      JOIN mailboxes AS b ON b.id = asked.box
-      JOIN messages AS m ON m.mailbox_id = asked.box AND m.uid = {uid}
-     WHERE (m.keywords IS NULL OR {kept} <> 0) AND {is_in_epoch}
+           m.flags AS old_flags, (m.flags & {keep_mask} | {added})::smallint AS new_flags
+      FROM {requests}
+      JOIN mailboxes AS b ON b.id = request.mailbox
+      JOIN messages AS m ON m.mailbox_id = request.mailbox AND m.uid = {uid}
+     WHERE (m.keywords IS NULL OR {keep_mask} <> 0) AND {is_in_epoch}
      ORDER BY b.id FOR NO KEY UPDATE OF b, m
-), put AS (
-    UPDATE messages AS m SET flags = f.now, modseq = f.highest_modseq + 1
-      FROM flagged AS f WHERE m.mailbox_id = f.id AND m.uid = f.uid AND f.now <> f.was
-), counted AS (
+), updated_messages AS (
+    UPDATE messages AS m SET flags = f.new_flags, modseq = f.highest_modseq + 1
+      FROM flagged AS f WHERE m.mailbox_id = f.id AND m.uid = f.uid AND f.new_flags <> f.old_flags
+), updated_mailboxes AS (
     UPDATE mailboxes AS b SET highest_modseq = f.highest_modseq + 1, changed_modseq = f.highest_modseq + 1,
-           unseen = b.unseen + (f.was & 1) - (f.now & 1), deleted = b.deleted + (f.now & 8) / 8 - (f.was & 8) / 8,
-           deleted_size = b.deleted_size + ((f.now & 8) / 8 - (f.was & 8) / 8) * f.size
-      FROM flagged AS f WHERE b.id = f.id AND f.now <> f.was
+           unseen = b.unseen + (f.old_flags & 1) - (f.new_flags & 1),
+           deleted = b.deleted + (f.new_flags & 8) / 8 - (f.old_flags & 8) / 8,
+           deleted_size = b.deleted_size + ((f.new_flags & 8) / 8 - (f.old_flags & 8) / 8) * f.size
+      FROM flagged AS f WHERE b.id = f.id AND f.new_flags <> f.old_flags
     RETURNING record_flag_change(f.id, f.messages, f.changed_modseq, f.highest_modseq + 1,
                                  int8multirange(int8range(f.uid, f.uid + 1)))
 )
-SELECT id, highest_modseq, uid, modseq, keywords, now, now <> was,
+SELECT id, highest_modseq, uid, modseq, keywords, new_flags, new_flags <> old_flags,
        CASE WHEN NOT %(wait)s THEN set_config('synchronous_commit', 'off', true) END,
-       {told}
+       {notify_other_nodes}
   FROM flagged
 """
 _CHANGE_ONE: Final = SqlStatement(
-    _FLAGGED.format(
+    _CHANGE_TEMPLATE.format(
         is_in_epoch=IS_IN_EPOCH,
-        asked="(VALUES (%(box)s::bigint)) AS asked (box)",
+        requests="(VALUES (%(mailbox)s::bigint)) AS request (mailbox)",
         uid="%(uid)s::bigint",
-        kept="%(kept)s::integer",
+        keep_mask="%(keep_mask)s::integer",
         added="%(added)s::integer",
-        told="CASE WHEN now <> was THEN send_notice(id || ':' || highest_modseq + 1) END",
+        notify_other_nodes="CASE WHEN new_flags <> old_flags THEN send_notice(id || ':' || highest_modseq + 1) END",
     )
 )
 _CHANGE_ONE_EACH: Final = SqlStatement(
-    _FLAGGED.format(
+    _CHANGE_TEMPLATE.format(
         is_in_epoch=IS_IN_EPOCH,
-        asked="unnest((SELECT %(box)s::bigint[])) WITH ORDINALITY AS asked (box, n)",
-        uid="(%(uid)s::bigint[])[asked.n]",
-        kept="(%(kept)s::integer[])[asked.n]",
-        added="(%(added)s::integer[])[asked.n]",
-        told="""(SELECT send_notice(string_agg(id || ':' || highest_modseq + 1, ',')) FROM flagged
-                 WHERE now <> was HAVING count(*) > 0)""",
+        requests="unnest((SELECT %(mailbox)s::bigint[])) WITH ORDINALITY AS request (mailbox, n)",
+        uid="(%(uid)s::bigint[])[request.n]",
+        keep_mask="(%(keep_mask)s::integer[])[request.n]",
+        added="(%(added)s::integer[])[request.n]",
+        notify_other_nodes="""(SELECT send_notice(string_agg(id || ':' || highest_modseq + 1, ',')) FROM flagged
+                               WHERE new_flags <> old_flags HAVING count(*) > 0)""",
     )
 )
 
@@ -93,7 +98,11 @@ class FlagChanger(SqlStore):
     def store_flags(
         self, mailbox: MailboxId, changes: Sequence[FlagChange], *, reader: AccountId | None = None
     ) -> "Deferred[list[StoredFlags]]":
-        """Change flags with the next batch, in which a failure affects only its request. A `reader` is served alone."""
+        """Change flags in one statement with those of concurrent calls; a failure affects only its own call.
+
+        A transaction has a `FlagChanger` of its own, so its changes never join those of others. A `reader`, the user
+        whose private \\Seen is meant, is served alone.
+        """
         if reader is not None:
             return self._store_as(mailbox, changes, reader)
         if sum(len(change.uids) for change in changes) < BULK_MIN:
@@ -112,8 +121,7 @@ class FlagChanger(SqlStore):
         return _read_stored_flags(await self._database.call("store_flags_as", arguments, mailboxes=(mailbox,)))
 
     async def _store_batch(self, calls: list[FlagCall]) -> list[list[StoredFlags]]:
-        boxes = {mailbox for mailbox, changes in calls if len(changes) == 1 and _is_plain(changes[0])}
-        if len(boxes) < len(calls):
+        if not _has_one_plain_change_per_mailbox(calls):
             return await self._store_all(calls)
         stored = await self._store_one_each(sorted(calls, key=get_mailbox))
         remaining_calls = [call for call in calls if call[0] not in stored]
@@ -129,13 +137,13 @@ class FlagChanger(SqlStore):
             (str(mailbox), str(change.uids[0]), *_write_effect(change.change, change.flags))
             for mailbox, (change,) in calls
         ]
-        statement, (box, uid, keep_mask, added, _) = (
+        statement, (mailboxes, uid, keep_mask, added, _) = (
             (_CHANGE_ONE, rows[0]) if len(rows) == 1 else (_CHANGE_ONE_EACH, map(_write_array, zip(*rows, strict=True)))
         )
         parameters = {
-            "box": box,
+            "mailbox": mailboxes,
             "uid": uid,
-            "kept": keep_mask,
+            "keep_mask": keep_mask,
             "added": added,
             "wait": self._policy.flags_wait_for_disk,
         }
@@ -195,14 +203,20 @@ def get_mailbox(call: FlagCall) -> MailboxId:
     return call[0]
 
 
+def _has_one_plain_change_per_mailbox(calls: list[FlagCall]) -> bool:
+    mailboxes = {mailbox for mailbox, changes in calls if len(changes) == 1 and _is_plain(changes[0])}
+    return len(mailboxes) == len(calls)
+
+
 def _is_plain(change: FlagChange) -> bool:
+    """Return whether a change is of one message's system flags, without a condition."""
     return len(change.uids) == 1 and not change.keywords and change.unchanged_since is None
 
 
 def _read_changed_message(
     highest: int, uid: int, modseq: int, words: list[str] | None, flags: int, changed: bool
 ) -> StoredFlags:
-    """Return the result from a row of `_FLAGGED`, which contains the modseqs from before the change."""
+    """Return the result from a row of `_CHANGE_TEMPLATE`, which contains the modseqs from before the change."""
     highest += changed
     columns_ = PackedMessages(
         array("I", (uid,)),

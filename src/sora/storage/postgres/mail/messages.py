@@ -132,7 +132,7 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
         *,
         seen_transfer: SeenTransfer | None = None,
     ) -> "Deferred[TransferResult]":
-        return self._transfer(source, uids, target, None, seen_transfer)
+        return self._copy_or_move(source, uids, target, seen_transfer, moved_by=None)
 
     def move(
         self,
@@ -143,18 +143,20 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
         *,
         seen_transfer: SeenTransfer | None = None,
     ) -> "Deferred[TransferResult]":
-        return self._transfer(source, uids, target, actor, seen_transfer)
+        return self._copy_or_move(source, uids, target, seen_transfer, moved_by=actor)
 
     @returns_deferred
-    async def _transfer(
+    async def _copy_or_move(
         self,
         source: MailboxId,
         uids: Sequence[int],
         target: MailboxId | MailboxByName,
-        actor: Actor | None,
         seen_transfer: SeenTransfer | None,
+        *,
+        moved_by: Actor | None,
     ) -> TransferResult:
-        arguments = self._make_transfer_parameters(source, await self._format_runs_in_turns(uids), target, actor)
+        """Move messages, or copy them if `moved_by` is None. The SQL is in `schema/functions/transfers.sql`."""
+        arguments = self._make_transfer_parameters(source, await self._format_runs_in_turns(uids), target, moved_by)
         if seen_transfer is None:
             rows = await self._database.call("copy_or_move_messages", arguments, mailboxes=())
         else:
@@ -165,8 +167,8 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
         if source_modseq is not None:
             self._database.announce_modseq(source, source_modseq)
         moved = read_numbers(octets, "I")
-        if actor is not None:
-            self._trail.record_message_event("move", source, moved, actor, into=mailbox)
+        if moved_by is not None:
+            self._trail.record_message_event("move", source, moved, moved_by, into=mailbox)
         return TransferResult(
             uid_validity=uid_validity,
             source_uids=moved,
@@ -176,9 +178,9 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
         )
 
     def _make_transfer_parameters(
-        self, source: MailboxId, runs: str, target: MailboxId | MailboxByName, actor: Actor | None
+        self, source: MailboxId, runs: str, target: MailboxId | MailboxByName, moved_by: Actor | None
     ) -> dict[str, Any]:
-        """Return the parameters of the SQL function `copy_or_move_messages`; without an `actor` it copies."""
+        """Return the parameters of the SQL function `copy_or_move_messages`; without `moved_by` it copies."""
         named = target if isinstance(target, MailboxByName) else None
         return {
             "source": source,
@@ -186,9 +188,9 @@ class PostgresMessages(MessageInserter, FlagChanger, MessageColumnReader, Messag
             "target": None if named else target,
             "target_account": named.account if named else None,
             "target_name": named.name if named else None,
-            "moving": actor is not None,
+            "moving": moved_by is not None,
             "keywords_max": limits.KEYWORDS_MAX,
-            **make_actor_parameters(actor or _NOBODY),
+            **make_actor_parameters(moved_by or _NOBODY),
             **self._policy.make_quota_parameters(),
             "trash_margin": self._policy.trash_margin,
         }

@@ -43,6 +43,7 @@ DECLARE
     room_octets bigint;
     room_messages bigint;
 BEGIN
+    -- Step 1: lock what the change needs, and then both mailboxes.
     IF target_id IS NULL THEN
         SELECT id INTO target_id FROM mailboxes WHERE account_id = target_account AND name = target_name;
     END IF;
@@ -63,6 +64,8 @@ BEGIN
     IF target.id IS NULL THEN
         RAISE EXCEPTION USING ERRCODE = 'SO001', MESSAGE = 'the target mailbox does not exist';
     END IF;
+
+    -- Step 2: find the messages and add them up. Flag 1 is \Seen, and flag 8 is \Deleted.
     SELECT count(*) AS n, array_agg(ctid ORDER BY uid) AS places,
            coalesce(string_agg(uid_octets(uid), '' ORDER BY uid), '') AS octets,
            coalesce(sum((flags & 1 = 0)::integer), 0) AS unseen, coalesce(sum((flags & 8 <> 0)::integer), 0) AS deleted,
@@ -77,6 +80,8 @@ BEGIN
         RETURN NEXT;
         RETURN;
     END IF;
+
+    -- Step 3: check the quota, the UIDs and the keywords of the target.
     -- Clients without MOVE delete messages by copying them to the trash, which must work in a full account too.
     IF (total.size > room_octets OR total.n > room_messages) AND (
         moving OR source_id = target_id OR source.account_id <> target.account_id
@@ -99,6 +104,7 @@ BEGIN
     END IF;
     fresh := target.highest_modseq + 1;
 
+    -- Step 4: write the rows. A tombstone records that a message has left the source.
     IF moving THEN
         IF source.private_seen THEN
             PERFORM delete_private_seen(source_id, ARRAY(SELECT uid FROM messages WHERE ctid = ANY (total.places)));
@@ -128,6 +134,8 @@ BEGIN
                CASE WHEN keywords IS NOT NULL THEN spell_keywords(merged, keywords) END, trace
           FROM messages WHERE ctid = ANY (total.places) ORDER BY uid;
     END IF;
+
+    -- Step 5: update the counters of the mailboxes.
     UPDATE mailboxes AS u SET uid_next = u.uid_next + total.n, highest_modseq = fresh, messages = u.messages + total.n,
            unseen = u.unseen + total.unseen, deleted = u.deleted + total.deleted, recent = u.recent + total.n,
            size = u.size + total.size, deleted_size = u.deleted_size + total.deleted_size, keywords = merged
@@ -139,6 +147,8 @@ BEGIN
                size = u.size - total.size, deleted_size = u.deleted_size - total.deleted_size
          WHERE u.id = source_id;
     END IF;
+
+    -- Step 6: tell others. A source of account 0 is a view of deleted mail, so its messages were just restored.
     IF source.account_id = 0 THEN
         left_modseq := record_restored_messages(source_id, ARRAY(SELECT uid FROM messages WHERE ctid = ANY (total.places)));
     END IF;
