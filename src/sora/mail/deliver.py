@@ -99,10 +99,11 @@ class Deliverer:
         journal: DeliveryJournal | None = None,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
-        """`refuses_for_good`: refuse mail for a full account permanently instead of temporarily.
+        """`decide` says where a message goes; a server passes `MessageFiler.decide`, which runs the Sieve scripts.
 
         `outbox` carries out decisions other than a single unchanged copy; without it `decide` must not return any.
-        Without `forwarding`, forwards are ignored.
+        Without `forwarding`, forwards are ignored. With `refuses_for_good`, mail for a full account is refused
+        permanently instead of temporarily.
         """
         self._journal = journal
         self._accounts = accounts
@@ -139,7 +140,7 @@ class Deliverer:
                 outcomes = await self._filter_and_store(delivery, targets, bodies)
             else:
                 outcomes = await self._forward_and_store(self._forwarding, delivery, targets, bodies)
-            # This deletes uploaded bodies that no message uses.
+            # This puts stored bodies into the caches, and deletes uploaded ones that no message uses.
             await bodies.finish_insertions()
         except CancelledError:
             raise
@@ -156,7 +157,7 @@ class Deliverer:
         self, delivery: _Delivery, targets: Sequence[DeliveryTarget], bodies: DeliveryBodies
     ) -> list[DeliveryOutcome]:
         """Run the filters of some recipients and store their messages; the outcomes have the recipients' order."""
-        # Step 1: name the owners of each stored body, and drop repeated recipients.
+        # Step 1: collect the recipients for the labels of uploaded objects, and drop repeated recipients.
         distinct: dict[str, DeliveryTarget] = {}
         for target in targets:
             scope = self._appender.find_dedup_scope(target.recipient.account, target.recipient.address)
@@ -169,11 +170,10 @@ class Deliverer:
         for address, target in distinct.items():
             try:
                 received = self._received_fields.complete_field(delivery.received_start, target, delivery.date)
-                run_filters = partial(self._run_filters, delivery, target, received, bodies)
-                if (copy := delivery.member_copy) is None:
-                    decision = await run_filters()
+                if delivery.member_copy is None:
+                    decision = await self._run_filters(delivery, target, received, bodies)
                 else:
-                    decision = await self._member_copies.decide_about_copy(copy, delivery.envelope, target, run_filters)
+                    decision = await self._filter_member_copy(delivery.member_copy, delivery, target, received, bodies)
                 if decision.reasons:
                     delivery.reasons[address] = decision.reasons
                 if decision.refusal is not None:
@@ -230,6 +230,13 @@ class Deliverer:
         if delivery.forwarding is not None:
             decision = await delivery.forwarding.forward_message(target, arrival, decision)
         return decision
+
+    async def _filter_member_copy(
+        self, copy: MemberCopy, delivery: _Delivery, target: DeliveryTarget, received: bytes, bodies: DeliveryBodies
+    ) -> FilingDecision:
+        """Like `_run_filters`, for the copy of a list's message: the recipient may have it, or be no member."""
+        run_filters = partial(self._run_filters, delivery, target, received, bodies)
+        return await self._member_copies.decide_about_copy(copy, delivery.envelope, target, run_filters)
 
     async def _decide_filing(self, arrival: ArrivalInfo, message: DescribedBody) -> FilingDecision:
         """Decide about a message; if that fails for good, file it into INBOX. Raises temporary errors."""

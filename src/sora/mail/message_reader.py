@@ -56,6 +56,7 @@ class WholeMessages:
         return bodies if len(bodies) == len(self.bodies) else None
 
     def __iter__(self) -> Iterator[ReadMessage]:
+        """Yield the messages one by one, as a page of `read_pages` has them."""
         for uid, date, trace, body in zip(self.uids, self.internal_dates, self.traces, self.bodies, strict=True):
             size = len(trace) + len(body) if isinstance(body, bytes) else None
             yield ReadMessage(FetchRow(Uid(uid), datetime.fromtimestamp(date, UTC), size=size, trace=trace), body)

@@ -85,6 +85,7 @@ class LmtpConnectionBase(ClientConnection[Event], Generic[T]):
             and self._core.held_octets
             and not self.leaving
         ):
+            # The framer has paused at DATA. An empty input makes it go on with what it holds.
             self.dataReceived(b"")
 
 

@@ -44,6 +44,11 @@ class FetchAttributeFormat:
     make_column: Callable[[ListedMessages], Column] = attrs.field(default=lambda listed: ())
     """Returns the values from what the store has read."""
 
+    @property
+    def is_in_view(self) -> bool:
+        """Whether the session view has the value, so that the store is not asked."""
+        return not self.want
+
 
 _Format = FetchAttributeFormat
 FORMATS: Final = {

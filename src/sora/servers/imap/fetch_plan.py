@@ -105,7 +105,8 @@ def plan_command(session: ImapSession, command: FetchCommand) -> FetchPlan:
 @lru_cache
 def make_plan(items: tuple[FetchItem, ...], *, peek: bool) -> FetchPlan:
     """Return the plan for items; with `peek` they never set \\Seen."""
-    view_items = tuple(item for item in items if isinstance(item, FetchAttribute) and not FORMATS[item].want)
+    # Step 1: sort the items by their sources.
+    view_items = tuple(item for item in items if isinstance(item, FetchAttribute) and FORMATS[item].is_in_view)
     stored_items = tuple(item for item in items if item not in view_items)
     want, sets_seen = FetchWant(0), False
     for item in stored_items:
@@ -114,10 +115,14 @@ def make_plan(items: tuple[FetchItem, ...], *, peek: bool) -> FetchPlan:
         else:
             want |= find_section_want(item.section) if isinstance(item, BodySection) else FetchWant.BODY_REF
             sets_seen = sets_seen or (not peek and not isinstance(item, BinarySize) and item.sets_seen)
+
+    # Step 2: choose the route.
     kinds = [_classify_item(item, sets_seen=sets_seen) for item in items]
     if kinds.count(_Kind.HEADER) > _HEADERS_MAX or kinds.count(_Kind.WHOLE_BODY) > 1:
         kinds.append(_Kind.SECTION)
     route = next(route for route, route_kinds in ROUTES.items() if all(kind in route_kinds for kind in kinds))
+
+    # Step 3: prepare what only the two fast routes need.
     leading_item_count, cache_key, body_item_name = 0, b"", b""
     if route is FetchRoute.COLUMNS and stored_items:
         # The stored items of a message are cached as one text, so they stand together.
@@ -138,10 +143,9 @@ def make_plan(items: tuple[FetchItem, ...], *, peek: bool) -> FetchPlan:
 
 def _classify_item(item: FetchItem, *, sets_seen: bool) -> FetchItemKind:
     if isinstance(item, FetchAttribute):
-        want = FORMATS[item].want
-        if not want:
+        if FORMATS[item].is_in_view:
             return _Kind.VIEW
-        return _Kind.DATE_OR_SIZE if want in _DATE_AND_SIZE else _Kind.DESCRIPTION
+        return _Kind.DATE_OR_SIZE if FORMATS[item].want in _DATE_AND_SIZE else _Kind.DESCRIPTION
     if not isinstance(item, BodySection) or item.partial is not None:
         return _Kind.SECTION
     if item.section == sections.WHOLE_MESSAGE:

@@ -44,14 +44,13 @@ class SkippedMessages:
 async def send_sections(
     session: ImapSession, plan: FetchPlan, targets: MessageTargets, skipped: SkippedMessages
 ) -> None:
-    """Send any items."""
+    """Read the messages in pages, set \\Seen if the items do that, and send the items of each message."""
     pages: AsyncIterator[Iterable[ReadMessage]]
-    needs_body = FetchWant.BODY_REF in plan.want
-    needs_description = bool(plan.want & ~_BODY_DATE_AND_SIZE)
-    if needs_body and not needs_description:
-        # This reader caches where the bodies are, and reads ahead.
+    if FetchWant.BODY_REF in plan.want and plan.want in _BODY_DATE_AND_SIZE:
+        # Only the bodies are needed, as for `FLAGS BODY[1]`. This reader caches where they are, and reads ahead.
         pages = read_bodies_in_pages(session, targets)
     else:
+        # Other columns are needed too, as for `ENVELOPE BODY[1]`.
         pages = session.services.reader.read_pages(session.selected_mailbox.mailbox.row.id, targets.uids, plan.want)
     async for page in pages:
         if plan.sets_seen:
@@ -100,10 +99,10 @@ async def _format_items(session: ImapSession, items: tuple[FetchItem, ...], mess
     for item in items:
         if not isinstance(item, FetchAttribute):
             pieces.append(await message.format_section(item))
-        elif FORMATS[item].want:
-            pieces.append(FORMATS[item].text % FORMATS[item].make_column(message.columns)[0])
-        else:
+        elif FORMATS[item].is_in_view:
             pieces.append(FORMATS[item].text % make_view_column(session, item, [number], [uid])[0])
+        else:
+            pieces.append(FORMATS[item].text % FORMATS[item].make_column(message.columns)[0])
         octets += len(pieces[-1])
         if octets > octets_max or message.scanned_octets > octets_max:
             session.connection_limits.server_metrics.count_memory_refusal()

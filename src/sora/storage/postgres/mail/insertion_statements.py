@@ -50,6 +50,8 @@ REPLACE_SEEN: Final = _make_statement(_ALL, _SEEN, before=_MAKE_ROOM, boxes="ARR
 
 # A shortcut for speed. Its steps are those of `add_bodies` and `add_messages` for the usual case: find the mailbox,
 # insert the body, count the message in its mailbox, store its texts and its octets, and insert its row.
+# These steps insert nothing if there are quotas, if the mailbox is missing or has not entered the epoch, or if the body
+# exists already, as it does for a repeated delivery. Then `coalesce` at the end falls back on the general functions.
 INSERT_ONE: Final = BinaryStatement(f"""
 WITH quota AS MATERIALIZED (
     SELECT EXISTS (SELECT FROM quotas) OR EXISTS (SELECT FROM domain_quotas) AS applies
@@ -114,6 +116,5 @@ SELECT coalesce(
 """)
 """Inserts one message without keywords, in two thirds of the time of `INSERT`, and returns the same.
 
-If the body exists, if there are quotas, or if the mailbox is missing or has not entered the epoch, `add_message`
-inserts the message or says why not. The second column is NULL unless there are quotas.
+The second column is NULL unless there are quotas.
 """

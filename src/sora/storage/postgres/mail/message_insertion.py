@@ -71,6 +71,7 @@ class MessageInserter(SqlStore):
 
     async def _insert_with_one_statement(self, messages: list[NewMessage]) -> list[InsertOutcome]:
         """Insert and commit messages, tell the sessions of this node, and return an outcome for each message."""
+        # `change` commits. It announces no mailbox, because only its answer says which ones have changed.
         if self._suits_insert_one(messages):
             parameters = make_single_parameters(messages[0], self._policy.texts)
             [(answer, has_quotas, _)] = await self._database.change(INSERT_ONE, parameters, mailboxes=())
