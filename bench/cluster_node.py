@@ -53,7 +53,7 @@ class BenchmarkNode:
 
         # The memory of the cluster code includes its modules, so they are imported after this.
         self._memory_before = read_resident_size(os.getpid())
-        from sora.app.facts.nodes import ClusterNodes
+        from sora.app.shared_state.nodes import ClusterNodes
 
         text = _CONFIGURATION.format(
             state=state,

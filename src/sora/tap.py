@@ -7,7 +7,7 @@ from typing import ClassVar
 from twisted.application.service import IService
 from twisted.python import usage
 
-from sora.app.processes.garbage import collect_young_garbage
+from sora.app.processes.memory_tuning import collect_young_garbage
 from sora.observe.log import observer
 
 

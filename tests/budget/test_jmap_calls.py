@@ -12,7 +12,7 @@ from sora.auth.sessions import REQUEST_SESSION, TokenHolder
 from sora.config.sharing import SharedMailboxesSection
 from sora.core.quota import QuotaLimits
 from sora.core.rights import ALL_RIGHTS, RightsEdit
-from sora.mail.account_view_cache import AccountViewCache
+from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.part_reader import run_at_once
 from sora.mail.quota import QuotaUseCases
 from sora.mail.shared_store import NamespacedStore

@@ -5,7 +5,7 @@ import itertools
 import attrs
 
 from sora.core.ids import MailboxId, ModSeq
-from sora.mail.thread_linking import ThreadLinker, list_keys, plan_links
+from sora.mail.emails.thread_linking import ThreadLinker, list_keys, plan_links
 from sora.mime.describe import make_description
 from sora.storage.interfaces.model import FetchWant, NewMessage
 from sora.storage.interfaces.thread_links import RETHREADING_STEP

@@ -50,7 +50,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.mail.part_reader": "runs functions in other threads",
     "sora.mail.body_reader": "stores octets without parsing them",
     "sora.mail.maildrop": "stores octets without parsing them",
-    "sora.mail.redirects": "forwards messages",
+    "sora.mail.filtering.redirects": "forwards messages",
     "sora.mail.searching.shared_search_cache": "stores octets without parsing them",
     "sora.net.": "moves octets between sockets and the protocol cores",
     "sora.observe.": "writes the log",

@@ -13,14 +13,14 @@ from twisted.python.failure import Failure
 
 from sora.auth.issuer_keys import IssuerKeys
 from sora.auth.login import Authenticator
-from sora.auth.privacy import permits_plaintext
-from sora.auth.proofs import ProofVerifier
+from sora.auth.plaintext_rule import permits_plaintext
+from sora.auth.scram_keys import ProofVerifier
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import SignInThrottle
 from sora.auth.tokens import RequiredClaims, SignedTokenVerifier
+from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.maildrop import Maildrops
-from sora.mail.programs import ScriptPrograms, ScriptUseCases
 from sora.protocols.sasl.scram import DEFAULT_ITERATIONS
 from sora.servers.managesieve import ManageSieveFactory, ManageSieveServices
 from sora.servers.pop3 import Pop3Factory, Pop3Services

@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.core import limits
-from sora.mail.change import MessageChanger
+from sora.mail.message_changer import MessageChanger
 from sora.mail.searching.searcher import Searcher
 from sora.servers.imap.session import ImapSession
 from tests.dialogs.connections import MemoryClient

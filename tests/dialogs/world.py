@@ -19,22 +19,22 @@ from sora.core import flags, limits
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.mailbox_events import EventRunner
 from sora.mail.append import Appender
-from sora.mail.change import MessageChanger
-from sora.mail.deliver import Deliverer
-from sora.mail.event_filing import EventScriptRunner
+from sora.mail.delivery.deliver import Deliverer
 from sora.mail.event_recorder import MailboxEventRecorder
-from sora.mail.filing import MessageFiler
+from sora.mail.filtering.compiled_scripts import ScriptPrograms
+from sora.mail.filtering.event_filing import EventScriptRunner
+from sora.mail.filtering.filing import MessageFiler
+from sora.mail.filtering.redirects import RedirectRules
+from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
+from sora.mail.filtering.script_outcome import ScriptOutcomes
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.mailbox_state_cache import READ_EARLY_MAX, MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
 from sora.mail.metadata import MetadataUseCases
 from sora.mail.part_reader import run_at_once
-from sora.mail.programs import ScriptPrograms
 from sora.mail.quota import QuotaUseCases, QuotaWatch
-from sora.mail.redirects import RedirectRules
-from sora.mail.script_facts import ScriptFacts, SpamVerdictReader
-from sora.mail.script_outcome import ScriptOutcomes
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher

@@ -16,7 +16,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
-from sora.app.processes import garbage
+from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
@@ -170,7 +170,7 @@ class ServiceTests(DatabaseTests):
     async def start(self, text: str) -> tuple[SingleProcessServer, RunningServer]:
         """Start a server of any configuration."""
         # Freezing would exclude every object created by earlier tests from garbage collection.
-        self.patch(garbage, "freeze_objects", lambda: None)
+        self.patch(memory_tuning, "freeze_objects", lambda: None)
         sora = SingleProcessServer(parse_configuration(text), reactor=reactor)
         self.addCleanup(lambda: sora.stopService() if sora.running else None)
         sora.startService()

@@ -307,7 +307,7 @@ def _check_cluster(configuration: Configuration) -> Iterator[ConfigurationRemark
     section = configuration.cluster
     if not section.enabled:
         return
-    from sora.app.facts.nodes import make_cluster_settings
+    from sora.app.shared_state.nodes import make_cluster_settings
 
     try:
         make_cluster_settings(section, "")

@@ -23,7 +23,7 @@ from sora.app.control.client import COMMAND_KEY, OPERATION_COMMANDS
 from sora.app.hostname import find_hostname
 from sora.app.monitoring import health
 from sora.app.monitoring.process_metrics import ProcessFigures, read_process_metrics
-from sora.app.processes import garbage, process_channel
+from sora.app.processes import memory_tuning, process_channel
 from sora.app.processes.monotonic_clock import use_monotonic_clock
 from sora.app.wiring.proxy_listeners import ProxyListeners, ProxyOnlyServer
 from sora.app.wiring.startup_retry import retry_while_starting
@@ -287,9 +287,9 @@ class ChildServer:
         if self._servers is not None:
             self._servers.report_facts(self._send_json)
             await self._servers.start()
-        garbage.freeze_objects()
+        memory_tuning.freeze_objects()
         ReactorWatchdog(self._reactor).startService()
-        garbage.MemoryTrimmer(self._reactor).startService()
+        memory_tuning.MemoryTrimmer(self._reactor).startService()
 
     def _make_parsing_pool(self, orders: process_channel.ChildOrders) -> "ParsingPool":
         from sora.app.processes.parsing_pool import ParsingPool

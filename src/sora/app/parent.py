@@ -15,18 +15,18 @@ from sora.aio import Reactor
 from sora.app.configuration_changes import SOCKET_SETTINGS, ConfigurationChanges, SettingEffect
 from sora.app.control.client import COMMAND_KEY
 from sora.app.control_requests import TROUBLE_COMMAND, list_recent_warnings
-from sora.app.facts.saved_sign_ins import SavedSignIns
 from sora.app.monitoring import health
 from sora.app.monitoring.process_metrics import read_process_metrics
 from sora.app.processes import process_channel, process_limits
 from sora.app.processes.child_process import ChildProcess
 from sora.app.processes.child_starter import JOBS_MODULES, ChildStarter, list_child_modules
-from sora.app.processes.database_room import count_needed_connections, fit_into_database
+from sora.app.processes.connection_budget import count_needed_connections, fit_into_database
 from sora.app.processes.feed_listener import SharedFeedListener
 from sora.app.processes.fork_server import ForkServerHandle
 from sora.app.processes.sockets import WorkerSockets
 from sora.app.processes.supervisor import ChildSupervisor
 from sora.app.server_service import ServerService
+from sora.app.shared_state.saved_sign_ins import SavedSignIns
 from sora.app.wiring.certificates import get_certificate_settings, load_certificates
 from sora.app.wiring.startup_retry import retry_while_starting
 from sora.app.wiring.storage import Closers, close_all, find_or_start_database, open_for_parent

@@ -12,7 +12,7 @@ from sora.aio import Reactor, get_reactor
 from sora.app.hostname import find_hostname
 from sora.app.ports import apply_ports, omit_forbidden_servers
 from sora.app.processes import executable_memory
-from sora.app.processes.garbage import MemoryTrimmer
+from sora.app.processes.memory_tuning import MemoryTrimmer
 from sora.app.processes.monotonic_clock import use_monotonic_clock
 from sora.app.processes.signals import SignalHandlers
 from sora.app.processes.systemd_notify import notify_ready

@@ -21,13 +21,13 @@ from sora.app.control_requests import (
     require_admin_command,
     require_same_server,
 )
-from sora.app.facts.nodes import CLUSTER_PREFIX, ClusterNodes
 from sora.app.hostname import find_hostname
 from sora.app.monitoring import health
 from sora.app.monitoring.history import FigureHistory
 from sora.app.monitoring.metrics_servers import MetricsServers
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, run_scrape_step
 from sora.app.ports import explain_taken_port
+from sora.app.shared_state.nodes import CLUSTER_PREFIX, ClusterNodes
 from sora.app.wiring.certificates import CertificateExpiryMetrics
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API

@@ -8,11 +8,11 @@ from twisted.logger import Logger
 from sora.app import control_requests
 from sora.app.configuration_changes import ConfigurationChanges
 from sora.app.demo.account import create_demo_account, print_demo_commands
-from sora.app.facts.saved_sign_ins import SavedSignIns
 from sora.app.monitoring import health
 from sora.app.monitoring.process_metrics import read_process_metrics
-from sora.app.processes import garbage
+from sora.app.processes import memory_tuning
 from sora.app.server_service import ServerService
+from sora.app.shared_state.saved_sign_ins import SavedSignIns
 from sora.app.wiring.proxy_listeners import ProxyListeners, ProxyOnlyServer
 from sora.app.wiring.startup_retry import retry_while_starting
 from sora.auth.shared_login_cache import compute_size
@@ -58,7 +58,7 @@ class SingleProcessServer(ServerService):
         if configuration.cluster.enabled and self.servers is not None:
             self.servers.report_facts(partial(self.nodes.publish_process_fact, THIS_PROCESS))
         self.serve_metrics()
-        garbage.freeze_objects()
+        memory_tuning.freeze_objects()
 
     async def _open_storage(self, configuration: Configuration) -> None:
         # Proxies do not import the mail store: that saves memory.
@@ -111,7 +111,7 @@ class SingleProcessServer(ServerService):
 
     async def close(self) -> None:
         """Close the listeners, let the running work finish, stop the jobs, and close the storage."""
-        garbage.unfreeze_objects()
+        memory_tuning.unfreeze_objects()
         if self.apis is not None:
             await self.apis.stop()
         if self.servers is not None:

@@ -11,7 +11,7 @@ from sora.auth.hashing_pool import HashingPool
 from sora.auth.login import Authenticator
 from sora.auth.networks import Network
 from sora.auth.password_verifier import DirectoryPasswords
-from sora.auth.proofs import ProofVerifier
+from sora.auth.scram_keys import ProofVerifier
 from sora.auth.shared_login_cache import SharedLoginCache
 from sora.auth.throttle import NO_THROTTLE, FactListener, SignInThrottle, ThrottleRules
 from sora.auth.tokens import TokenVerifier

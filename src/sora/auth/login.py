@@ -23,7 +23,7 @@ from sora.auth.credential_uses import CredentialUseRecorder
 from sora.auth.hashing_pool import HashingPriority, HashingRequester, HashingRunner
 from sora.auth.networks import find_peer_network
 from sora.auth.password_verifier import DirectoryPasswords, PasswordVerifier
-from sora.auth.proofs import ProofClaimant, ProofVerifier
+from sora.auth.scram_keys import ProofClaimant, ProofVerifier
 from sora.auth.sign_in_reception import SignInAttempt, SignInReception, SignInRefused
 from sora.auth.throttle import NO_THROTTLE, SignInThrottle, ThrottleRules
 from sora.auth.tokens import TokenRefused, TokenVerifier

@@ -12,7 +12,7 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.auth.cache import VerifiedCache
 from sora.auth.hashing_pool import HashingPriority, HashingRequester, HashingRunner
-from sora.auth.proofs import ProofVerifier
+from sora.auth.scram_keys import ProofVerifier
 from sora.core.errors import Busy, SoraError
 from sora.core.password_marker import is_marker
 from sora.observe.server_metrics import FAILURE, PASSWORD_CHECKS, SUCCESS

@@ -11,7 +11,7 @@ from sora import aio
 from sora.core.errors import Temporary
 from sora.core.events import EVENT_QUEUED, FeedLost, FeedUrgency, MailboxChanged
 from sora.jobs.worker import BackgroundWorker, compute_backoff
-from sora.mail.event_filing import EventScriptRunner
+from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.storage.interfaces.mail_store import ChangeFeed
 from sora.storage.interfaces.mailbox_events import MailboxEvent, MailboxEventStore
 

@@ -27,9 +27,14 @@ from sora.config.outgoing import RelayQueueSection
 from sora.core.errors import BodyUnavailable, CommitUnknown, LimitReached, NotPermitted, SoraError, Temporary
 from sora.core.events import OUTGOING_QUEUE
 from sora.jobs.worker import BackgroundWorker, compute_backoff
-from sora.mail.automatic_messages import DeliveryFailure, is_delay_report_wanted, is_failure_report_wanted, write_report
+from sora.mail.filtering.automatic_messages import (
+    DeliveryFailure,
+    is_delay_report_wanted,
+    is_failure_report_wanted,
+    write_report,
+)
+from sora.mail.filtering.script_facts import make_remembered_key
 from sora.mail.outgoing_gate import OutgoingGate
-from sora.mail.script_facts import make_remembered_key
 from sora.mime.originators import OriginatorsInvalid
 from sora.observe import metrics, storage_metrics
 from sora.observe.server_metrics import SUCCESS

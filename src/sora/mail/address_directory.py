@@ -11,7 +11,7 @@ from sora.core.ids import AccountId
 from sora.storage.interfaces.accounts import AccountStatus
 
 if TYPE_CHECKING:
-    from sora.mail.decision import DeliveryTarget
+    from sora.mail.filing_decision import DeliveryTarget
     from sora.storage.interfaces.accounts import AccountRow, AccountStore, RecipientRow
     from sora.storage.interfaces.forwards import ForwardTarget
     from sora.storage.interfaces.quotas import QuotaStore

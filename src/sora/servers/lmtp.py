@@ -17,8 +17,8 @@ from sora.auth.networks import Network
 from sora.core import limits
 from sora.core.errors import SoraError
 from sora.core.origin import ForwardedOrigin
-from sora.mail.decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget, HandledWithoutFiling
-from sora.mail.deliver import Deliverer, count_delivery_outcome
+from sora.mail.delivery.deliver import Deliverer, count_delivery_outcome
+from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget, HandledWithoutFiling
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import CloseReason, ConnectionLimits
 from sora.net.lmtp_connection import LmtpConnectionBase

@@ -11,7 +11,7 @@ from sora import __version__
 from sora.auth.login import SignedIn
 from sora.core import limits
 from sora.core.errors import AuthenticationFailed, SoraError
-from sora.mail.programs import ScriptNameInvalid, ScriptUseCases
+from sora.mail.filtering.compiled_scripts import ScriptNameInvalid, ScriptUseCases
 from sora.net.client_connection import ClientConnectionFactory
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.managesieve_connection import (

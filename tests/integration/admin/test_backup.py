@@ -18,9 +18,9 @@ from twisted.trial import unittest
 from sora import aio
 from sora.admin.backup import create
 from sora.admin.backup import repository as repository_module
+from sora.admin.backup.backup_location import open_place
 from sora.admin.backup.create import BackupRun, BackupSource
 from sora.admin.backup.database_dump import DumpReader, connect_to_database
-from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from sora.app.wiring.storage import Closers, close_all

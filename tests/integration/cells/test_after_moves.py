@@ -15,7 +15,7 @@ from sora.app.wiring.cell_lookups import AccountsOfAllCells
 from sora.core.errors import AccountMoved, Impossible
 from sora.core.quota import QuotaLimits
 from sora.jobs.lost_accounts import LostAccountKeeper
-from sora.mail.forwards import ForwardEditor, ForwardRules, find_holders
+from sora.mail.delivery.forwards import ForwardEditor, ForwardRules, find_holders
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks

@@ -14,7 +14,7 @@ from unittest import skipIf
 
 from sora.admin.move.mover import AccountMover, find_subject
 from sora.aio import get_reactor, returns_deferred
-from sora.app.processes import garbage
+from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from tests.faults.environment import SKIP_LONG
@@ -40,7 +40,7 @@ class CellRoutingTests(CellTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
-        self.patch(garbage, "freeze_objects", lambda: None)
+        self.patch(memory_tuning, "freeze_objects", lambda: None)
         self.numbers = itertools.count()
         self.nodes: dict[str, SingleProcessServer] = {}
         self.ports = dict.fromkeys((*_PROXIES, *_LOOKUPS, "http_api"), 0)

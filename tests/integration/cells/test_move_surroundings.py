@@ -7,7 +7,7 @@ import bcrypt
 
 from sora.admin.move.mover import AccountMover, find_subject
 from sora.aio import get_reactor, returns_deferred
-from sora.app.processes import garbage
+from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.app.wiring.servers import MailListeners
 from sora.app.wiring.storage import open_storage
@@ -47,7 +47,7 @@ class MoveSurroundingTests(CellTests):
 
     @returns_deferred
     async def test_node_disconnects_a_moved_account_even_if_it_missed_the_notification(self) -> None:
-        self.patch(garbage, "freeze_objects", lambda: None)
+        self.patch(memory_tuning, "freeze_objects", lambda: None)
         for address in (ANN, BEN):
             await self.create_account(address)
         node = SingleProcessServer(self.make_configuration(self.write_node("one") + _SERVER), reactor=get_reactor())
@@ -77,7 +77,7 @@ class MoveSurroundingTests(CellTests):
 
     @returns_deferred
     async def test_node_disconnects_a_user_whose_account_was_moved_to_another_cell(self) -> None:
-        self.patch(garbage, "freeze_objects", lambda: None)
+        self.patch(memory_tuning, "freeze_objects", lambda: None)
         await self.create_account(ANN)
         node = SingleProcessServer(self.make_configuration(self.write_node("one") + _SERVER), reactor=get_reactor())
         self.addCleanup(node.stopService)

@@ -20,8 +20,8 @@ from sora.config.access import ParsingSection
 from sora.core.errors import Busy, TooCostly
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.mail.append import describe_body
-from sora.mail.programs import compile_outline, compile_source, run_scripts, strip_steps
-from sora.mail.script_facts import SpamVerdictReader
+from sora.mail.filtering.compiled_scripts import compile_outline, compile_source, run_scripts, strip_steps
+from sora.mail.filtering.script_facts import SpamVerdictReader
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.sieve.actions import FactsUnanswered, MailboxExistsFact

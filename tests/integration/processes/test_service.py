@@ -10,7 +10,7 @@ from typing import Any
 from twisted.internet import reactor as installed_reactor
 from twisted.internet.interfaces import IListeningPort
 
-from sora.app.processes import garbage
+from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
@@ -256,7 +256,7 @@ class LifecycleTests(ServiceTests):
         self.assertIn("fsync is off", str(caught.exception))
 
     async def test_demo_mode_prints_its_example_commands_only_after_startup_completes(self) -> None:
-        self.patch(garbage, "freeze_objects", lambda: None)
+        self.patch(memory_tuning, "freeze_objects", lambda: None)
         sora = SingleProcessServer(parse_configuration(self.text()), reactor=reactor)
         sora.with_demo_account = True
         opened: list[tuple[bool, bool]] = []

@@ -16,7 +16,7 @@ from twisted.trial.unittest import TestCase
 from sora.core.errors import ConfigurationInvalid
 from sora.core.listening import TcpAddress, UnixAddress, parse_address
 from sora.mail.append import Appender
-from sora.mail.deliver import Deliverer
+from sora.mail.delivery.deliver import Deliverer
 from sora.mail.part_reader import run_at_once
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.listeners import ServerListener
@@ -25,7 +25,7 @@ from sora.net.tls import ServerCertificates, ensure_self_signed
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpServices
 from sora.storage.interfaces.model import FetchWant, NewMailbox
 from tests.memory.store import MemoryObjects, MemoryStore
-from tests.unit.mail.deliver_case import examine
+from tests.unit.mail.delivery.deliver_case import examine
 
 reactor: Any = _reactor
 

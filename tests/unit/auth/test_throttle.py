@@ -8,7 +8,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.auth.networks import find_peer_network, is_trusted, parse_ip
-from sora.auth.privacy import permits_plaintext
+from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.recent_events import MEMBERS_MAX
 from sora.auth.throttle import (
     FREE_FAILURES_PER_NETWORK,

@@ -11,7 +11,7 @@ from sora.mail import append
 from sora.mail.append import NewMail
 from sora.storage.interfaces.model import FetchWant, InsertedMessage
 from tests.prepared_body import prepare_body
-from tests.unit.mail.deliver_case import DeliverCase
+from tests.unit.mail.delivery.deliver_case import DeliverCase
 
 SMALL, LARGE = b"s" * 1000, b"l" * 1001
 

@@ -11,8 +11,8 @@ from sora.config.sharing import SharedMailboxesSection
 from sora.core.errors import DatabaseUnavailable, NoSuchMailbox
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
 from sora.core.rights import ALL_RIGHTS, RightsEdit
-from sora.mail.change import MessageChanger
 from sora.mail.mailbox_state_cache import MailboxStateCache
+from sora.mail.message_changer import MessageChanger
 from sora.mail.sharing import MailboxSharing
 from sora.storage.interfaces.model import FlagChange, NewMailbox, PackedMessages
 from tests.contract.mail import new_message

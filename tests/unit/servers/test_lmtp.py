@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.errors import NoSuchAccount, OverQuota, SoraError
 from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
-from sora.mail.decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
+from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS, LmtpFactory, LmtpMemory, LmtpProtocol, LmtpServices

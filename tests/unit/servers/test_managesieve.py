@@ -13,10 +13,10 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.auth.login import Authenticator
-from sora.auth.privacy import permits_plaintext
+from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sign_in_gate import SignInGate
 from sora.core.errors import DatabaseUnavailable
-from sora.mail.programs import ScriptPrograms, ScriptUseCases
+from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.net.connection_limits import ConnectionLimits
 from sora.net.timer_wheel import TimerWheel
 from sora.protocols.sasl import passwords

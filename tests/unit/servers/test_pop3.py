@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.auth.login import Authenticator
-from sora.auth.privacy import permits_plaintext
+from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sign_in_gate import SignInGate
 from sora.core import limits
 from sora.core.errors import BodyUnavailable, CommitUnknown, DatabaseUnavailable

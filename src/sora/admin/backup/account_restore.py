@@ -22,9 +22,9 @@ from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
 from sora.mail.append import Appender, DescribedBody
+from sora.mail.filtering.compiled_scripts import NAME_MAX
 from sora.mail.importing import IMPORT_ACTOR, LostMailbox, MailboxImporter, MessageFingerprint
 from sora.mail.message_reader import split_rows
-from sora.mail.programs import NAME_MAX
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, CredentialKind
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX, VisibleMailbox

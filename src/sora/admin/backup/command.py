@@ -21,7 +21,7 @@ PLACE: Final = "DIRECTORY|s3://BUCKET/PREFIX"
 
 def choose_place(configuration: "Configuration", given: str | None, option: str) -> str:
     """Return the place of an option, or else of `backup.place`, normalized. Raises `ConfigurationInvalid`."""
-    from sora.admin.backup.place import BUCKET_SCHEME, normalize_place
+    from sora.admin.backup.backup_location import BUCKET_SCHEME, normalize_place
 
     location = given if given is not None else configuration.backup.place
     if location is None:
@@ -84,10 +84,10 @@ async def _make_backup(
 ) -> dict[str, Any]:
     """Make a backup, and return what the command prints as JSON, and `warnings`."""
     from sora import aio
+    from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
     from sora.admin.backup.create import BackupRun, BackupSource, hold_lease
     from sora.admin.backup.database_dump import pin_primary, read_history
     from sora.admin.backup.host_files import collect_host_files
-    from sora.admin.backup.place import explain_emptied_place, open_mail_objects, open_place, prepare_place
     from sora.admin.backup.restore import report_damages
     from sora.app.wiring.administration import open_for_administration
     from sora.storage.interfaces.backups import BackupRecord

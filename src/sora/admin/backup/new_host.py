@@ -11,8 +11,8 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
+from sora.admin.backup.backup_location import PLACE_MARK, open_place
 from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
-from sora.admin.backup.place import PLACE_MARK, open_place
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.backup.saved_settings import (
     DATA_FOLDER,
@@ -23,11 +23,11 @@ from sora.admin.backup.saved_settings import (
     list_server_folders,
 )
 from sora.admin.quickstart import host, postfix, spam_filter, unit
+from sora.admin.quickstart.answers import parse_domain
 from sora.admin.quickstart.configuration import set_embedded_setting
 from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
 from sora.admin.quickstart.plan import UNIT_FOLDER
 from sora.admin.quickstart.run import set_up_restored_host
-from sora.admin.quickstart.site import parse_domain
 from sora.admin.terminal import print_text
 from sora.app.wiring.storage import Closers
 from sora.config.load import SecretRequirement, parse_configuration

@@ -15,6 +15,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult, read_receiving_account
+from sora.admin.backup.backup_location import open_mail_objects
 from sora.admin.backup.create import hold_lease
 from sora.admin.backup.database_dump import (
     DatabaseFacts,
@@ -26,9 +27,8 @@ from sora.admin.backup.database_dump import (
 )
 from sora.admin.backup.database_load import count_skipped_numbers
 from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
-from sora.admin.backup.place import open_mail_objects
 from sora.admin.backup.repository import BackupFailed, BackupRepository, list_all_objects
-from sora.admin.backup.scratch import ReadableBackup, Show, load_backup, open_scratch_store
+from sora.admin.backup.temporary_database import ReadableBackup, Show, load_backup, open_scratch_store
 from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.mail_files.reading import examine_all

@@ -188,7 +188,7 @@ class _RestoreRequest:
         progress = TerminalProgress("restore")
 
         async def main(reactor: "Reactor") -> T:
-            from sora.admin.backup.place import find_place_nearby, open_place
+            from sora.admin.backup.backup_location import find_place_nearby, open_place
             from sora.admin.backup.repository import BackupFailed
             from sora.app.wiring.storage import close_all
 

@@ -9,7 +9,7 @@ from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, new_address_callback
 from sora.admin.terminal import json_option, print_json, print_note, print_rows, print_text
 from sora.core.errors import AddressInvalid, Impossible, NoSuchAccount
-from sora.mail.forwards import parse_target
+from sora.mail.delivery.forwards import parse_target
 from sora.servers.admin_api.forwards import (
     CheckedForward,
     Forward,

@@ -210,7 +210,7 @@ def explain(
         from sora.app.hostname import find_hostname
         from sora.app.processes.parsing_pool import ParsingPool
         from sora.app.wiring.use_cases import UseCases
-        from sora.mail.decision import ArrivalInfo
+        from sora.mail.filing_decision import ArrivalInfo
 
         opened: Any = storage
         parsing = ParsingPool(reactor, configuration.parsing)

@@ -19,7 +19,7 @@ from cryptography import x509
 
 from sora.admin.quickstart import host
 from sora.admin.quickstart.certificate import is_self_made, is_valid_for
-from sora.admin.quickstart.trial import LOCAL_ADDRESS, MailTrial
+from sora.admin.quickstart.self_test import LOCAL_ADDRESS, MailTrial
 from sora.net.key_pair import TlsKeyPair
 
 CONNECTION_TIMEOUT: Final = 5.0

@@ -17,7 +17,7 @@ from sora.admin.invocation import CommandStorage
 from sora.admin.password_input import hash_or_generate
 from sora.admin.quickstart.first_account import run_with_password
 from sora.admin.quickstart.postfix_domains import list_accepted_domains
-from sora.admin.quickstart.trial import MailTrial, TrialFailed
+from sora.admin.quickstart.self_test import MailTrial, TrialFailed
 from sora.core.errors import NoSuchAccount
 from sora.core.listening import TcpAddress
 from sora.net.dns_client import DnsUnavailable

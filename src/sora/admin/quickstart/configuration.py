@@ -11,8 +11,8 @@ from typing import Final
 import attrs
 import toml
 
+from sora.admin.quickstart.answers import MailSite
 from sora.admin.quickstart.sender_rewriting import RELAY_ADDRESS
-from sora.admin.quickstart.site import MailSite
 from sora.admin.quickstart.spam_filter import TRAINING_URL
 from sora.admin.quickstart.unit import BACKUP_RETENTION, BACKUPS
 from sora.app.wiring.issued_certificates import find_certificate_directory

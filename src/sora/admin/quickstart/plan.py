@@ -19,12 +19,12 @@ from sora.admin.quickstart import (
     spam_filter,
     unit,
 )
+from sora.admin.quickstart.answers import MailSite
 from sora.admin.quickstart.certificate import OperatorCertificate
 from sora.admin.quickstart.configuration import ServiceParts
 from sora.admin.quickstart.files import TextFile, find_obstacle, find_unused_name, is_missing
 from sora.admin.quickstart.postfix import Postfix, PostfixChange
-from sora.admin.quickstart.site import MailSite
-from sora.admin.quickstart.trial import LOCAL_ADDRESS
+from sora.admin.quickstart.self_test import LOCAL_ADDRESS
 from sora.admin.quickstart.unit import ACCOUNT, make_unit
 from sora.config.load import SecretRequirement, load_configuration, parse_configuration
 from sora.config.model import Configuration

@@ -12,10 +12,10 @@ from typing import Final
 import attrs
 
 from sora.admin.quickstart import configuration, host
+from sora.admin.quickstart.answers import MailSite
 from sora.admin.quickstart.files import keep_copy
 from sora.admin.quickstart.postfix_domains import OWN_TRANSPORT
 from sora.admin.quickstart.sender_rewriting import FORWARD_MAP, RELAY_ADDRESS, REVERSE_MAP
-from sora.admin.quickstart.site import MailSite
 from sora.admin.quickstart.spam_filter import MILTER
 from sora.core import limits
 

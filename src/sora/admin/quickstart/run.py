@@ -21,21 +21,21 @@ from sora.admin.invocation import (
 )
 from sora.admin.password_input import hash_or_generate
 from sora.admin.quickstart import (
+    answers,
     certificate,
     configuration,
     host,
     postgresql,
     sender_rewriting,
-    site,
     spam_filter,
     unit,
     zone,
 )
+from sora.admin.quickstart.answers import MailSite
 from sora.admin.quickstart.certificate import OperatorCertificate
 from sora.admin.quickstart.first_account import open_account, run_with_password
 from sora.admin.quickstart.plan import QuickstartPlan, make_plan
-from sora.admin.quickstart.site import MailSite
-from sora.admin.quickstart.trial import MailTrial, TrialFailed
+from sora.admin.quickstart.self_test import MailTrial, TrialFailed
 from sora.admin.terminal import print_text
 from sora.app.control.client import HEALTH_COMMAND, ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.letsencrypt import DIRECTORY
@@ -139,7 +139,7 @@ def _collect_answers(
 ) -> MailSite:
     """Return the settings from the options, the existing configuration, the user's answers or the defaults."""
     config = (invocation.config or unit.CONFIG).absolute()
-    likely, state = site.guess_hostname(domain), invocation.state
+    likely, state = answers.guess_hostname(domain), invocation.state
     directory_url, ca_file = DIRECTORY, None
     autoconfig_domains: tuple[str, ...] = ()
     if config.exists():
@@ -158,13 +158,13 @@ def _collect_answers(
     return MailSite(
         domain=domain,
         hostname=_ask_question(
-            "The name of this host, to which others connect", hostname, likely, site.parse_domain, asks=asks
+            "The name of this host, to which others connect", hostname, likely, answers.parse_domain, asks=asks
         ),
         email=_ask_question(
             "The address of the first account",
             email,
             f"postmaster@{domain}",
-            lambda text: site.parse_email(text, domain),
+            lambda text: answers.parse_email(text, domain),
             asks=asks,
         ),
         config=config,

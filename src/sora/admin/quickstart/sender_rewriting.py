@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import Final
 
 from sora.admin.quickstart import host
+from sora.admin.quickstart.answers import MailSite
 from sora.admin.quickstart.files import TextFile
-from sora.admin.quickstart.site import MailSite
 
 PACKAGE: Final = "postsrsd"
 SETTINGS_FILE: Final = Path("/etc/default/postsrsd")

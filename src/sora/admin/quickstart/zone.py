@@ -9,7 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from sora.admin.quickstart import spam_filter
-from sora.admin.quickstart.site import MailSite
+from sora.admin.quickstart.answers import MailSite
 from sora.protocols.autoconfig.offer import AutoconfigOffer
 from sora.protocols.autoconfig.records import format_record, make_mail_records, make_records
 

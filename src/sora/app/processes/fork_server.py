@@ -23,7 +23,7 @@ from typing import Final, NoReturn
 
 import attrs
 
-from sora.app.processes.garbage import collect_young_garbage
+from sora.app.processes.memory_tuning import collect_young_garbage
 from sora.app.processes.process_name import set_process_name
 
 HANDOVER_VERSION: Final = "handover-2"

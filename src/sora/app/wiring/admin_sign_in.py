@@ -9,7 +9,7 @@ import attrs
 from sora.aio import Reactor
 from sora.app.wiring.browser_sign_in import make_browser_sign_in
 from sora.auth.build import make_authenticator, make_rules, update_authenticator
-from sora.auth.privacy import permits_plaintext
+from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sessions import TokenSessions, TokenSigningKey
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import ThrottleRules

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 import attrs
 
-from sora.app.processes.database_room import count_needed_connections, fit_into_database
+from sora.app.processes.connection_budget import count_needed_connections, fit_into_database
 from sora.app.wiring.state_directory import NothingKept
 from sora.app.wiring.storage import (
     Closers,

@@ -30,7 +30,7 @@ from sora.jobs.worker import BackgroundWorker
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.catalogue import CatalogueWriter
 from sora.mail.description_renewal import DescriptionRenewer
-from sora.mail.event_filing import EventScriptRunner
+from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.message_reader import MessageReader
 from sora.mail.text_reader import TextReader
 from sora.storage.postgres.mail.retention import MessageAgeLimits

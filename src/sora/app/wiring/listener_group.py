@@ -16,7 +16,7 @@ from sora.app.wiring.certificates import get_certificate_settings, load_certific
 from sora.auth.build import make_rules, update_authenticator
 from sora.auth.login import Authenticator
 from sora.auth.networks import LOOPBACK, Network
-from sora.auth.privacy import permits_plaintext
+from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.remote_connection_counts import RemoteConnectionCounts
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import ThrottleRules

@@ -24,7 +24,7 @@ from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
 if TYPE_CHECKING:
     from sora.aio import Reactor
     from sora.app.wiring.use_cases import UseCases
-    from sora.mail.delivery_journal import DeliveryJournal
+    from sora.mail.delivery.delivery_journal import DeliveryJournal
     from sora.mail.mailboxes import MailboxUseCases
     from sora.mail.part_reader import BackgroundRunner
     from sora.storage.interfaces.model import Actor

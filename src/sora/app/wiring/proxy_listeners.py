@@ -10,10 +10,10 @@ from twisted.internet.defer import Deferred, succeed
 
 from sora import aio
 from sora.aio import Reactor
-from sora.app.facts.connections import ConnectionCountReporter
-from sora.app.facts.decision_file import AFFINITY_FILE, OperatorDecisions
-from sora.app.facts.drained_backends import BackendMaintenance
 from sora.app.processes import process_channel
+from sora.app.shared_state.connections import ConnectionCountReporter
+from sora.app.shared_state.decision_file import AFFINITY_FILE, OperatorDecisions
+from sora.app.shared_state.drained_backends import BackendMaintenance
 from sora.app.wiring.listener_group import ListenerGroup
 from sora.auth.build import make_authenticator
 from sora.auth.networks import LOOPBACK

@@ -42,11 +42,11 @@ from sora.core.events import (
 from sora.core.ids import AccountId
 from sora.core.listening import TcpAddress, parse_address
 from sora.mail.address_directory import AddressDirectory, RecipientAdmission
-from sora.mail.change import MessageChanger
 from sora.mail.fetch_item_cache import FetchItemCache
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
 from sora.mail.maildrop import Maildrops
+from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
 from sora.mail.part_reader import PartReader
 from sora.mail.quota import QuotaUseCases

@@ -7,20 +7,20 @@ from sora.app.wiring.filters import ExternalLists, compile_server_scripts, decod
 from sora.app.wiring.storage import OpenStorage
 from sora.config.model import Configuration
 from sora.mail.append import Appender, DedupScope
-from sora.mail.deliver import DUPLICATE_WINDOW, Deliverer
-from sora.mail.delivery_journal import DeliveryJournal
+from sora.mail.delivery.deliver import DUPLICATE_WINDOW, Deliverer
+from sora.mail.delivery.delivery_journal import DeliveryJournal
+from sora.mail.delivery.forwarding import ForwardingServices
+from sora.mail.delivery.forwards import ForwardRules
 from sora.mail.event_recorder import MailboxEventRecorder
-from sora.mail.filing import MessageFiler
-from sora.mail.forwarding import ForwardingServices
-from sora.mail.forwards import ForwardRules
+from sora.mail.filtering.compiled_scripts import ScriptUseCases
+from sora.mail.filtering.filing import MessageFiler
+from sora.mail.filtering.redirects import RedirectRules
+from sora.mail.filtering.script_facts import ScriptFacts, SpamVerdictReader
+from sora.mail.filtering.script_outcome import ScriptOutcomes
 from sora.mail.metadata import MetadataUseCases
 from sora.mail.outgoing_gate import OutgoingGate
 from sora.mail.part_reader import BackgroundRunner
-from sora.mail.programs import ScriptUseCases
 from sora.mail.quota import QuotaWatch
-from sora.mail.redirects import RedirectRules
-from sora.mail.script_facts import ScriptFacts, SpamVerdictReader
-from sora.mail.script_outcome import ScriptOutcomes
 from sora.mail.shared_store import NamespacedStore
 from sora.mail.sharing import DeletedMailView
 from sora.sieve import compile as sieve_compiler

@@ -19,16 +19,16 @@ from sora.auth.login import Authenticator
 from sora.auth.login_account_cache import LoginAccountCache
 from sora.auth.networks import LOOPBACK
 from sora.auth.new_password import make_hasher
-from sora.auth.privacy import permits_plaintext
+from sora.auth.plaintext_rule import permits_plaintext
 from sora.auth.sessions import TokenSessions, TokenSigningKey
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import ThrottleRules
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, HTTP_API, ServerSection
-from sora.mail.account_view_cache import AccountViewCache
-from sora.mail.change import MessageChanger
+from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
 from sora.mail.quota import QuotaUseCases
 from sora.mail.recovery import MailRecovery

@@ -11,7 +11,7 @@ from sora.config.model import Configuration
 from sora.config.servers import USER_API
 from sora.core.ids import AccountId
 from sora.jobs.web_push import WebPushSender
-from sora.mail.account_view_cache import AccountViewCache
+from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.message_reader import MessageReader
 from sora.mail.sharing import MailboxSharing

@@ -21,10 +21,10 @@ if TYPE_CHECKING:
 
     from sora.auth.new_password import PasswordHasher
     from sora.mail.append import Appender
-    from sora.mail.deliver import Deliverer
+    from sora.mail.delivery.deliver import Deliverer
+    from sora.mail.filtering.compiled_scripts import ScriptUseCases
     from sora.mail.mailboxes import MailboxUseCases
     from sora.mail.part_reader import BackgroundRunner
-    from sora.mail.programs import ScriptUseCases
     from sora.storage.interfaces.accounts import AccountRow
     from sora.storage.interfaces.administrators import AdministratorRow
     from sora.storage.interfaces.api_keys import ApiKey

@@ -12,7 +12,7 @@ from sora.servers.admin_api.caller import AdministrationCaller, ApiServices
 from sora.servers.http.operation import Operation
 
 if TYPE_CHECKING:
-    from sora.mail.decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
+    from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
     from sora.storage.interfaces.accounts import AccountRow, AccountStore
     from sora.storage.interfaces.forwards import ForwardRow
 

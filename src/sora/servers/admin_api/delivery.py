@@ -19,7 +19,7 @@ from sora.servers.use_cases.mailboxes import MAILBOX_NAME
 from sora.storage.interfaces.model import InsertedMessage
 
 if TYPE_CHECKING:
-    from sora.mail.decision import DeliveryOutcome, DeliveryTarget
+    from sora.mail.filing_decision import DeliveryOutcome, DeliveryTarget
 
 OPERATIONS = OperationList()
 
@@ -143,8 +143,8 @@ async def deliver_mail(caller: AdministrationCaller, command: Deliver) -> Operat
     200: all recipients have it; 207: some; 400: none, and trying again is useless; 503: none, but recipients that are
     `transient` may succeed later.
     """
-    from sora.mail.decision import DeliveryEnvelope, DeliveryTarget
-    from sora.mail.deliver import count_delivery_outcome
+    from sora.mail.delivery.deliver import count_delivery_outcome
+    from sora.mail.filing_decision import DeliveryEnvelope, DeliveryTarget
     from sora.mime.headers import find_first, parse_fields
 
     recipients = command.recipients or _read_header_recipients(command.message)
@@ -182,7 +182,7 @@ async def deliver_mail(caller: AdministrationCaller, command: Deliver) -> Operat
 def _hide_foreign_target(
     caller: AdministrationCaller, target: "DeliveryTarget | SoraError"
 ) -> "DeliveryTarget | SoraError":
-    from sora.mail.decision import DeliveryTarget
+    from sora.mail.filing_decision import DeliveryTarget
 
     if isinstance(target, DeliveryTarget) and not caller.may_see(target.recipient.address):
         return NoSuchAccount("no such user here")

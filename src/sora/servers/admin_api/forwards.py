@@ -7,7 +7,7 @@ import attrs
 
 from sora.core.errors import Impossible, NoSuchAccount
 from sora.mail.address_directory import assign_addresses
-from sora.mail.forwards import ForwardEditor
+from sora.mail.delivery.forwards import ForwardEditor
 from sora.servers.admin_api.caller import DOMAIN, NEW_ADDRESS, AdministrationCaller, OneAccount, page_size
 from sora.servers.admin_api.cell_routing import find_recipient_services, list_all_forwards
 from sora.servers.http.forward_targets import FORWARD_TARGETS

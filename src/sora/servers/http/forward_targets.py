@@ -5,7 +5,7 @@ from typing import Final
 from sora.core.address import ADDRESS_MAX
 from sora.core.errors import AddressInvalid
 from sora.core.limits import FORWARD_TARGETS_CEILING
-from sora.mail.forwards import parse_target
+from sora.mail.delivery.forwards import parse_target
 from sora.servers.http.value_kinds import list_of, text
 
 

@@ -10,9 +10,9 @@ from sora.config.guards import ClientFilterSection
 from sora.core import limits
 from sora.core.value import value
 from sora.mail.append import Appender
-from sora.mail.change import MessageChanger
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
 from sora.mail.metadata import MetadataUseCases
 from sora.mail.part_reader import PartReader

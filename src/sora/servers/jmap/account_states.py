@@ -19,7 +19,7 @@ from sora.core.events import (
     get_objects_feed_id,
 )
 from sora.core.ids import AccountId
-from sora.mail.account_view import AccountView
+from sora.mail.emails.account_view import AccountView
 from sora.mail.sharing import SharedAccount
 from sora.protocols.jmap.state_changes import States, choose_types, find_changed_states
 from sora.protocols.jmap.states import write_mailbox_state
@@ -28,7 +28,7 @@ from sora.servers.jmap.mailboxes import know_mailboxes
 from sora.servers.jmap.objects import write_state
 from sora.servers.jmap.quotas import PresentQuotas, read_quotas
 from sora.servers.jmap.table import OBJECT_TYPES
-from sora.servers.use_cases.following import FeedSubscriptions, FollowingClient
+from sora.servers.use_cases.change_stream import FeedSubscriptions, FollowingClient
 
 GATHER_TIME: Final = 0.05
 """Seconds between two readings of the states, so that changes at nearly the same time are reported together."""

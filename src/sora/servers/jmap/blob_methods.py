@@ -10,7 +10,7 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.core.ids import MailboxId
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.arguments import argument, read_id, read_ids, read_names, read_objects, read_unsigned
 from sora.protocols.jmap.blob_data import DEFAULT_PROPERTIES, check_blob_properties, read_new_blob, show_blob
 from sora.protocols.jmap.errors import MethodError, SetError

@@ -4,7 +4,7 @@ from typing import Final
 
 from sora.core.errors import BodyUnavailable
 from sora.core.ids import BodyId, EmailId
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.mime.parse import parse_message
 from sora.mime.tnef import COMPRESSED_RTF_MAX
 from sora.mime.wrapped import is_wrapped_message, unwrap_message

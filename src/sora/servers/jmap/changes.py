@@ -7,7 +7,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.mail.account_changes import AccountChanges, ChangedKind, ChangeFinder, HistoryForgotten
+from sora.mail.emails.account_changes import AccountChanges, ChangedKind, ChangeFinder, HistoryForgotten
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_string, read_unsigned
 from sora.protocols.jmap.errors import MethodError
 from sora.protocols.jmap.object_ids import ObjectKind, write_id, write_ids

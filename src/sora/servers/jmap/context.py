@@ -13,11 +13,11 @@ from sora.core.ids import AccountId, MailboxId
 from sora.core.limits import PARSED_INLINE_MAX
 from sora.core.mailbox.version import MailboxPosition
 from sora.core.rights import WRITE_RIGHTS
-from sora.mail.account_view import AccountView
-from sora.mail.account_view_cache import AccountViewCache
-from sora.mail.email_editor import EmailEditor
-from sora.mail.email_transaction import EmailWritingServices
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.account_view_cache import AccountViewCache
+from sora.mail.emails.email_editor import EmailEditor
+from sora.mail.emails.email_transaction import EmailWritingServices
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.mail.part_reader import BackgroundRunner
 from sora.mail.quota import QuotaUseCases
 from sora.mail.shared_store import NamespacedStore

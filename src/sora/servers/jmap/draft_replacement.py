@@ -7,8 +7,8 @@ and if the new version is refused, the old one is kept.
 from collections.abc import Collection, Sequence
 
 from sora.core.flags import DRAFT
-from sora.mail.account_view import AccountView
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id
 from sora.servers.jmap.email_patches import show_mutable_properties
 from sora.servers.jmap.objects import SetObjects

@@ -10,10 +10,10 @@ import attrs
 from sora.core.errors import SoraError
 from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
-from sora.mail.account_view import AccountView
-from sora.mail.email_editor import RetryReason
-from sora.mail.email_plan import EmailChange, FlagEdit
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_editor import RetryReason
+from sora.mail.emails.email_plan import EmailChange, FlagEdit
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_objects, read_string
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_arguments, invalid_properties
 from sora.protocols.jmap.keywords import split_keywords

@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 from typing import Any, Final
 
 from sora.core.flags import FlagChangeMode
-from sora.mail.account_view import AccountView
-from sora.mail.email_plan import EmailChange, FlagEdit
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_plan import EmailChange, FlagEdit
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.errors import MethodError, invalid_properties
 from sora.protocols.jmap.keywords import read_keywords, split_keywords
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id

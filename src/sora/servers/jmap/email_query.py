@@ -18,10 +18,10 @@ from sora.core.errors import NoSuchMailbox
 from sora.core.flags import DELETED, make_flag_table
 from sora.core.ids import MailboxId
 from sora.core.mailbox.view import SessionView
-from sora.mail.account_view import AccountView
-from sora.mail.email_columns import MISSING_ID, sort_by_arrival
-from sora.mail.mailbox_view import MailboxView
-from sora.mail.sliced_work import SLICE_SIZE, sort_in_slices
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_columns import MISSING_ID, sort_by_arrival
+from sora.mail.emails.mailbox_view import MailboxView
+from sora.mail.emails.sliced_work import SLICE_SIZE, sort_in_slices
 from sora.mime import envelope
 from sora.mime.references import extract_base_subject
 from sora.protocols.jmap.arguments import argument, read_boolean

@@ -7,9 +7,9 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.core.ids import MailboxId
-from sora.mail.account_view import AccountView
-from sora.mail.email_editor import EditOutcome, RetryReason
-from sora.mail.email_plan import EmailChange
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_editor import EditOutcome, RetryReason
+from sora.mail.emails.email_plan import EmailChange
 from sora.protocols.jmap.errors import SetError
 from sora.servers.jmap.context import PLANS_MAX, JmapContext
 from sora.servers.jmap.error_mapping import make_set_error

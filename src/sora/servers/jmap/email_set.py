@@ -10,8 +10,8 @@ An update and a destroy take the same way. This file says what the client wants 
 from collections.abc import Sequence
 from typing import Any, Final
 
-from sora.mail.account_view import AccountView
-from sora.mail.email_plan import EmailChange
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_plan import EmailChange
 from sora.protocols.jmap.errors import SetError
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod

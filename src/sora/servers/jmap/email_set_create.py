@@ -8,7 +8,7 @@ from typing import Any
 
 from sora.core.errors import SoraError
 from sora.core.limits import PARSED_INLINE_MAX
-from sora.mail.account_view import AccountView
+from sora.mail.emails.account_view import AccountView
 from sora.protocols.jmap.email_creation import METADATA, read_new_email, write_email
 from sora.protocols.jmap.errors import SetError
 from sora.servers.jmap.blobs import read_blob

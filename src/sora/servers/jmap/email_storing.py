@@ -10,9 +10,9 @@ import attrs
 
 from sora.core.errors import NotPermitted
 from sora.core.ids import MailboxId, ModSeq
-from sora.mail.account_view import AccountView
 from sora.mail.append import NewMail
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.mail.shared_store import NamespacedStore
 from sora.mail.sharing import DENIED_TEXT
 from sora.protocols.jmap.arguments import read_moment

@@ -10,8 +10,8 @@ import attrs
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import BodyUnavailable
 from sora.core.ids import MailboxId
-from sora.mail.account_view import AccountView
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.arguments import (
     argument,
     read_boolean,

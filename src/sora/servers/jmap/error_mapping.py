@@ -5,8 +5,8 @@ from collections.abc import Mapping
 from typing import Final
 
 from sora.core import errors
-from sora.mail.mailbox_editor import MailboxNotEmpty
-from sora.mail.programs import ScriptNameInvalid
+from sora.mail.emails.mailbox_editor import MailboxNotEmpty
+from sora.mail.filtering.compiled_scripts import ScriptNameInvalid
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
 from sora.servers.http.problem import RequestProblem
 from sora.servers.jmap.budget import BudgetUsedUp

@@ -6,7 +6,7 @@ import attrs
 
 from sora.core.errors import AddressInvalid, Impossible, LimitReached
 from sora.core.limits import FORWARD_TARGETS_CEILING
-from sora.mail.forwards import parse_target
+from sora.mail.delivery.forwards import parse_target
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_strings
 from sora.protocols.jmap.errors import invalid_arguments
 from sora.servers.jmap.context import ACCOUNT, JmapContext, JmapMethod

@@ -7,7 +7,7 @@ from typing import Final, NamedTuple
 from sora.core.bounded_cache import BoundedCache
 from sora.core.ids import AccountId
 from sora.core.mailbox.version import Positions
-from sora.mail.account_view import AccountView
+from sora.mail.emails.account_view import AccountView
 
 KEPT_SIZE_MAX: Final = 24 * 1_048_576
 """Octets of all kept answers of a process, with their filters."""

@@ -1,6 +1,6 @@
 """Mailbox/set (RFC 8621 2.5).
 
-Each object is checked first, and then changed in one transaction by `mail.mailbox_editor`. The order of the objects in
+Each object is checked first, and then changed in one transaction by `MailboxEditor`. The order of the objects in
 the call does not matter if the result of the whole call is valid (RFC 8620 5.3).
 """
 
@@ -13,10 +13,10 @@ import attrs
 from sora.core.errors import Impossible, MailboxExists, MailboxHasChildren, NoSuchMailbox, SoraError, SpecialUseTaken
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import SEPARATOR
-from sora.mail.account_view import AccountView
-from sora.mail.mailbox_editor import MailboxEditor, MailboxLocation, MailboxSettings, MailboxUpdate, ShareChange
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.mailbox_editor import MailboxEditor, MailboxLocation, MailboxSettings, MailboxUpdate, ShareChange
+from sora.mail.emails.mailbox_view import MailboxView
 from sora.mail.mailbox_rules import SPECIAL_USES
-from sora.mail.mailbox_view import MailboxView
 from sora.mail.sharing import DENIED_TEXT
 from sora.protocols.jmap.arguments import argument, read_boolean
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties

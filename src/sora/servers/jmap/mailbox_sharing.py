@@ -5,7 +5,7 @@ from collections.abc import Collection, Sequence
 from typing import Any, Final
 
 from sora.core.rights import NO_RIGHTS, Rights, RightsGrant, combine_grants
-from sora.mail.mailbox_editor import ShareChange
+from sora.mail.emails.mailbox_editor import ShareChange
 from sora.protocols.jmap.errors import invalid_properties
 from sora.protocols.jmap.mailbox_rights import read_rights
 from sora.protocols.jmap.object_ids import ObjectKind, write_id

@@ -8,9 +8,9 @@ from typing import Any, Final
 import attrs
 
 from sora.core.mailbox.version import ID_MAX, KnownRange
-from sora.mail.account_changes import list_differences
-from sora.mail.account_view import AccountView
-from sora.mail.email_columns import MISSING_ID
+from sora.mail.emails.account_changes import list_differences
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_columns import MISSING_ID
 from sora.protocols.jmap.arguments import (
     argument,
     read_boolean,

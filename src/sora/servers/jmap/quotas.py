@@ -11,7 +11,7 @@ import attrs
 from sora.core.ids import AccountId
 from sora.core.quota import QuotaUsage
 from sora.core.text import fold_text
-from sora.mail.account_view import AccountView
+from sora.mail.emails.account_view import AccountView
 from sora.mail.quota import QuotaUseCases
 from sora.protocols.jmap.arguments import read_string
 from sora.protocols.jmap.states import read_quota_state, write_quota_state

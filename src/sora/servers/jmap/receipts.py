@@ -13,9 +13,9 @@ import attrs
 from sora.core import limits
 from sora.core.address import CATCH_ALL, write_envelope_address
 from sora.core.errors import AddressInvalid, LimitReached, SoraError
-from sora.mail.automatic_messages import RETURNED_MESSAGE_MAX, write_receipt, write_typed_address
+from sora.mail.filtering.automatic_messages import RETURNED_MESSAGE_MAX, write_receipt, write_typed_address
+from sora.mail.filtering.script_facts import make_remembered_key
 from sora.mail.outgoing_gate import is_from_account
-from sora.mail.script_facts import make_remembered_key
 from sora.mime.disposition import (
     ACTION_MODES,
     DISPOSITION_TYPES,

@@ -65,8 +65,8 @@ from sora.servers.jmap.session import (
 from sora.servers.jmap.table import CAPABILITIES, METHODS
 from sora.servers.jmap.websocket import JmapWebSocket, make_handshake
 from sora.servers.use_cases.caller import AnonymousCaller, SignedInCaller, make_user
+from sora.servers.use_cases.client_origin import identify_visitor
 from sora.servers.use_cases.downloads import make_content_answer
-from sora.servers.use_cases.forwarded import identify_visitor
 
 T = TypeVar("T")
 PREFIXES: Final = ("/.well-known/jmap", "/jmap/")

@@ -14,10 +14,10 @@ from sora.core import limits
 from sora.core.address import CATCH_ALL, parse_recipient, write_envelope_address
 from sora.core.errors import AddressInvalid, CommitUnknown, LimitReached, NoSuchMessage, SoraError, Temporary
 from sora.core.ids import EmailId, ThreadId
-from sora.mail.account_view import AccountView
 from sora.mail.address_directory import find_own_addresses
-from sora.mail.email_plan import EmailChange, MessageAction, MessageOperation, plan_operations
-from sora.mail.mailbox_view import EmailCopy
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_plan import EmailChange, MessageAction, MessageOperation, plan_operations
+from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
 from sora.protocols.jmap.submission_envelope import (

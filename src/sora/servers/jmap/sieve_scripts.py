@@ -8,7 +8,7 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.core.text import fold_text
-from sora.mail.programs import NAME_MAX, validate_script_name
+from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_reference, read_string
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, write_id, write_script_blob_id

@@ -9,7 +9,7 @@ from typing import Any, Final
 
 import attrs
 
-from sora.mail.account_view import AccountView
+from sora.mail.emails.account_view import AccountView
 from sora.protocols.jmap.arguments import argument, read_ids, read_moment, read_patches, read_string, write_moment
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id

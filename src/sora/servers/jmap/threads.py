@@ -2,8 +2,8 @@
 
 from typing import Any, Final
 
-from sora.mail.account_view import AccountView
-from sora.mail.email_columns import MISSING_ID
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_columns import MISSING_ID
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_ids
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.servers.jmap.objects import GetObjects, answer_get, check_count, choose_properties, list_all_ids, write_state

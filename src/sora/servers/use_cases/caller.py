@@ -16,13 +16,13 @@ from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AuthenticationFailed
 from sora.core.ids import AccountId, MailboxId
 from sora.mail.append import Appender
-from sora.mail.change import MessageChanger
-from sora.mail.forwards import ForwardRules
+from sora.mail.delivery.forwards import ForwardRules
+from sora.mail.filtering.compiled_scripts import ScriptUseCases
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
 from sora.mail.part_reader import BackgroundRunner
-from sora.mail.programs import ScriptUseCases
 from sora.mail.quota import QuotaWatch
 from sora.mail.recovery import MailRecovery
 from sora.mail.searching.order import MessageOrders

@@ -6,7 +6,7 @@ from datetime import UTC, datetime
 import attrs
 
 from sora.core.errors import NotPermitted
-from sora.mail.forwards import ForwardEditor
+from sora.mail.delivery.forwards import ForwardEditor
 from sora.servers.use_cases.caller import SignedInCaller
 from sora.storage.interfaces.audit_trail import AuditEvent
 

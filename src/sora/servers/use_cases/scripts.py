@@ -8,7 +8,7 @@ from sora.core.ids import AccountId
 from sora.servers.http.value_kinds import text
 
 if TYPE_CHECKING:
-    from sora.mail.programs import ScriptUseCases
+    from sora.mail.filtering.compiled_scripts import ScriptUseCases
 
 MEDIA_TYPE: Final = "application/sieve"
 SCRIPT_NAME: Final = text(

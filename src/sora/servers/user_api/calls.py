@@ -18,7 +18,7 @@ from sora.servers.http.operation_runner import make_error_answer, parse_call, ru
 from sora.servers.http.problem import RequestProblem
 from sora.servers.http.routes import OperationRoutes
 from sora.servers.use_cases.caller import SignedInCaller, UserServices, make_user
-from sora.servers.use_cases.forwarded import find_client_address, identify_visitor, read_bearer_token
+from sora.servers.use_cases.client_origin import find_client_address, identify_visitor, read_bearer_token
 
 BASE: Final = "/user/v1"
 BASE_PATHS: Final = (BASE, "/user")

@@ -25,7 +25,7 @@ from sora.servers.http.operation import OperationList, OperationRequest, query
 from sora.servers.http.operation_runner import encode_json
 from sora.servers.http.value_kinds import text
 from sora.servers.use_cases.caller import SignedInCaller
-from sora.servers.use_cases.following import FeedSubscriptions, FollowingClient
+from sora.servers.use_cases.change_stream import FeedSubscriptions, FollowingClient
 from sora.storage.interfaces.recovery import format_expunged_id
 
 OPERATIONS = OperationList()

@@ -5,7 +5,7 @@ from datetime import datetime
 import attrs
 
 from sora.core.errors import NoSuchScript
-from sora.mail.programs import validate_script_name
+from sora.mail.filtering.compiled_scripts import validate_script_name
 from sora.servers.http.forms import parse_parameters
 from sora.servers.http.json_values import make_answer
 from sora.servers.http.operation import NoParameters, OperationList, OperationRequest, body, path

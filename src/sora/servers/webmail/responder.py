@@ -27,7 +27,7 @@ from sora.servers.jmap.context import CORE, MAIL
 from sora.servers.jmap.session import API_PATH, UPLOAD_PATH
 from sora.servers.use_cases.browser_sign_in import BrowserSignIn
 from sora.servers.use_cases.caller import AnonymousCaller, UserServices
-from sora.servers.use_cases.forwarded import identify_visitor, read_bearer_token
+from sora.servers.use_cases.client_origin import identify_visitor, read_bearer_token
 from sora.servers.use_cases.page_requests import PageCall, check_body_size, is_same_origin
 from sora.servers.webmail.files import WebmailFiles, accepts_gzip
 

@@ -10,9 +10,9 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.storage.s3 import xml
 from sora.storage.s3.peculiarities import StorePeculiarity
-from sora.storage.s3.proof import UploadProof, judge_upload
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import S3Request, S3Requests, UploadMismatch
+from sora.storage.s3.upload_confirmation import UploadProof, judge_upload
 from sora.web_client import WebAnswer
 
 log = Logger()

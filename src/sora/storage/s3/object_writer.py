@@ -6,9 +6,9 @@ from sora.config.storage import S3Section
 from sora.storage.s3 import multipart
 from sora.storage.s3.object_reader import LABEL_HEADER, ObjectReader
 from sora.storage.s3.peculiarities import StorePeculiarity
-from sora.storage.s3.proof import UploadProof, judge_upload
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import RequestPayload, S3Request, S3Requests, UploadMismatch
+from sora.storage.s3.upload_confirmation import UploadProof, judge_upload
 from sora.web_client import WebAnswer
 
 _STORED: Final = (200, 201, 204)

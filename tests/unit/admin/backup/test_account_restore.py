@@ -15,8 +15,8 @@ from sora.core.flags import DELETED, FLAGGED, SEEN
 from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.append import Appender, DescribedBody, describe_body
+from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.mail.mailbox_rules import find_or_create_mailbox
-from sora.mail.programs import NAME_MAX, validate_script_name
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, AddressBookSettings, CardContent
 from sora.storage.interfaces.credentials import NewCredential

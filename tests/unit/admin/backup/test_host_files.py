@@ -11,9 +11,9 @@ from twisted.trial import unittest
 
 from sora import aio
 from sora.admin.backup import host_files, new_host, saved_settings
+from sora.admin.backup.backup_location import open_place
 from sora.admin.backup.host_files import ENVIRONMENT_FILE, VARIABLES_FOLDER, HostFiles, collect_host_files
 from sora.admin.backup.new_host import list_new_host_faults, plan_new_host
-from sora.admin.backup.place import open_place
 from sora.admin.backup.repository import BackupFailed, BackupRepository
 from sora.admin.quickstart import host, postfix, spam_filter, unit
 from sora.config.load import load_configuration, parse_configuration

@@ -13,7 +13,7 @@ from sora.admin.configuration_check import RemarkSeverity
 from sora.admin.doctor.examination import CHECKS, run_check
 from sora.admin.doctor.examined_service import DoctorFinding, ExaminedService, SkippedCheck
 from sora.admin.doctor.host_probe import DiskSpace, ServedCertificate, WaitingMail
-from sora.admin.quickstart.trial import MailTrial
+from sora.admin.quickstart.self_test import MailTrial
 from sora.config.load import parse_configuration
 from sora.net.dns_client import DnsUnavailable
 from sora.storage.interfaces.backups import BackupRecord

@@ -5,7 +5,7 @@ from ipaddress import ip_address
 
 from sora.admin.configuration_check import RemarkSeverity
 from sora.admin.doctor.host_probe import WaitingMail
-from sora.admin.quickstart.trial import TrialFailed
+from sora.admin.quickstart.self_test import TrialFailed
 from sora.storage.interfaces.backups import BackupRecord
 from tests.unit.admin.doctor.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
 

@@ -10,6 +10,7 @@ from typing import Any
 import attrs
 
 from sora.admin.quickstart import (
+    answers,
     certificate,
     configuration,
     first_account,
@@ -19,15 +20,14 @@ from sora.admin.quickstart import (
     postgresql,
     run,
     sender_rewriting,
-    site,
     spam_filter,
     unit,
     zone,
 )
+from sora.admin.quickstart.answers import MailSite
 from sora.admin.quickstart.configuration import ServiceParts
 from sora.admin.quickstart.files import TextFile, find_obstacle, is_missing
 from sora.admin.quickstart.postfix import PostfixChange, PostfixSettings
-from sora.admin.quickstart.site import MailSite
 from sora.app.wiring.autoconfig import make_offer
 from sora.auth.new_password import PasswordHasher
 from sora.config import location
@@ -83,7 +83,7 @@ class AnswerTests(CliTestCase):
 
     def test_quickstart_normalizes_domains_to_lowercase_punycode(self) -> None:
         for text, domain in (("Example.ORG.", "example.org"), ("bücher.example", "xn--bcher-kva.example")):
-            self.assertEqual(site.parse_domain(text), domain)
+            self.assertEqual(answers.parse_domain(text), domain)
 
     def test_quickstart_refuses_an_invalid_domain_with_a_hint(self) -> None:
         for text, reason in (
@@ -97,18 +97,18 @@ class AnswerTests(CliTestCase):
             ("192.0.2.1", "an address"),
             ("_dmarc.example.org", "records of services"),
         ):
-            self.assertIn(reason, self.read_error(site.parse_domain, text), text)
+            self.assertIn(reason, self.read_error(answers.parse_domain, text), text)
 
     def test_quickstart_refuses_an_account_address_that_is_malformed_or_in_another_domain(self) -> None:
-        self.assertEqual(site.parse_email("Ann", "example.org"), "ann@example.org")
-        self.assertEqual(site.parse_email("ann@EXAMPLE.org", "example.org"), "ann@example.org")
-        self.assertIn("not of example.org", self.read_error(site.parse_email, "ann@example.net", "example.org"))
-        self.assertIn("catch-all", self.read_error(site.parse_email, "*@example.org", "example.org"))
-        self.assertIn("cannot be", self.read_error(site.parse_email, "a b@example.org", "example.org"))
+        self.assertEqual(answers.parse_email("Ann", "example.org"), "ann@example.org")
+        self.assertEqual(answers.parse_email("ann@EXAMPLE.org", "example.org"), "ann@example.org")
+        self.assertIn("not of example.org", self.read_error(answers.parse_email, "ann@example.net", "example.org"))
+        self.assertIn("catch-all", self.read_error(answers.parse_email, "*@example.org", "example.org"))
+        self.assertIn("cannot be", self.read_error(answers.parse_email, "a b@example.org", "example.org"))
 
     def test_quickstart_uses_the_host_name_of_the_machine_only_if_it_is_within_the_mail_domain(self) -> None:
-        self.assertEqual(site.guess_hostname("example.org", ["mx1.example.org"]), "mx1.example.org")
-        self.assertEqual(site.guess_hostname("example.org", ["localhost"]), "mail.example.org")
+        self.assertEqual(answers.guess_hostname("example.org", ["mx1.example.org"]), "mx1.example.org")
+        self.assertEqual(answers.guess_hostname("example.org", ["localhost"]), "mail.example.org")
 
 
 class PostfixTests(CliTestCase):

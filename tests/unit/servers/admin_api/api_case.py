@@ -17,10 +17,10 @@ from sora.auth.api_key import hash_key
 from sora.auth.networks import LOOPBACK
 from sora.auth.new_password import PasswordHasher
 from sora.mail.append import Appender, DescribedBody
-from sora.mail.decision import ArrivalInfo, FilingDecision, decide_for_inbox
-from sora.mail.deliver import Deliverer
+from sora.mail.delivery.deliver import Deliverer
+from sora.mail.filing_decision import ArrivalInfo, FilingDecision, decide_for_inbox
+from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.programs import ScriptPrograms, ScriptUseCases
 from sora.servers.admin_api.caller import ApiServices, Configured, ConfiguredServer
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler
 from sora.servers.admin_api.table import OPERATIONS

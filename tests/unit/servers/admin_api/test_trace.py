@@ -1,6 +1,6 @@
 """Tests of message tracing in the admin API."""
 
-from sora.mail.delivery_journal import DeliveryJournal
+from sora.mail.delivery.delivery_journal import DeliveryJournal
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 RAW = b"Received: from x\r\n\tby mx (Postfix) with ESMTP id 4VfX; Mon\r\nMessage-ID: <1@example.net>\r\n\r\nhello\r\n"

@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 
 from sora.auth.networks import LOOPBACK
-from sora.mail.account_view_cache import AccountViewCache
+from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.quota import QuotaUseCases
 from sora.mail.shared_store import NamespacedStore
 from sora.mail.uploaded_blobs import BlobKeeper

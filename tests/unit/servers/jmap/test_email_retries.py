@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.mail.email_editor import RetryReason
+from sora.mail.emails.email_editor import RetryReason
 from sora.servers.jmap.context import PLANS_MAX
 from sora.servers.jmap.email_retries import retry_with_newer_views
 

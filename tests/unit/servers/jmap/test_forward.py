@@ -4,7 +4,7 @@ from twisted.internet.defer import Deferred
 
 from sora.core.errors import NotPermitted
 from sora.core.ids import AccountId
-from sora.mail.forwards import ForwardEditor, ForwardRules
+from sora.mail.delivery.forwards import ForwardEditor, ForwardRules
 from sora.storage.interfaces.audit_trail import AuditQuery
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget

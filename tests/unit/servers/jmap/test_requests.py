@@ -6,7 +6,7 @@ from typing import Any
 import attrs
 
 from sora.core.flags import DELETED, FlagChangeMode
-from sora.mail import account_view
+from sora.mail.emails import account_view
 from sora.protocols.jmap.limits import JmapLimits
 from sora.servers.jmap import email_query, emails
 from sora.storage.interfaces.model import FlagChange

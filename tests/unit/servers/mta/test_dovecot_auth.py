@@ -7,8 +7,8 @@ from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.auth.login import Authenticator
-from sora.auth.privacy import permits_plaintext
-from sora.auth.proofs import ProofVerifier
+from sora.auth.plaintext_rule import permits_plaintext
+from sora.auth.scram_keys import ProofVerifier
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import SignInThrottle
 from sora.core import limits

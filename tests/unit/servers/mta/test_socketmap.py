@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from sora.core.errors import DatabaseUnavailable
 from sora.mail.address_directory import AddressDirectory
-from sora.mail.deliver import Deliverer
+from sora.mail.delivery.deliver import Deliverer
 from sora.protocols.mta.socketmap import SocketmapFault, SocketmapFramer, SocketmapLookup, SocketmapStreamLost
 from sora.servers.mta.lookups import SocketmapFactory, SocketmapServices
 from sora.storage.interfaces.accounts import AccountStatus

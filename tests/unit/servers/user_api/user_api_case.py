@@ -23,12 +23,12 @@ from sora.config.sharing import SharedMailboxesSection
 from sora.core.events import FeedLost, MailboxChanged, find_feed_account
 from sora.core.rights import RightsEdit, parse_right_words
 from sora.mail.append import Appender
-from sora.mail.change import MessageChanger
+from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
+from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
-from sora.mail.programs import ScriptPrograms, ScriptUseCases
 from sora.mail.quota import QuotaWatch
 from sora.mail.recovery import MailRecovery
 from sora.mail.searching.indexed import IndexedTextSearch

@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.internet import reactor
 from twisted.trial import unittest
 
-from sora.admin.backup.place import open_place
+from sora.admin.backup.backup_location import open_place
 from sora.admin.quickstart import host
 from sora.app.control import client
 from sora.config.load import parse_configuration

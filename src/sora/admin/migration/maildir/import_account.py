@@ -337,7 +337,7 @@ async def _import_scripts(
 ) -> None:
     """Import filter scripts, and activate the active one. Scripts that cannot run here are reported."""
     from sora.app.wiring.filters import compile_server_scripts
-    from sora.mail.programs import ScriptUseCases
+    from sora.mail.filtering.compiled_scripts import ScriptUseCases
 
     section = run.configuration.sieve
     store = run.storage.store

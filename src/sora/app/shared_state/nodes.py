@@ -1,0 +1,261 @@
+"""This server as a node of its cluster (`[cluster]`). Without a cluster, nothing is published or received."""
+
+import secrets
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from typing import TYPE_CHECKING, Any, Final
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+
+from sora import aio
+from sora.aio import Reactor
+from sora.app.control.client import COMMAND_KEY
+from sora.app.hostname import find_hostname
+from sora.app.processes import process_channel
+from sora.app.shared_state.connections import ConnectionTally
+from sora.app.shared_state.decisions import DecisionFacts
+from sora.app.shared_state.sign_ins import SignInFacts
+from sora.auth.throttle import ThrottleFact
+from sora.cluster.kinds import BACKEND, CONNECTIONS, DECISION, KICK, SIGN_IN, FactKind
+from sora.cluster.ledger import ClusterFact
+from sora.config.cluster import ClusterSection
+from sora.config.model import Configuration
+from sora.config.secret import decode_key
+from sora.core.errors import ConfigurationInvalid
+
+if TYPE_CHECKING:
+    # A server without a cluster does not import ZeroMQ: that saves memory.
+    from sora.cluster.node import ClusterSettings, LocalNode
+
+REPEAT_INTERVAL: Final = 60.0
+"""Seconds."""
+KICK_COMMAND: Final = "connections kick"
+"""The request that other nodes run too."""
+CLUSTER_PREFIX: Final = "cluster "
+"""The prefix of requests that the parent answers itself."""
+
+
+def make_cluster_settings(section: ClusterSection, hostname: str) -> "ClusterSettings":
+    """Return the settings of the local node. Raises `ConfigurationInvalid` for an invalid key."""
+    from sora.cluster.node import ClusterSettings
+
+    named = [("secret_key", section.secret_key), *(("other_keys", key) for key in section.other_keys)]
+    keys = []
+    for name, secret in named:
+        try:
+            keys += [] if secret is None else [decode_key(secret)]
+        except ValueError as error:
+            raise ConfigurationInvalid([f"cluster.{name}: {error}"]) from None
+    return ClusterSettings(
+        node_id=section.node_id or hostname,
+        bind_addr=section.bind_addr,
+        bind_port=section.bind_port,
+        peers=tuple(_parse_peer(peer, section.bind_port) for peer in section.peers),
+        keys=keys,
+        cluster_name=section.name,
+    )
+
+
+def _parse_peer(peer: str, usual: int) -> tuple[str, int]:
+    host, _, port = peer.rpartition(":") if not peer.endswith("]") and ":" in peer else (peer, "", "")
+    return host.strip("[]"), int(port or usual)
+
+
+class ClusterNodes:
+    """Publishes facts of this server to the cluster, and applies the facts of other nodes, from `start` to `stop`."""
+
+    log = Logger()
+
+    def __init__(
+        self,
+        configuration: Configuration,
+        reactor: Reactor,
+        *,
+        run_in_processes: Callable[[dict[str, Any]], Awaitable[list[Any]]],
+        forward_fact: Callable[..., None],
+    ) -> None:
+        """The functions run requests in the processes of this server, or forward facts to them (`ServerService`)."""
+        self._reactor = reactor
+        self._run_in_processes = run_in_processes
+        self._sign_ins = SignInFacts(
+            self._publish_fact,
+            lambda fact: forward_fact(process_channel.SIGN_IN, fact.to_list()),
+            reactor.seconds,
+        )
+        self.connection_tally = ConnectionTally(
+            self._publish_fact,
+            lambda source, counts: forward_fact(process_channel.CONNECTIONS, [source, counts], source),
+            servers=configuration.servers,
+            count_nodes=lambda: self.other_node_count,
+        )
+        """The connection counts of each process and node."""
+        self._decisions = DecisionFacts(configuration.embedded.state, self._publish_fact, self._start_request)
+        self._forward_fact = forward_fact
+        self._backends_away: set[tuple[str, str]] = set()
+        """Backends that do not answer this node."""
+        self._repeat_timer: IDelayedCall | None = None
+        self._section = configuration.cluster
+        self._settings = None
+        if self._section.enabled:
+            configuration.require_references("cluster")
+            self._settings = make_cluster_settings(self._section, find_hostname(configuration))
+        self.node: LocalNode | None = None
+        """None: the server is in no cluster."""
+
+    @property
+    def other_node_count(self) -> int:
+        """The number of other nodes."""
+        return 0 if self.node is None else len(self.node.other_nodes)
+
+    @property
+    def sign_in_key(self) -> bytes:
+        """The key for the digests of failed passwords, which is the same on all nodes."""
+        if self._settings is None:
+            return secrets.token_bytes(32)
+        from sora.cluster.seal import derive_key
+
+        return derive_key(self._settings.keys[0], b"sign-in")
+
+    def start(self) -> None:
+        """Join the cluster. Raises `ConfigurationInvalid` if the address cannot be used."""
+        if self._settings is not None:
+            from sora.cluster.node import LocalNode
+
+            node = LocalNode(self._settings, self._reactor)
+            node.add_follower(self._handle_fact)
+            node.start()
+            self.node = node
+            self._decisions.load_and_publish()
+            self._repeat_decisions()
+
+    def _repeat_decisions(self) -> None:
+        """Let the leader publish the decisions of nodes that are gone."""
+        self._repeat_timer = self._reactor.callLater(REPEAT_INTERVAL, self._repeat_decisions)
+        if self.node is not None and self.node.is_leader:
+            self._decisions.publish_missing(self.node.ledger.list_facts(DECISION))
+
+    async def stop(self) -> None:
+        """Leave the cluster."""
+        if self._repeat_timer is not None:
+            self._repeat_timer.cancel()
+            self._repeat_timer = None
+        node, self.node = self.node, None
+        if node is not None:
+            await node.stop()
+
+    # ------------------------------------------------------------ facts
+
+    def _publish_fact(self, kind: FactKind, key: str, value: Any, life: float | None = None) -> None:
+        if self.node is not None:
+            try:
+                self.node.publish_fact(kind, key, value, life)
+            except ValueError as error:
+                self.log.debug("a fact is not published: {error}", event="untold", error=error)
+
+    @property
+    def publish_sign_in(self) -> Callable[[ThrottleFact], None] | None:
+        """The function that publishes a throttle's facts to other nodes; None: the server is in no cluster."""
+        return None if self._settings is None else self._sign_ins.publish_sign_in
+
+    def publish_request(self, request: dict[str, Any]) -> None:
+        """Publish a request that concerns all nodes."""
+        if self.node is None:
+            return
+        self._decisions.publish_request(request)
+        if request[COMMAND_KEY] == KICK_COMMAND:
+            self._publish_fact(
+                KICK, secrets.token_hex(8), {name: value for name, value in request.items() if name != COMMAND_KEY}
+            )
+
+    def publish_process_fact(self, process: str, kind: bytes, fact: Any) -> None:
+        """Publish what a process of this server reports."""
+        if kind == process_channel.CONNECTIONS:
+            self.connection_tally.update_process(process, fact)
+        elif kind == process_channel.BACKEND:
+            self._publish_backend_state(*fact)
+        elif self.publish_sign_in is not None:
+            self.publish_sign_in(ThrottleFact.from_list(fact))
+
+    def _publish_backend_state(self, protocol: str, backend: str, away: bool) -> None:
+        """Tell other nodes that a backend went away or is back, so that they check it."""
+        failing_backend = protocol, backend
+        if away != (failing_backend in self._backends_away):
+            self._backends_away ^= {failing_backend}
+            self._publish_fact(BACKEND, f"{protocol} {backend}", True if away else None)
+
+    def _handle_fact(self, fact: ClusterFact) -> None:
+        try:
+            if fact.kind == SIGN_IN.name:
+                self._sign_ins.handle_fact(fact)
+            elif fact.kind == CONNECTIONS.name:
+                self.connection_tally.update_node(fact)
+            elif fact.kind == DECISION.name:
+                self._decisions.apply_fact(fact)
+            elif fact.kind == BACKEND.name:
+                protocol, _, backend = fact.key.partition(" ")
+                self._forward_fact(process_channel.BACKEND, [protocol, backend, fact.value is not None])
+            elif fact.kind == KICK.name:
+                # Connections that were opened after the request stay.
+                self._start_request({**fact.value, COMMAND_KEY: KICK_COMMAND, "lasted": fact.age})
+        except (ValueError, TypeError) as error:
+            self.log.debug(
+                "a fact of node {node} is invalid: {error}", event="told-unclear", node=fact.node, error=error
+            )
+
+    def _start_request(self, request: dict[str, Any]) -> None:
+        done: Deferred[None] = aio.start(self._run_request(request))
+        done.addErrback(
+            lambda failure: self.log.failure("a request of another node failed", failure, event="told-broke")
+        )
+
+    async def _run_request(self, request: dict[str, Any]) -> None:
+        with suppress(ValueError):  # this node may have no such proxy
+            await self._run_in_processes(request)
+
+    # ------------------------------------------------------------ requests of sora-admin
+
+    def run_cluster_request(self, request: dict[str, Any]) -> Any:
+        """Run a `sora-admin cluster` command, and return its result. Raises `ValueError`."""
+        if self.node is None:
+            raise ValueError("this server is in no cluster: [cluster] is not enabled")
+        match request[COMMAND_KEY].removeprefix(CLUSTER_PREFIX):
+            case "status":
+                return self._describe_status(self.node)
+            case "members":
+                return self._list_members(self.node)
+            case "leave":
+                self.node.leave()
+                self.log.info("this node has left the cluster until the server is restarted", event="cluster-left")
+                return None
+        raise ValueError("this server does not know this command: its version may differ from that of sora-admin")
+
+    def _describe_status(self, node: "LocalNode") -> dict[str, Any]:
+        membership = node.membership
+        rival = membership.rival
+        return {
+            "cluster": node.settings.cluster_name,
+            "node": node.settings.node_id,
+            "address": node.own_address,
+            "state": "refused" if rival is not None else membership.own_claim.state.name.lower(),
+            "trouble": "" if rival is None else f"the node at {rival.address} has the same name",
+            "leader": membership.leader,
+            "others": self.other_node_count,
+            "strain": membership.strain,
+            "facts": len(node.ledger),
+        }
+
+    def _list_members(self, node: "LocalNode") -> list[dict[str, Any]]:
+        membership = node.membership
+        claims = [membership.own_claim, *(claim.claim for claim in membership.others.values())]
+        return [
+            {
+                "node": claim.name,
+                "address": claim.address,
+                "state": claim.state.name.lower(),
+                "leads": claim.name == membership.leader,
+                "answers_here": claim is membership.own_claim,
+            }
+            for claim in sorted(claims, key=lambda claim: claim.name)
+        ]

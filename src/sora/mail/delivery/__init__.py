@@ -1,0 +1,1 @@
+"""Delivers incoming messages: finds the recipients, follows their forwards, and stores the copies."""

@@ -1,0 +1,180 @@
+"""Lists the Emails and threads of an account that changed since a position that a client knows.
+
+Changed messages are found by their MODSEQs in the account view. Departed messages are read from the store, and only for
+mailboxes that changed.
+"""
+
+from array import array
+from collections.abc import Awaitable, Callable, Sequence
+from enum import Enum
+from itertools import compress
+from typing import Final
+
+import attrs
+
+from sora.core.flags import DELETED
+from sora.core.ids import MailboxId, ModSeq
+from sora.core.mailbox.version import ID_MAX, KnownRange, MailboxPosition, Positions
+from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_columns import MISSING_ID
+from sora.mail.emails.mailbox_view import EmailCopy, MailboxView
+from sora.mail.emails.sliced_work import Pause
+from sora.storage.interfaces.departures import DepartedMessages, Departures
+
+_UNKNOWN: Final = MailboxPosition(0, 0)
+
+
+class ChangedKind(Enum):
+    """The kind of objects whose changes are listed."""
+
+    EMAIL = "email"
+    THREAD = "thread"
+
+
+@attrs.frozen
+class AccountChanges:
+    """Ids of the objects that changed, ascending."""
+
+    created: Sequence[int]
+    updated: Sequence[int]
+    destroyed: Sequence[int]
+    ranges: Sequence[KnownRange]
+    """The position of the client after these changes."""
+
+    @property
+    def has_more(self) -> bool:
+        """Whether there are further changes that `count_max` left out."""
+        return len(self.ranges) > 1
+
+    @property
+    def all(self) -> list[int]:
+        """All ids: created, updated and destroyed."""
+        return [*self.created, *self.updated, *self.destroyed]
+
+
+class HistoryForgotten(Exception):
+    """The store no longer has all changes since the given position."""
+
+
+class ChangeFinder:
+    """Compares the positions that a client knows with an account view."""
+
+    def __init__(self, departures: Departures, spend_work: Callable[[int], Awaitable[None]]) -> None:
+        """`spend_work` gets the steps of each piece of work; it pauses, or raises an error to end the work."""
+        self._spend_work = spend_work
+        self._departures = departures
+
+    async def find(
+        self, view: AccountView, known: Sequence[KnownRange], kind: ChangedKind, *, count_max: int | None = None
+    ) -> AccountChanges:
+        """Return at most `count_max` changed objects. Raises `HistoryForgotten`."""
+        now = view.positions
+        created, updated, destroyed = set[int](), set[int](), set[int]()
+        after = 0
+        for range_known in known:
+            await self._spend_work(10 * (len(view.mailboxes) + len(range_known.positions)))
+            if range_known.positions != now:
+                await self._compare(
+                    view, range_known.positions, kind, (after, range_known.last_id), (created, updated, destroyed)
+                )
+            after = range_known.last_id
+        ranges = [KnownRange(ID_MAX, now)]
+        everything = sorted(created | updated | destroyed)
+        if count_max is not None and len(everything) > count_max:
+            last = everything[count_max - 1]
+            ranges = [KnownRange(last, now), *(range_known for range_known in known if range_known.last_id > last)]
+            created, updated, destroyed = ({id for id in ids if id <= last} for ids in (created, updated, destroyed))
+        return AccountChanges(sorted(created), sorted(updated), sorted(destroyed), ranges)
+
+    async def _compare(
+        self,
+        view: AccountView,
+        known: Positions,
+        kind: ChangedKind,
+        among: tuple[int, int],
+        found_changes: tuple[set[int], set[int], set[int]],
+    ) -> None:
+        """Add what changed since `known` to `found_changes`; `among` limits their ids (exclusive, inclusive)."""
+        touched: set[int] = set()
+        for id, mailbox_view in view.mailboxes.items():
+            position = known.get(id, _UNKNOWN)
+            if position != mailbox_view.position:
+                await self._spend_work(len(mailbox_view.version.uids))
+                touched.update(_list_changed(mailbox_view, position.modseq, kind))
+        departed = await self._list_departed(view, known)
+        were_there: set[int] = set()
+        for departures in departed.values():
+            last_uid = known[departures.mailbox].last_uid
+            numbers = departures.emails if kind is ChangedKind.EMAIL else departures.threads
+            box = view.mailboxes.get(departures.mailbox)
+            await self._spend_work(5 * len(numbers))
+            for uid, number in zip(departures.uids, numbers, strict=True):
+                # A message that the view still shows left after the view was made. One that came and went since is
+                # unknown.
+                if uid <= last_uid and (box is None or box.version.index(uid) < 0):
+                    were_there.add(number)
+            if kind is ChangedKind.THREAD:
+                were_there.update(thread for uid, thread in departures.former_threads if uid <= last_uid)
+        created, updated, destroyed = found_changes
+        by_thread = kind is ChangedKind.THREAD
+        await self._spend_work(len(touched) + len(were_there))
+        for number in [number for number in touched | were_there if among[0] < number <= among[1]]:
+            copies = view.list_copies(number, by_thread=by_thread)
+            await self._spend_work(view.measure_lookup(copies, by_thread=by_thread))
+            was_known = number in were_there or any(_was_known(copy, known) for copy in copies)
+            if all(copy.flags & DELETED for copy in copies):
+                if was_known:
+                    destroyed.add(number)
+            else:
+                (updated if was_known else created).add(number)
+
+    async def _list_departed(self, view: AccountView, known: Positions) -> dict[MailboxId, DepartedMessages]:
+        modseqs = {}
+        for id, position in known.items():
+            box = view.mailboxes.get(MailboxId(id))
+            if view.is_shared and (box is None or not box.is_readable):
+                # What has left the mailbox since the user lost the right stays hidden.
+                raise HistoryForgotten
+            if box is None or position != box.position:
+                modseqs[MailboxId(id)] = ModSeq(position.modseq)
+        if not modseqs:
+            return {}
+        departures = await self._departures.list_departed(view.account, modseqs)
+        if departures.keys() != modseqs.keys() or not all(messages.is_complete for messages in departures.values()):
+            raise HistoryForgotten
+        return departures
+
+
+def _list_changed(box: MailboxView, since: int, kind: ChangedKind) -> set[int]:
+    """Return the ids of objects with a message in the mailbox whose MODSEQ is greater than `since`."""
+    numbers = box.columns.emails if kind is ChangedKind.EMAIL else box.columns.threads
+    return set(compress(numbers, map(since.__lt__, box.version.modseqs))) - {MISSING_ID}
+
+
+def _was_known(copy: EmailCopy, known: Positions) -> bool:
+    """Return whether a message was visible to a client that knows these positions.
+
+    A hidden message that has not changed since was hidden then. If it has changed, it is taken as visible
+    before, unless the position names it.
+    """
+    position = known.get(copy.mailbox.row.id)
+    if position is None or copy.uid > position.last_uid or copy.uid in position.hidden:
+        return False
+    return not copy.flags & DELETED or copy.mailbox.version.modseqs[copy.position] > position.modseq
+
+
+async def list_differences(old: AccountView, new: AccountView, pause: Pause) -> set[int]:
+    """Return the ids of the Emails that differ between two views, without a query."""
+    email_ids: set[int] = set()
+    for id, box in new.mailboxes.items():
+        before = old.mailboxes.get(id)
+        if before is not None and before.version is box.version:
+            continue
+        since = 0 if before is None else before.version.modseq
+        email_ids |= _list_changed(box, since, ChangedKind.EMAIL)
+    for id, before in old.mailboxes.items():
+        after = new.mailboxes.get(id)
+        if after is None or after.version.uids != before.version.uids:
+            departed = await before.columns.find_departed(array("I") if after is None else after.version.uids, pause)
+            email_ids.update(map(before.columns.emails.__getitem__, departed))
+    return email_ids - {MISSING_ID}

@@ -1,0 +1,147 @@
+"""All messages of an account that a user may read, at one moment: the mailboxes, flags and threads of each Email.
+
+A copied or moved message keeps its email id, so an Email is all messages of the account with one email id. What never
+changes of a message is kept here for each mailbox; flags come from the mailbox states that all sessions share. Messages
+with the flag \\Deleted are hidden.
+"""
+
+from collections.abc import Iterable, Mapping, Sequence
+from functools import cached_property
+from typing import Final
+
+from sora.core.flags import DELETED
+from sora.core.ids import AccountId, MailboxId
+from sora.core.mailbox.version import MailboxPosition
+from sora.mail.emails.email_columns import EmailColumns
+from sora.mail.emails.mailbox_view import EmailCopy, MailboxView
+from sora.mail.emails.sliced_work import SLICE_SIZE
+from sora.storage.interfaces.grants import MailboxShare
+from sora.storage.interfaces.model import MailboxByName
+
+_DIRECT_LOOKUPS_MAX: Final = 20_000
+"""Searches in single mailboxes after which a view makes an index of its small mailboxes."""
+_UNINDEXED_MAX: Final = 16
+"""Mailboxes that need no such index."""
+_INDEXED_MAX: Final = 100_000
+"""Messages in such an index."""
+
+
+class _CopyFinder:
+    """Finds the messages of Emails, or of threads, in all mailboxes of a view."""
+
+    def __init__(self, mailboxes: Iterable[MailboxView], *, by_thread: bool) -> None:
+        self._by_thread = by_thread
+        self._filled = [box for box in mailboxes if box.version.uids]
+        self.unindexed = list(range(len(self._filled)))
+        """The positions of the mailboxes that each search looks into."""
+        self._index: dict[int, list[int]] = {}
+        """The positions of the other mailboxes, by the ids in them."""
+        self._indexed_count = 0
+        self._lookup_count = 0
+
+    def find(self, number: int) -> list[EmailCopy]:
+        """Return the messages with an id, also hidden ones, in the order of the mailboxes."""
+        self._lookup_count += len(self.unindexed)
+        if self._lookup_count > _DIRECT_LOOKUPS_MAX and len(self.unindexed) > _UNINDEXED_MAX:
+            self._extend_index()
+        positions = sorted([*self.unindexed, *self._index.get(number, ())]) if self._index else self.unindexed
+        find = EmailColumns.find_thread if self._by_thread else EmailColumns.find_email
+        boxes = map(self._filled.__getitem__, positions)
+        return [EmailCopy(box, at) for box in boxes for at in find(box.columns, number)]
+
+    def _extend_index(self) -> None:
+        """Add small mailboxes to the index: one slice of messages at a time, because a lookup cannot pause."""
+        count_max, unindexed = min(self._indexed_count + SLICE_SIZE, _INDEXED_MAX), []
+        for position in self.unindexed:
+            columns = self._filled[position].columns
+            if self._indexed_count + len(columns.uids) > count_max:
+                unindexed.append(position)
+                continue
+            self._indexed_count += len(columns.uids)
+            for number in set(columns.threads if self._by_thread else columns.emails):
+                self._index.setdefault(number, []).append(position)
+        self.unindexed = unindexed
+
+
+class AccountView:
+    """All mailboxes of an account that a user sees, at one moment (immutable)."""
+
+    def __init__(
+        self,
+        account: AccountId,
+        user: AccountId,
+        prefix: str,
+        mailboxes: Mapping[MailboxId, MailboxView],
+        shares: Mapping[MailboxId, Sequence[MailboxShare]],
+        state_key: bytes = b"",
+    ) -> None:
+        """`prefix` precedes the names of the mailboxes in the namespace of the user; it is empty for the owner."""
+        self.account = account
+        """The owner of the mailboxes."""
+        self.user = user
+        self.prefix = prefix
+        self.mailboxes = mailboxes
+        self.shares = shares
+        """The access control lists of mailboxes, as far as the user may see them."""
+        self.state_key = state_key
+        """Signs the states that the user gets; empty for the owner."""
+
+    def is_same(self, other: "AccountView") -> bool:
+        """Return whether another view of the account shows the same."""
+        return (self.prefix, self.mailboxes, self.shares) == (other.prefix, other.mailboxes, other.shares)
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether the user is not the owner."""
+        return self.user != self.account
+
+    def find_path(self, mailbox: MailboxId) -> str:
+        """Return the name of a mailbox in the namespace of the user."""
+        return self.prefix + self.mailboxes[mailbox].row.name
+
+    def find_target(self, mailbox: MailboxId) -> MailboxId | MailboxByName:
+        """Return a mailbox as the target of messages, named so that the user's rights are checked there."""
+        return MailboxByName(self.user, self.find_path(mailbox)) if self.is_shared else mailbox
+
+    @cached_property
+    def positions(self) -> Mapping[int, MailboxPosition]:
+        """The position of each mailbox that the user may read."""
+        return {id: mailbox.position for id, mailbox in self.mailboxes.items() if mailbox.is_readable}
+
+    @cached_property
+    def last_email(self) -> int:
+        """The greatest email id; 0 if there are no messages."""
+        return max((box.columns.last_email for box in self.mailboxes.values()), default=0)
+
+    @cached_property
+    def by_name(self) -> Mapping[str, MailboxView]:
+        """The mailboxes by their full names."""
+        return {box.row.name: box for box in self.mailboxes.values()}
+
+    @cached_property
+    def _emails(self) -> _CopyFinder:
+        return _CopyFinder(self.mailboxes.values(), by_thread=False)
+
+    @cached_property
+    def _threads(self) -> _CopyFinder:
+        return _CopyFinder(self.mailboxes.values(), by_thread=True)
+
+    def list_copies(self, number: int, *, by_thread: bool) -> list[EmailCopy]:
+        """Return all messages of an Email or a thread, including hidden ones."""
+        return (self._threads if by_thread else self._emails).find(number)
+
+    def measure_lookup(self, found: Sequence[EmailCopy], *, by_thread: bool) -> int:
+        """Return the steps of work for finding these messages of an Email or a thread."""
+        return 10 * (1 + len(found) + len((self._threads if by_thread else self._emails).unindexed))
+
+    def find_email(self, email: int) -> list[EmailCopy]:
+        """Return the visible messages of an Email; empty if there is no such Email."""
+        return self._visible(self._emails.find(email))
+
+    def find_thread(self, thread: int) -> list[EmailCopy]:
+        """Return the visible messages of a thread."""
+        return self._visible(self._threads.find(thread))
+
+    @staticmethod
+    def _visible(copies: list[EmailCopy]) -> list[EmailCopy]:
+        return [copy for copy in copies if not copy.flags & DELETED]

@@ -1,0 +1,1 @@
+"""Runs filter scripts, and turns their actions into copies, redirects and automatic messages."""

@@ -1,0 +1,93 @@
+"""Redirects of filter scripts: their trace fields, envelope sender, loop detection and rate limit."""
+
+import random
+import re
+from functools import cache
+from typing import Final
+
+from sora.core.ids import AccountId
+from sora.core.value import value
+from sora.mail.filtering.automatic_messages import normalize_address
+from sora.mail.filtering.script_facts import make_remembered_key
+from sora.sieve.actions import RedirectAction
+from sora.sieve.message import ScriptMessage
+from sora.storage.interfaces.outbox import DeliveryWishes, NewOutgoing, OutgoingReason, RememberedKey
+from sora.storage.interfaces.scripts import ScriptStore
+
+HOPS_FIELD: Final = "x-sora-loop"
+"""Counts how often a message was redirected. Each redirect also adds a Delivered-To field."""
+MAX_REDIRECT_HOPS: Final = 5
+"""How often a message may be redirected (setting `sieve.max_redirect_hops`)."""
+REDIRECT_RATE_LIMIT: Final = 1_000
+"""Messages that an account may redirect in an hour (setting `sieve.redirect_rate_limit`)."""
+HOUR: Final = 3600.0
+_SPARE_SLOTS: Final = 8
+"""Random slots that `claim_rate_slots` checks beyond the needed ones, before it checks all."""
+_NUMBER: Final = re.compile(r"\d{1,4}")
+
+
+@value
+class RedirectRules:
+    """The limits for redirects of all accounts."""
+
+    scripts: ScriptStore
+    max_redirect_hops: int = MAX_REDIRECT_HOPS
+    redirect_rate_limit: int = REDIRECT_RATE_LIMIT
+
+    def find_loop_reason(self, message: ScriptMessage, recipient: str) -> str | None:
+        """Return why a message must not be redirected again, or None if it may be."""
+        hops = _count_hops(message)
+        if hops and any(normalize_address(value) == recipient for value in message.get_texts("delivered-to")):
+            return "the message has already been redirected from this address"
+        return f"the message has already been redirected {hops} times" if hops >= self.max_redirect_hops else None
+
+    async def claim_rate_slots(self, account: AccountId, count: int) -> tuple[RememberedKey, ...] | None:
+        """Return the keys that count `count` redirects of an account; None if it has reached the hourly limit.
+
+        An account has `redirect_rate_limit` slots, and each redirect occupies one for an hour. Some random slots nearly
+        always include free ones; only an account near its limit needs a check of all slots.
+        """
+        few = random.sample(range(self.redirect_rate_limit), min(count + _SPARE_SLOTS, self.redirect_rate_limit))
+        for slots in (few, range(self.redirect_rate_limit)):
+            keys = [_make_slot_key(slot) for slot in slots]
+            used_keys = await self.scripts.find_remembered_keys(account, keys)
+            free = [key for key in keys if key not in used_keys][:count]
+            if len(free) == count:
+                return tuple(RememberedKey(account, key, HOUR) for key in free)
+            if len(few) == self.redirect_rate_limit:
+                break
+        return None
+
+    def make_redirect(
+        self,
+        action: RedirectAction,
+        message: ScriptMessage,
+        *,
+        account: AccountId,
+        sender: str,
+        recipient: str,
+        received: bytes,
+    ) -> NewOutgoing:
+        """Return the message to send; `received` has the Received fields of this delivery."""
+        head = b"%bDelivered-To: %b\r\nX-Sora-Loop: %d\r\n" % (received, recipient.encode(), _count_hops(message) + 1)
+        by = None if action.by_time is None else f"{action.by_time};{action.by_mode}{'T' if action.by_trace else ''}"
+        # If the script asks for reports, they go to its owner (RFC 6009 6.1 and 7.1).
+        wants_reports = action.notify is not None or action.ret is not None or by is not None
+        return NewOutgoing(
+            account=account,
+            reason=OutgoingReason.REDIRECT,
+            sender=recipient if sender and wants_reports else sender,
+            recipient=action.address,
+            head=head,
+            wishes=DeliveryWishes(notify=action.notify, ret=action.ret, by=by),
+        )
+
+
+@cache
+def _make_slot_key(slot: int) -> bytes:
+    return make_remembered_key("redirect rate", str(slot))
+
+
+def _count_hops(message: ScriptMessage) -> int:
+    matches = [_NUMBER.match(value) for value in message.get_texts(HOPS_FIELD)]
+    return max((int(match[0]) for match in matches if match is not None), default=0)

@@ -1,0 +1,452 @@
+"""Turns the actions of filter scripts into a decision: existing mailboxes, permitted messages, and nothing lost."""
+
+import unicodedata
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from datetime import UTC, datetime
+from itertools import filterfalse, islice
+from typing import Final
+
+import attrs
+from twisted.logger import Logger
+
+from sora.core import flags
+from sora.core.errors import NoSuchMailbox, Rejected, SoraError
+from sora.core.ids import MailboxId
+from sora.core.mailbox.names import INBOX
+from sora.core.rights import ALL_RIGHTS, Rights, get_settable_flags
+from sora.mail.address_directory import find_own_addresses
+from sora.mail.append import Appender, DescribedBody
+from sora.mail.filing_decision import ArrivalInfo, FiledCopy, FilingDecision, MessageToSend
+from sora.mail.filtering import automatic_messages
+from sora.mail.filtering.automatic_messages import (
+    is_automatic,
+    is_filed_as_spam,
+    is_submitted_automatically,
+    list_named_recipients,
+    may_be_answered,
+    normalize_address,
+)
+from sora.mail.filtering.redirects import RedirectRules
+from sora.mail.filtering.script_facts import (
+    DecodeName,
+    find_stored_name,
+    keep_name,
+    make_duplicate_key,
+    make_remembered_key,
+    may_deliver_to,
+    parse_mailbox_id,
+)
+from sora.mail.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
+from sora.mail.outgoing_gate import is_from_account
+from sora.mail.sharing import MailboxSharing
+from sora.mime.compose import write_address_field
+from sora.mime.originators import (
+    OriginatorsInvalid,
+    find_originator_fields,
+    is_originator_field,
+    parse_originator_fields,
+    rewrite_originators,
+)
+from sora.sieve import actions
+from sora.sieve.actions import describe_action
+from sora.sieve.message import ScriptMessage, parse_mail_addresses, read_field_name
+from sora.sieve.replies import parse_mailto
+from sora.sieve.run import ScriptResult
+from sora.storage.interfaces.accounts import AccountStatus, AccountStore, RecipientRow
+from sora.storage.interfaces.mail_store import MailboxStore
+from sora.storage.interfaces.model import MailboxByName, NewMailbox
+from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason, RememberedKey
+from sora.storage.interfaces.scripts import ScriptStore
+
+HEADER_READ_MAX: Final = 65_536
+"""Octets of a message that are searched for its header."""
+ADDRESSES_READ_MAX: Final = 32_768
+"""Octets up to which a header's addresses are parsed, which takes at most 30 ms.
+
+A message with a longer header gets no automatic answer.
+"""
+MailboxWithRights = tuple[MailboxId | MailboxByName, Rights]
+"""A mailbox and the recipient's rights there."""
+
+
+_ADDRESSES_MAX: Final = 200
+"""Addresses of a message and of a script that are compared in their canonical form."""
+
+
+class ScriptOutcomes:
+    """Makes filing decisions from the results of scripts."""
+
+    log = Logger()
+
+    def __init__(
+        self,
+        accounts: AccountStore,
+        mailboxes: MailboxStore,
+        sharing: MailboxSharing,
+        appender: Appender,
+        *,
+        scripts: ScriptStore,
+        redirects: RedirectRules,
+        hostname: str,
+        has_relay: bool = True,
+        decode_name: DecodeName = keep_name,
+        now: Callable[[], datetime] = lambda: datetime.now(UTC),
+    ) -> None:
+        """`mailboxes` must include shared ones. `has_relay`: whether outgoing mail can be sent."""
+        self._accounts = accounts
+        self._mailboxes = mailboxes
+        self._decode_name = decode_name
+        self._sharing = sharing
+        self._appender = appender
+        self._scripts = scripts
+        self._redirects = redirects
+        self._hostname = hostname
+        self._has_relay = has_relay
+        self._now = now
+
+    async def decide_from_result(
+        self, arrival: ArrivalInfo, examined: DescribedBody, result: ScriptResult
+    ) -> FilingDecision:
+        """Return the decision for a script's result. Raises the store's temporary errors."""
+        message = ScriptMessage(examined.raw[:HEADER_READ_MAX])
+        filed: list[FiledCopy] = []
+        sending: list[MessageToSend] = []
+        remember = [
+            RememberedKey(
+                arrival.recipient.account, make_duplicate_key(each.handle, each.id), float(each.seconds), each.last
+            )
+            for each in result.ids_to_remember
+        ]
+        reasons = tuple([describe_action(each) for each in result.actions if each.line])
+        redirects = [each for each in result.actions if isinstance(each, actions.RedirectAction)]
+        notified: set[actions.NotifyAction] = set()
+        for action in result.actions:
+            match action:
+                case actions.FileAction():
+                    filed.append(await self._file_action(arrival.recipient, action, examined))
+                case actions.RejectAction():
+                    refused = self._make_refusal(arrival, action, message)
+                    if isinstance(refused, Rejected):
+                        return FilingDecision(refusal=refused, reasons=reasons)
+                    sending.append(refused)
+                case actions.VacationAction() if not is_filed_as_spam(result):
+                    await self._add_vacation_reply(arrival, action, message, filed, sending)
+                case actions.NotifyAction() if (same := attrs.evolve(action, line=0)) not in notified:
+                    notified.add(same)
+                    await self._add_notifications(arrival, action, message, filed, sending)
+        if redirects:
+            counted = await self._add_redirects(arrival, redirects, message, examined, sending)
+            if counted is None:
+                filed.insert(0, FiledCopy(arrival.recipient.inbox))
+            else:
+                remember += counted
+        return FilingDecision(
+            copies=await self._merge_copies(arrival.recipient, filed),
+            messages_to_send=tuple(sending),
+            keys_to_remember=tuple(remember),
+            reasons=reasons,
+            is_spam=is_filed_as_spam(result),
+        )
+
+    # ------------------------------------------------------------ filing
+
+    async def _file_action(
+        self, recipient: RecipientRow, action: actions.FileAction, examined: DescribedBody
+    ) -> FiledCopy:
+        changed = (
+            None if action.changed_message is None else await self._appender.describe_message(action.changed_message)
+        )
+        if action.is_keep:
+            return FiledCopy(recipient.inbox, *flags.split_flags(action.flags), changed)
+        return await self._file_copy(recipient, action.mailbox, action.flags, changed)
+
+    async def _file_copy(
+        self,
+        recipient: RecipientRow,
+        wanted: actions.FilingPlace,
+        given: tuple[str, ...],
+        changed: DescribedBody | None,
+    ) -> FiledCopy:
+        mailbox, rights = await self.find_mailbox(recipient, wanted)
+        bits, keywords = flags.split_flags(given)
+        return FiledCopy(mailbox, bits & get_settable_flags(rights), keywords if "w" in rights else (), changed)
+
+    async def find_mailbox(self, recipient: RecipientRow, wanted: actions.FilingPlace) -> MailboxWithRights:
+        """Return the mailbox that a script names; INBOX if it does not exist and must not be created."""
+        try:
+            name = validate_mailbox_name(wanted.name)
+        except SoraError as error:
+            self.log.info(
+                "{address}: {error}, so into INBOX", event="script-into-inbox", address=recipient.address, error=error
+            )
+            return recipient.inbox, ALL_RIGHTS
+        if wanted.special_use is not None or wanted.id is not None:
+            target = await self._find_by_id_or_use(recipient, wanted)
+            if target is not None:
+                return target
+        name = await find_stored_name(self._mailboxes, recipient.account, name, self._decode_name)
+        if name == INBOX:
+            return recipient.inbox, ALL_RIGHTS
+        if self._sharing.is_foreign(name):
+            return await self._find_shared_mailbox(recipient, name)
+        if not wanted.create:
+            # Storing the message will show whether the mailbox exists.
+            return MailboxByName(recipient.account, name), ALL_RIGHTS
+        return await self._find_or_create(recipient, NewMailbox(name, wanted.special_use, subscribed=True)), ALL_RIGHTS
+
+    async def _find_by_id_or_use(
+        self, recipient: RecipientRow, wanted: actions.FilingPlace
+    ) -> MailboxWithRights | None:
+        """Find a mailbox by its id or its special use (RFC 9042 3, RFC 8579 4)."""
+        listing = await self._mailboxes.read_listing(recipient.account)
+        by_id = None if wanted.id is None else parse_mailbox_id(wanted.id)
+        use = (wanted.special_use or "").lower()
+        for row in listing.mailboxes:
+            if may_deliver_to(row) and (row.id == by_id or (use and (row.special_use or "").lower() == use)):
+                return row.id, row.rights
+        return None
+
+    async def _find_shared_mailbox(self, recipient: RecipientRow, name: str) -> MailboxWithRights:
+        """Find a shared mailbox, in which the recipient needs the right to post or to insert (RFC 4314 4)."""
+        try:
+            access = await self._sharing.find_access(recipient.account, name)
+        except NoSuchMailbox:
+            return recipient.inbox, ALL_RIGHTS
+        if not access.rights & frozenset("ip"):
+            return recipient.inbox, ALL_RIGHTS
+        return access.mailbox, access.rights
+
+    async def _find_or_create(self, recipient: RecipientRow, new: NewMailbox) -> MailboxId:
+        try:
+            return (await find_or_create_mailbox(self._mailboxes, recipient.account, new))[0].id
+        except SoraError as error:
+            if error.temporary:
+                raise
+            self.log.info(
+                "{address}: {name} cannot be made: {error}",
+                event="script-mailbox",
+                address=recipient.address,
+                name=new.name,
+                error=error,
+            )
+            return recipient.inbox
+
+    async def _merge_copies(self, recipient: RecipientRow, filed: list[FiledCopy]) -> tuple[FiledCopy, ...]:
+        """Return one copy for each mailbox (RFC 5228 2.10.3), with the last flags that were set (RFC 5232 3)."""
+        if len(filed) < 2:
+            return tuple(filed)
+        names: dict[MailboxId | MailboxByName, MailboxByName] = {}
+        others = [copy.mailbox for copy in filed if copy.mailbox != recipient.inbox]
+        if len({isinstance(copy, MailboxByName) for copy in others}) > 1:
+            listing = await self._mailboxes.read_listing(recipient.account, counted=False)
+            names = {row.id: MailboxByName(recipient.account, row.name) for row in listing.mailboxes}
+        merged_copies: dict[tuple[MailboxId | MailboxByName, int], FiledCopy] = {}
+        for copy in filed:
+            mailbox_and_change = names.get(copy.mailbox, copy.mailbox), id(copy.changed_body)
+            before = merged_copies.get(mailbox_and_change, copy)
+            merged_copies[mailbox_and_change] = attrs.evolve(copy, mailbox=before.mailbox)
+        return tuple(merged_copies.values())
+
+    # ------------------------------------------------------------ sending
+
+    def _find_sending_obstacle(self, recipient: RecipientRow) -> str | None:
+        """Return why no mail of an account can leave, or None."""
+        if not self._has_relay:
+            return "no relay is configured"
+        return None if recipient.status is AccountStatus.ACTIVE else "the account is not active"
+
+    async def _add_redirects(
+        self,
+        arrival: ArrivalInfo,
+        redirects: list[actions.RedirectAction],
+        message: ScriptMessage,
+        examined: DescribedBody,
+        sending: list[MessageToSend],
+    ) -> list[RememberedKey] | None:
+        """Add redirects to `sending` and return their rate limit keys; None if the message must be kept instead."""
+        recipient = arrival.recipient
+        reason = self._find_sending_obstacle(recipient) or self._redirects.find_loop_reason(message, recipient.address)
+        counted = None if reason else await self._redirects.claim_rate_slots(recipient.account, len(redirects))
+        if counted is None:
+            self.log.warn(
+                "a message for {address} is kept instead of redirected: {why}",
+                event="not-sent-on",
+                address=recipient.address,
+                why=reason or "it has sent on too much within an hour",
+            )
+            return None
+        for action in redirects:
+            changed = None
+            if action.changed_message is not None:
+                changed = await self._appender.describe_message(
+                    await self._restore_foreign_from(recipient, examined.raw, action.changed_message)
+                )
+            mail = self._redirects.make_redirect(
+                action,
+                message,
+                account=recipient.account,
+                sender=arrival.sender,
+                recipient=recipient.address,
+                received=arrival.received_fields,
+            )
+            sending.append(MessageToSend(mail, includes_message=True, changed_body=changed))
+        return list(counted)
+
+    async def _restore_foreign_from(self, recipient: RecipientRow, original: bytes, changed: bytes) -> bytes:
+        """Return the changed message, with its original From, Sender and Resent-From unless their changes are allowed.
+
+        A script may add only addresses of its owner, and must leave the header unambiguous.
+        """
+        message, changed_message = ScriptMessage(original), ScriptMessage(changed)
+        before, after = (
+            list(islice(find_originator_fields(each.raw[: each.body_start]), _ADDRESSES_MAX))
+            for each in (message, changed_message)
+        )
+        if before == after:
+            return changed
+        with suppress(OriginatorsInvalid):
+            new = parse_originator_fields(after)
+            added = set(new.addresses)
+            with suppress(OriginatorsInvalid):
+                old = parse_originator_fields(before)
+                # The original Sender must not become an author.
+                added = (added - old.addresses) | ({*new.authors} - {*old.authors})
+            if len(after) < _ADDRESSES_MAX and await self._are_own(recipient, added):
+                start = changed_message.body_start
+                return rewrite_originators(changed[:start]) + changed[start:]
+        restored = filter(_names_origin, message.split_header())
+        return changed_message.with_header([*restored, *filterfalse(_names_origin, changed_message.split_header())]).raw
+
+    async def _are_own(self, recipient: RecipientRow, addresses: Collection[str]) -> bool:
+        return len(await find_own_addresses(self._accounts, recipient.account, addresses)) == len(addresses)
+
+    async def _choose_sender(self, recipient: RecipientRow, wanted: str | None) -> str:
+        """Return the From of an automatic message, which must belong to the script's owner."""
+        if wanted is None:
+            return recipient.address
+        if await is_from_account(self._accounts, recipient.account, write_address_field("From", wanted)):
+            return wanted
+        self.log.info(
+            "{address} cannot send as {wanted}: the main address is used",
+            event="script-sender-replaced",
+            address=recipient.address,
+            wanted=wanted,
+        )
+        return recipient.address
+
+    def _make_message(
+        self,
+        arrival: ArrivalInfo,
+        reason: OutgoingReason,
+        to: str,
+        written: bytes,
+        *,
+        sender: str = "",
+        once: RememberedKey | None = None,
+    ) -> MessageToSend:
+        """Return a message of the server itself; without a `sender` its failure is not reported (RFC 3834 3.3)."""
+        account = arrival.recipient.account
+        return MessageToSend(
+            NewOutgoing(account=account, reason=reason, sender=sender, recipient=to, head=written, once=once)
+        )
+
+    async def _add_vacation_reply(
+        self,
+        arrival: ArrivalInfo,
+        action: actions.VacationAction,
+        message: ScriptMessage,
+        filed: list[FiledCopy],
+        sending: list[MessageToSend],
+    ) -> None:
+        recipient, to = arrival.recipient, arrival.sender
+        is_short = message.body_start <= ADDRESSES_READ_MAX
+        if self._find_sending_obstacle(recipient) or not is_short or not may_be_answered(message, to):
+            return
+        if not await self._is_personal(arrival, action, message):
+            return
+        key = make_remembered_key("vacation", action.handle, normalize_address(to))
+        once = RememberedKey(recipient.account, key, float(action.seconds)) if action.seconds else None
+        sender = await self._choose_sender(recipient, action.sender)
+        written = automatic_messages.write_vacation_reply(
+            action, message, sender=sender, to=to, now=self._now().astimezone(), host=self._hostname
+        )
+        if action.copy is not None:
+            if once is not None and await self._scripts.find_remembered_keys(recipient.account, [key]):
+                return
+            copy = await self._appender.describe_message(written)
+            filed.append(await self._file_copy(recipient, action.copy, action.copy_flags, copy))
+        sending.append(self._make_message(arrival, OutgoingReason.VACATION, to, written, once=once))
+
+    async def _is_personal(self, arrival: ArrivalInfo, action: actions.VacationAction, message: ScriptMessage) -> bool:
+        """Return whether another person wrote the message to an address of the user (RFC 5230 4.5)."""
+        own = {normalize_address(address) for address in (arrival.recipient.address, arrival.envelope_recipient)}
+        own.update(map(normalize_address, action.addresses[:_ADDRESSES_MAX]))
+        named = list_named_recipients(message)
+        candidates = [arrival.sender, *named[:_ADDRESSES_MAX]]
+        account_addresses = await find_own_addresses(
+            self._accounts, arrival.recipient.account, candidates, with_lists=False
+        )
+        if arrival.sender in account_addresses or normalize_address(arrival.sender) in own:
+            return False
+        return bool(account_addresses) or not own.isdisjoint(
+            (*map(str.lower, named), *map(normalize_address, candidates[1:]))
+        )
+
+    async def _add_notifications(
+        self,
+        arrival: ArrivalInfo,
+        action: actions.NotifyAction,
+        message: ScriptMessage,
+        filed: list[FiledCopy],
+        sending: list[MessageToSend],
+    ) -> None:
+        target = parse_mailto(action.method)
+        if target is None or self._find_sending_obstacle(arrival.recipient) or is_submitted_automatically(message):
+            # Notifications about notifications could go on for ever (RFC 5436 2.7).
+            return
+        recipient = arrival.recipient
+        author = await self._choose_sender(recipient, action.sender)
+        written = automatic_messages.write_notification(
+            action,
+            target,
+            message,
+            author=author,
+            owner=recipient.address,
+            now=self._now().astimezone(),
+            host=self._hostname,
+        )
+        if action.copy is not None:
+            copy = await self._appender.describe_message(written)
+            filed.append(await self._file_copy(recipient, action.copy, action.copy_flags, copy))
+        # If the message has no envelope sender, its notification has none either.
+        sender = parse_mail_addresses(author)[0] if arrival.sender else ""
+        sending += [
+            self._make_message(arrival, OutgoingReason.NOTIFICATION, to, written, sender=sender)
+            for to in target.recipients
+        ]
+
+    def _make_refusal(
+        self, arrival: ArrivalInfo, action: actions.RejectAction, message: ScriptMessage
+    ) -> Rejected | MessageToSend:
+        """Return a refusal in the protocol, whose answers are ASCII, or as a message with the full reason.
+
+        `ereject` is always answered in the protocol (RFC 5429 2.1.1).
+        """
+        plain = " ".join(unicodedata.normalize("NFKD", action.reason).encode("ascii", "ignore").decode("ascii").split())
+        is_whole = action.reason.isascii() or action.in_protocol
+        if is_whole or self._find_sending_obstacle(arrival.recipient) or not arrival.sender or is_automatic(message):
+            return Rejected("".join(filter(str.isprintable, plain)) or "refused by the recipient")
+        written = automatic_messages.write_rejection(
+            action.reason,
+            message,
+            sender=arrival.recipient.address,
+            to=arrival.sender,
+            now=self._now().astimezone(),
+            host=self._hostname,
+        )
+        return self._make_message(arrival, OutgoingReason.REJECTION, arrival.sender, written)
+
+
+def _names_origin(field: bytes) -> bool:
+    return is_originator_field(read_field_name(field).decode("latin-1"))

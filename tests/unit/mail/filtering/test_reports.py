@@ -1,0 +1,75 @@
+"""Reports of outgoing mail that failed, as other programs read them."""
+
+from datetime import UTC, datetime
+from email import message_from_bytes, policy
+from typing import Any
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from sora.mail.filtering.automatic_messages import DeliveryFailure, write_report
+from sora.storage.interfaces.outbox import DeliveryWishes, OutboxState, OutgoingMessage, OutgoingReason
+
+NOW = datetime(2026, 5, 4, tzinfo=UTC)
+
+
+class ReportTests(SynchronousTestCase):
+    """The three parts of a report (RFC 3464, RFC 6533)."""
+
+    def parts(
+        self,
+        content: bytes = b"Subject: x\r\n\r\nbody",
+        *,
+        recipient: str = "b@example.net",
+        trouble: DeliveryFailure = DeliveryFailure("550 no", "5.0.0"),  # noqa: B008  it is frozen
+        **wishes: str,
+    ) -> list[Any]:
+        mail = OutgoingMessage(
+            id=1,
+            account=None,
+            reason=OutgoingReason.REDIRECT,
+            sender="a@example.org",
+            recipient=recipient,
+            head=content,
+            body=None,
+            wishes=DeliveryWishes(**wishes),
+            state=OutboxState.PROCESSING,
+            attempts=0,
+            created_at=NOW,
+            next_at=NOW,
+            expires_at=None,
+        )
+        self.raw = write_report(mail, content, trouble, host="mx.example.org", now=NOW).head
+        return list(message_from_bytes(self.raw, policy=policy.default).iter_parts())  # type: ignore[attr-defined]
+
+    def test_bounce_escapes_non_ascii_addresses_in_its_delivery_status_part(self) -> None:
+        _, status, _ = self.parts(
+            recipient="jürgen+x=1@例え.example",
+            trouble=DeliveryFailure("550 5.1.1 kein Gerät", "5.1.1", "https://relay.example.net/"),
+            orcpt="rfc822;Bob@example.net",
+            envid="e=ü",
+        )
+        self.assertTrue(self.raw.isascii())
+        whole, recipient = status.get_payload()
+        self.assertEqual(whole["original-envelope-id"], r"e=\x{FC}")
+        self.assertEqual(recipient["original-recipient"], "rfc822; Bob@example.net")
+        self.assertEqual(recipient["final-recipient"], r"utf-8; j\x{FC}rgen\x{2B}x\x{3D}1@\x{4F8B}\x{3048}.example")
+        self.assertEqual(recipient["diagnostic-code"], r"smtp; 550 5.1.1 kein Ger\x{E4}t")
+        self.assertEqual(recipient["remote-mta"], "x-http; https://relay.example.net/")
+
+    def test_bounce_text_shows_a_non_ascii_recipient_address_without_escaping_it(self) -> None:
+        text, _, _ = self.parts(recipient="jürgen@example.net")
+        self.assertIn("<jürgen@example.net>", text.get_content())
+
+    def test_bounce_attaches_the_original_as_message_global_only_if_its_header_is_utf8(self) -> None:
+        umlaut = "Subject: ü\r\n\r\nbody".encode()
+        for content, ret, kind, encoding in (
+            (b"Subject: x\r\n\r\nbody", "HDRS", "text/rfc822-headers", None),
+            (umlaut, "HDRS", "message/global-headers", "quoted-printable"),
+            (b"Subject: \xfc\r\n\r\nbody", "HDRS", "text/rfc822-headers", "quoted-printable"),
+            (b"Subject: x\r\n\r\nbody", "FULL", "message/rfc822", None),
+            ("Subject: x\r\n\r\nü".encode(), "FULL", "message/rfc822", "8bit"),
+            (umlaut, "FULL", "message/global", "quoted-printable"),
+        ):
+            _, _, returned = self.parts(content, ret=ret)
+            found = returned.get_content_type(), returned["content-transfer-encoding"]
+            self.assertEqual(found, (kind, encoding))
