@@ -242,7 +242,7 @@ class CallTests(unittest.SynchronousTestCase):
             whole = located[counts[1]]
             found = await reader.read_bodies([whole.get_body_ref(at) for at in range(counts[1])])
             reader.find_in_memory = {
-                hash: found[body] for hash, body in zip(whole.hashes, whole.bodies, strict=True)
+                hash: found[body] for hash, body in zip(whole.hashes, whole.body_ids, strict=True)
             }.get
 
         self.wait(read())

@@ -76,7 +76,9 @@ class DescriptionsContract(StoreContract):
         )
         self.assertEqual(await self.renew(new), 1)
         row = await self.fetch_row(uid, EVERYTHING)
-        self.assertEqual((row.envelope, row.structure, row.body), (new.envelope, new.structure, new.plain_structure))
+        self.assertEqual(
+            (row.envelope, row.structure, row.plain_structure), (new.envelope, new.structure, new.plain_structure)
+        )
         self.assertEqual((row.preview, row.thread), ("ü", 17))
         self.assertEqual((row.email, row.internal_date, row.header), (had.email, had.internal_date, had.header))
         self.assertEqual(await self.search_inbox(keys.TextCriterion(keys.SearchField.SUBJECT, "müller")), [uid])

@@ -159,7 +159,7 @@ class TextPackCase(PostgresStoreSetup, unittest.TestCase):
         listed = await messages.fetch_columns(mailbox, uids, want | FetchWant.HEADER)
         rows = await messages.fetch(mailbox, uids, want | FetchWant.HEADER | FetchWant.BODY_REF)
         answers: dict[Any, Any] = {
-            "columns": (listed.envelopes, listed.structures, listed.bodies, listed.previews, listed.headers),
+            "columns": (listed.envelopes, listed.structures, listed.plain_structures, listed.previews, listed.headers),
             "rows": [(row.envelope, row.structure, row.body, row.preview, row.header, row.ref.hash) for row in rows],
             "index": await self.store.text_indexes.read_texts(mailbox, after=0, limit=99, octets_max=5_000),
         }
