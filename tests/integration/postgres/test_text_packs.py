@@ -160,7 +160,10 @@ class TextPackCase(PostgresStoreSetup, unittest.TestCase):
         rows = await messages.fetch(mailbox, uids, want | FetchWant.HEADER | FetchWant.BODY_REF)
         answers: dict[Any, Any] = {
             "columns": (listed.envelopes, listed.structures, listed.plain_structures, listed.previews, listed.headers),
-            "rows": [(row.envelope, row.structure, row.body, row.preview, row.header, row.ref.hash) for row in rows],
+            "rows": [
+                (row.envelope, row.structure, row.plain_structure, row.preview, row.header, row.ref.hash)
+                for row in rows
+            ],
             "index": await self.store.text_indexes.read_texts(mailbox, after=0, limit=99, octets_max=5_000),
         }
         for name in ("x-tag", "subject", "x-empty"):
