@@ -1,4 +1,4 @@
-"""Runs the README's commands on a clean Debian, and then follows the package through its life there.
+"""Runs the README's commands and the installation on a clean Debian, and then follows the package through its life.
 
 `python -m tests.documentation.readme [bookworm | trixie | FOLDER]`, as root. It tests the last commit, and downloads
 packages. `make test` is left to the continuous integration.
@@ -83,12 +83,16 @@ LIFE: Final = {
         {MAIL} expect $(cat /root/count)
     """,
 }
-"""Scripts that run one after the other on the host that the README has set up."""
+"""Scripts that run one after the other on the host that the installation has set up."""
 
 
 def list_commands() -> list[str]:
-    """Return the lines of the README's blocks of commands."""
-    return re.findall(r"(?m)^ {4}(\S.*)", (CHECKOUT / "README.md").read_text())
+    """Return the README's commands, and those of the installation up to the first `quickstart`."""
+    readme, install = (
+        re.findall(r"(?m)^ {4}(\S.*)", (CHECKOUT / page).read_text())
+        for page in ("README.md", "docs/operate/install.md")
+    )
+    return readme + install[: install.index("sora-admin quickstart example.org") + 1]
 
 
 def run_step(host: CleanDebian, title: str, script: str, *, has_network: bool = False) -> None:
@@ -99,7 +103,7 @@ def run_step(host: CleanDebian, title: str, script: str, *, has_network: bool = 
 
 
 def follow_readme(host: CleanDebian) -> None:
-    """Run the README's commands: first those that download, and then the others on the booted system."""
+    """Run the documented commands: first those that download, and then the others on the booted system."""
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, host.root / "root/sora"], check=True)
     commands = [command for command in list_commands() if command != "make test"]
     starts = [command for command in commands if command.startswith(("make run", "sora-admin"))]
