@@ -10,7 +10,7 @@ from sora.core.ids import AccountId, MailboxId
 from sora.core.quota import QuotaLimits
 from sora.storage.interfaces.model import FetchWant, NewMailbox, RetryCheck
 from sora.storage.interfaces.outbox import (
-    DeliveryWishes,
+    DsnOptions,
     NewOutgoing,
     OutboxState,
     OutgoingQueue,
@@ -44,12 +44,12 @@ class QueueContract:
         return [row.id for row in await self.outbox.list_messages(limit=1000) if row.id not in before]
 
     async def test_message_in_the_outgoing_queue_can_be_claimed_only_once_and_keeps_its_fields(self) -> None:
-        wishes = DeliveryWishes(notify="FAILURE", ret="HDRS", by="600;R")
-        await self.add(outgoing(wishes=wishes), outgoing("c@example.net", sender="", lifetime=60.0))
+        dsn_options = DsnOptions(notify="FAILURE", ret="HDRS", by="600;R")
+        await self.add(outgoing(dsn_options=dsn_options), outgoing("c@example.net", sender="", lifetime=60.0))
         first, second = await self.outbox.claim(10, 60.0)
         self.assertEqual(
-            (first.recipient, first.sender, first.head, first.wishes, first.attempts, first.expires_at),
-            ("b@example.net", "a@example.org", b"Subject: x\r\n\r\n\0\xff", wishes, 0, None),
+            (first.recipient, first.sender, first.head, first.dsn_options, first.attempts, first.expires_at),
+            ("b@example.net", "a@example.org", b"Subject: x\r\n\r\n\0\xff", dsn_options, 0, None),
         )
         self.assertEqual((second.sender, second.state), ("", OutboxState.PROCESSING))
         self.assertEqual((second.expires_at - second.created_at).total_seconds(), 60.0)

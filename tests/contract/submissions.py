@@ -7,7 +7,7 @@ from sora.core.flags import DRAFT, SEEN, FlagChangeMode
 from sora.core.ids import AccountId, MailboxId
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import FetchWant, FlagChange
-from sora.storage.interfaces.outbox import DeliveryWishes, OutgoingReason, RememberedKey
+from sora.storage.interfaces.outbox import DsnOptions, OutgoingReason, RememberedKey
 from sora.storage.interfaces.submissions import (
     SUBMISSION_TYPE,
     EmailFiling,
@@ -36,7 +36,7 @@ class SubmissionsContract(StoreContract):
         values = {
             "identity": "I1",
             "envelope": '{"x": "\\u0000é"}',
-            "recipients": [(one, DeliveryWishes(notify="NEVER")) for one in recipients or (TO,)],
+            "recipients": [(one, DsnOptions(notify="NEVER")) for one in recipients or (TO,)],
             **given,
         }
         return await self.store.submissions.submit(
@@ -82,7 +82,7 @@ class SubmissionsContract(StoreContract):
         first, second = await self.store.outbox.claim(10, 60.0)
         self.assertEqual([first.recipient, second.recipient], [TO, CC])
         self.assertEqual((first.sender, first.reason, first.skip), (ADDRESS, OutgoingReason.SUBMISSION, 5))
-        self.assertEqual(first.wishes, DeliveryWishes(notify="NEVER"))
+        self.assertEqual(first.dsn_options, DsnOptions(notify="NEVER"))
         assert first.body is not None
         self.assertEqual(first.size, len(first.head) + first.body.size - 5)
         self.assertEqual(first.join_content(b"12345678"), first.head + b"678")

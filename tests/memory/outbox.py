@@ -13,8 +13,8 @@ from sora.storage.interfaces.model import InsertedMessage, NewMessage
 from sora.storage.interfaces.outbox import (
     RELAY_DESTINATION,
     TRAINING_REASONS,
-    DeliveryWishes,
     Destination,
+    DsnOptions,
     FailingDestinations,
     NewOutgoing,
     OutboxState,
@@ -73,7 +73,7 @@ class MemoryOutbox:
             recipient=reason.value,
             head=message.trace,
             body=message.body.ref,
-            wishes=DeliveryWishes(),
+            dsn_options=DsnOptions(),
             state=OutboxState.PENDING,
             attempts=0,
             created_at=now,
@@ -147,7 +147,7 @@ class MemoryOutbox:
                 recipient=new.recipient,
                 head=new.head,
                 body=body,
-                wishes=new.wishes,
+                dsn_options=new.dsn_options,
                 state=OutboxState.PENDING,
                 attempts=0,
                 created_at=now,
@@ -163,7 +163,7 @@ class MemoryOutbox:
 
     def queue_submission(self, id: int, submission: NewSubmission, send_at: datetime) -> list[int]:
         """Queue the messages of a submission, and return their ids."""
-        for address, wishes in submission.recipients:
+        for address, dsn_options in submission.recipients:
             number = self._state.take_number("outgoing")
             self._submissions[number] = id
             self._rows[number] = OutgoingMessage(
@@ -174,7 +174,7 @@ class MemoryOutbox:
                 recipient=address,
                 head=submission.head,
                 body=self._state.bodies[submission.body].ref,
-                wishes=wishes,
+                dsn_options=dsn_options,
                 state=OutboxState.PENDING,
                 attempts=0,
                 created_at=send_at,

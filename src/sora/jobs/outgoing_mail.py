@@ -49,7 +49,7 @@ from sora.storage.interfaces.carrier import (
 from sora.storage.interfaces.mail_store import BodyReader, ChangeFeed
 from sora.storage.interfaces.outbox import (
     TRAINING_REASONS,
-    DeliveryWishes,
+    DsnOptions,
     OutgoingMessage,
     OutgoingQueue,
     OutgoingReason,
@@ -282,10 +282,10 @@ class OutgoingMailSender(BackgroundWorker):
             )
             await self._give_up(mail, content, late)
             return
-        wishes = mail.wishes
+        dsn_options = mail.dsn_options
         if seconds_left is not None:
-            wishes = attrs.evolve(wishes, by=f"{seconds_left};{(wishes.by or '').partition(';')[2]}")
-        letter = await self._pass_gate(mail, content, wishes)
+            dsn_options = attrs.evolve(dsn_options, by=f"{seconds_left};{(dsn_options.by or '').partition(';')[2]}")
+        letter = await self._pass_gate(mail, content, dsn_options)
         if letter is None:
             return
         since = self._clock.seconds()
@@ -308,10 +308,10 @@ class OutgoingMailSender(BackgroundWorker):
             self._count_attempt(mail, SUCCESS, since)
             await self._handle_accepted(mail, acceptance)
 
-    async def _pass_gate(self, mail: OutgoingMessage, content: bytes, wishes: DeliveryWishes) -> OutgoingLetter | None:
+    async def _pass_gate(self, mail: OutgoingMessage, content: bytes, dsn_options: DsnOptions) -> OutgoingLetter | None:
         """Return what the gate lets leave; None if the message waits or was given up."""
         try:
-            return await self._gate.admit_queued(mail, content, wishes)
+            return await self._gate.admit_queued(mail, content, dsn_options)
         except (Temporary, CommitUnknown) as error:
             reason, pause = str(error), RELAY_PAUSES[0]
         except (LimitReached, NotPermitted, OriginatorsInvalid) as error:
@@ -530,12 +530,12 @@ class OutgoingMailSender(BackgroundWorker):
 
     def _find_time_left(self, mail: OutgoingMessage) -> int | None:
         """Return the remaining seconds of a delivery with a time limit (RFC 2852 4.1.4)."""
-        if not mail.wishes.by:
+        if not mail.dsn_options.by:
             return None
-        return int(mail.wishes.by.partition(";")[0]) - int((self._now() - mail.created_at).total_seconds())
+        return int(mail.dsn_options.by.partition(";")[0]) - int((self._now() - mail.created_at).total_seconds())
 
     def _returns_late(self, mail: OutgoingMessage) -> bool:
-        return (mail.wishes.by or "").partition(";")[2].startswith("R")
+        return (mail.dsn_options.by or "").partition(";")[2].startswith("R")
 
     def _choose_pause(self, mail: OutgoingMessage) -> float:
         """Return the seconds until the next attempt, varied at random so that messages do not come back together."""

@@ -26,7 +26,7 @@ from sora.mime.originators import (
 )
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.carrier import OutgoingLetter
-from sora.storage.interfaces.outbox import TRAINING_REASONS, DeliveryWishes, OutgoingMessage, OutgoingReason
+from sora.storage.interfaces.outbox import TRAINING_REASONS, DsnOptions, OutgoingMessage, OutgoingReason
 from sora.storage.interfaces.submissions import SenderInactive, SubmissionStore
 
 SIGNING_FIELD: Final = "X-Sora-Sign-For"
@@ -68,16 +68,16 @@ class OutgoingGate:
         self._now = now
         self._ticket_key: bytes | None = None
 
-    async def admit_queued(self, mail: OutgoingMessage, content: bytes, wishes: DeliveryWishes) -> OutgoingLetter:
+    async def admit_queued(self, mail: OutgoingMessage, content: bytes, dsn_options: DsnOptions) -> OutgoingLetter:
         """Return a queued message with its whole `content` as it is to be handed over."""
         if mail.reason in TRAINING_REASONS:
             # These messages go to the spam filter, never to the relay.
-            return OutgoingLetter(mail.sender, mail.recipient, content, wishes)
+            return OutgoingLetter(mail.sender, mail.recipient, content, dsn_options)
         if mail.reason is not OutgoingReason.REPORT:
             await self._admit_account(mail.account, [mail.id] if mail.tried_at is None else [])
         if mail.reason is OutgoingReason.REDIRECT:
             # Somebody else wrote the message, so it gets no ticket.
-            return OutgoingLetter(mail.sender, mail.recipient, content, wishes)
+            return OutgoingLetter(mail.sender, mail.recipient, content, dsn_options)
         header, size = split_sent_header(content)
         originators = read_originators(header)
         if mail.reason is OutgoingReason.REPORT:
@@ -89,7 +89,7 @@ class OutgoingGate:
         if self._issues_tickets:
             ticket = await self._write_ticket(int(self._now()) + TICKET_LIFETIME, originators, mail.recipient)
             header = b"%b: %b\r\n%b" % (SIGNING_FIELD.encode(), ticket, header)
-        return OutgoingLetter(mail.sender, mail.recipient, header + memoryview(content)[size:], wishes)
+        return OutgoingLetter(mail.sender, mail.recipient, header + memoryview(content)[size:], dsn_options)
 
     async def admit_submitted(self, login: str, sender: str, originators: Originators, recipients: int) -> str:
         """Check and count a message that a user has handed to the mail server; return the domain to sign it for."""

@@ -103,7 +103,7 @@ class HttpCarrier(MessagePoster):
     @returns_deferred
     async def send(self, letter: OutgoingLetter) -> CarrierAccepted:
         """Post a message. Raises the errors of `post`."""
-        if ";R" in (letter.wishes.by or ""):
+        if ";R" in (letter.dsn_options.by or ""):
             # RFC 2852 4.1.4: the message must only go to a server that respects the time limit.
             text = (
                 "the relay is an HTTP service, which knows no time limits, and the message is to be returned when late"

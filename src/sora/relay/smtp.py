@@ -230,8 +230,10 @@ class _Transaction:
         if not (content.partition(b"\r\n\r\n")[0].isascii() and all(map(str.isascii, addresses))):
             parameters.append("SMTPUTF8")
         if "DSN" in offered:
-            parameters += [f"RET={letter.wishes.ret}"] if letter.wishes.ret else []
-            parameters += [f"ENVID={encode_xtext(letter.wishes.envid).decode()}"] if letter.wishes.envid else []
+            parameters += [f"RET={letter.dsn_options.ret}"] if letter.dsn_options.ret else []
+            parameters += (
+                [f"ENVID={encode_xtext(letter.dsn_options.envid).decode()}"] if letter.dsn_options.envid else []
+            )
         parameters += self._make_deliver_by()
         return _Envelope(addresses[0], addresses[1], stuffed_content, tuple(parameters))
 
@@ -240,7 +242,7 @@ class _Transaction:
 
         Raises `_LacksExtension` if the server would not return a late message.
         """
-        by = self._letter.wishes.by
+        by = self._letter.dsn_options.by
         if not by:
             return []
         seconds, _, mode = by.partition(";")
@@ -259,15 +261,15 @@ class _Transaction:
     # ------------------------------------------------------------ the message
 
     async def _send_message(self, envelope: _Envelope) -> CarrierAccepted:
-        command, wishes = self._connection.send_command, self._letter.wishes
+        command, dsn_options = self._connection.send_command, self._letter.dsn_options
         reply = await command(" ".join((f"MAIL FROM:<{envelope.sender}>", *envelope.parameters)), COMMAND_TIMEOUT)
         if reply.code == 530:
             raise self._make_unreachable_error(f"it wants TLS, or a name and password: {reply}")
         self._check_reply(reply, 250, of_destination=False)
         rcpt_parameters = []
         if "DSN" in self._extensions:
-            rcpt_parameters += [f"NOTIFY={wishes.notify}"] if wishes.notify else []
-            rcpt_parameters += [f"ORCPT={encode_xtext(wishes.orcpt).decode()}"] if wishes.orcpt else []
+            rcpt_parameters += [f"NOTIFY={dsn_options.notify}"] if dsn_options.notify else []
+            rcpt_parameters += [f"ORCPT={encode_xtext(dsn_options.orcpt).decode()}"] if dsn_options.orcpt else []
         reply = await command(" ".join((f"RCPT TO:<{envelope.recipient}>", *rcpt_parameters)), COMMAND_TIMEOUT)
         self._check_reply(reply, 250, 251)
         self._check_reply(await command("DATA", DATA_TIMEOUT), 354)
@@ -327,7 +329,13 @@ class SmtpCarrier:
     @returns_deferred
     async def send(self, letter: OutgoingLetter) -> CarrierAccepted:
         """Send a message to the first server that accepts it or refuses it for good."""
-        words = (letter.sender, letter.recipient, letter.wishes.notify, letter.wishes.ret, letter.wishes.by)
+        words = (
+            letter.sender,
+            letter.recipient,
+            letter.dsn_options.notify,
+            letter.dsn_options.ret,
+            letter.dsn_options.by,
+        )
         if any(character in (word or "") for word in words for character in "\r\n\0"):
             raise CarrierRefused("the envelope has a line break or a NUL", "5.1.3")
         failures: list[CarrierPostponed | _LacksExtension] = []

@@ -24,7 +24,7 @@ from sora.storage.interfaces.carrier import (
     OutgoingLetter,
 )
 from sora.storage.interfaces.model import NewMailbox
-from sora.storage.interfaces.outbox import DeliveryWishes, NewOutgoing, OutboxState, OutgoingMessage, OutgoingReason
+from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutboxState, OutgoingMessage, OutgoingReason
 from tests.contract.mail import message, new_body
 from tests.contract.outbox import outgoing
 from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
@@ -104,13 +104,13 @@ class RelayTests(RelayTestCase):
 
     def test_newly_queued_outgoing_mail_is_sent_at_once_with_its_body(self) -> None:
         raw = message("On")
-        self.add(body=new_body(raw), head=b"X-Loop: 1\r\n", wishes=DeliveryWishes(notify="NEVER"))
+        self.add(body=new_body(raw), head=b"X-Loop: 1\r\n", dsn_options=DsnOptions(notify="NEVER"))
         (letter,) = self.carrier.letters
         self.assertEqual(
             (letter.content, letter.sender, letter.recipient),
             (b"X-Loop: 1\r\n" + raw, "a@example.org", "b@example.net"),
         )
-        self.assertEqual((letter.wishes.notify, self.queue()), ("NEVER", []))
+        self.assertEqual((letter.dsn_options.notify, self.queue()), ("NEVER", []))
 
     def test_metrics_count_how_many_outgoing_messages_were_sent_postponed_or_refused(self) -> None:
         name = "sora_relay_queue_operations_total"
@@ -162,7 +162,7 @@ class RelayTests(RelayTestCase):
             if letter.sender
             else succeed(CarrierAccepted("x"))
         )
-        self.add(head=b"Subject: Lunch\r\n\r\nbody\r\n", wishes=DeliveryWishes(envid="e1"))
+        self.add(head=b"Subject: Lunch\r\n\r\nbody\r\n", dsn_options=DsnOptions(envid="e1"))
         self.relay.wake()
         told = self.carrier.letters[1]
         self.assertEqual((told.sender, told.recipient), ("", "a@example.org"))
@@ -186,8 +186,8 @@ class RelayTests(RelayTestCase):
             {"sender": ""},
             {"reason": OutgoingReason.VACATION},
             {"reason": OutgoingReason.REPORT},
-            {"wishes": DeliveryWishes(notify="NEVER")},
-            {"wishes": DeliveryWishes(notify="SUCCESS")},
+            {"dsn_options": DsnOptions(notify="NEVER")},
+            {"dsn_options": DsnOptions(notify="SUCCESS")},
         ):
             self.add(**around)
         self.assertEqual(len(self.queue()), 5)
@@ -386,10 +386,10 @@ class RelayTests(RelayTestCase):
     def test_deliverby_time_is_reduced_by_the_time_that_a_message_waited_in_the_outgoing_queue(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
         for mode in "RN":
-            self.add(wishes=DeliveryWishes(by=f"100;{mode}"))
+            self.add(dsn_options=DsnOptions(by=f"100;{mode}"))
         self.clock.advance(61.0)
         self.relay.wake()
-        limits = [one.wishes.by for one in self.carrier.letters]
+        limits = [one.dsn_options.by for one in self.carrier.letters]
         self.assertEqual(limits, ["100;R", "100;N", "39;R", "39;N"])
 
     def test_outgoing_queue_sends_one_delay_report_when_a_deliverby_deadline_in_notify_mode_passes(self) -> None:
@@ -399,7 +399,7 @@ class RelayTests(RelayTestCase):
             fail(CarrierPostponed("451 later")) if letter.sender else succeed(CarrierAccepted("x"))
         )
         for notify in (None, "FAILURE"):
-            self.add(wishes=DeliveryWishes(by="70;N", notify=notify))
+            self.add(dsn_options=DsnOptions(by="70;N", notify=notify))
         for _ in range(2_000):
             self.clock.advance(1.0)
         (told,) = [one for one in self.carrier.letters if not one.sender]
@@ -410,7 +410,7 @@ class RelayTests(RelayTestCase):
             fail(CarrierPostponed("451 later")) if letter.sender else succeed(CarrierAccepted("x"))
         )
         for mode in "RN":
-            self.add(recipient=f"{mode}@example.com", wishes=DeliveryWishes(by=f"70;{mode}"))
+            self.add(recipient=f"{mode}@example.com", dsn_options=DsnOptions(by=f"70;{mode}"))
         for _ in range(100):
             self.clock.advance(1.0)
             self.relay.wake()

@@ -14,7 +14,7 @@ from sora.config.filters import SpamTrainingSection
 from sora.config.secret import Secret
 from sora.relay.http import HttpCarrier, SpamTrainer
 from sora.storage.interfaces.carrier import CarrierPostponed, CarrierRefused, CarrierUnreachable, OutgoingLetter
-from sora.storage.interfaces.outbox import DeliveryWishes
+from sora.storage.interfaces.outbox import DsnOptions
 
 MAIL = b"Subject: buy \xff\r\n\r\nnow\r\n"
 
@@ -93,6 +93,6 @@ class PostingTests(TestCase):
     async def test_relaying_over_http_refuses_mail_that_must_bounce_after_a_deliverby_deadline(self) -> None:
         carrier = HttpCarrier(self.url, None, reactor)
         with self.assertRaises(CarrierRefused):
-            await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DeliveryWishes(by="600;R")))
-        await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DeliveryWishes(by="600;N")))
+            await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DsnOptions(by="600;R")))
+        await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DsnOptions(by="600;N")))
         await carrier.close()

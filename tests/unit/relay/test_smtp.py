@@ -26,7 +26,7 @@ from sora.storage.interfaces.carrier import (
     CarrierUnreachable,
     OutgoingLetter,
 )
-from sora.storage.interfaces.outbox import DeliveryWishes
+from sora.storage.interfaces.outbox import DsnOptions
 
 SERVER = SmtpServer("smtp.example.net", 25)
 ALL = ("8BITMIME", "SMTPUTF8", "SIZE 1000000", "DSN", "DELIVERBY 0")
@@ -114,23 +114,23 @@ class DialogTests(SynchronousTestCase):
         for letter in (
             OutgoingLetter("a@b>\r\nRCPT TO:<c@d", "e@f", b""),
             OutgoingLetter("", "e@f>\nDATA", b""),
-            OutgoingLetter("", "e@f", b"", DeliveryWishes(notify="NEVER\rDATA")),
+            OutgoingLetter("", "e@f", b"", DsnOptions(notify="NEVER\rDATA")),
         ):
             self.failureResultOf(carrier.send(letter), CarrierRefused)
 
     # ------------------------------------------------------------ extensions
 
     def test_smtp_client_sends_dsn_and_deliverby_parameters_if_the_server_offers_them(self) -> None:
-        wishes = DeliveryWishes(notify="FAILURE,DELAY", ret="HDRS", envid="a b=c", by="600;R")
-        self.begin(OutgoingLetter("ä@example.org", "b@exämple.net", "Subject: ü\r\n\r\n".encode(), wishes), *ALL)
+        dsn_options = DsnOptions(notify="FAILURE,DELAY", ret="HDRS", envid="a b=c", by="600;R")
+        self.begin(OutgoingLetter("ä@example.org", "b@exämple.net", "Subject: ü\r\n\r\n".encode(), dsn_options), *ALL)
         sent = "MAIL FROM:<ä@example.org> SIZE=15 BODY=8BITMIME SMTPUTF8 RET=HDRS ENVID=a+20b+3Dc BY=600;R"
         self.assertEqual(self.sent_lines(), [sent])
         self.answer("250 ok")
         self.assertEqual(self.sent_lines(), ["RCPT TO:<b@xn--exmple-cua.net> NOTIFY=FAILURE,DELAY"])
 
     def test_smtp_client_sends_plain_ascii_to_a_server_without_extensions(self) -> None:
-        wishes = DeliveryWishes(notify="NEVER", by="1;N")
-        self.begin(OutgoingLetter("", "b@exämple.net", "Subject: ü\r\n\r\nGrüße".encode(), wishes))
+        dsn_options = DsnOptions(notify="NEVER", by="1;N")
+        self.begin(OutgoingLetter("", "b@exämple.net", "Subject: ü\r\n\r\nGrüße".encode(), dsn_options))
         self.assertEqual(self.sent_lines(), ["MAIL FROM:<>"])
         self.answer("250 ok")
         self.assertEqual(self.sent_lines(), ["RCPT TO:<b@xn--exmple-cua.net>"])
@@ -143,8 +143,8 @@ class DialogTests(SynchronousTestCase):
             (OutgoingLetter("", "bö@example.net", b""), ("8BITMIME",), "5.6.7"),
             (OutgoingLetter("ä@example.net", "b@example.net", b""), (), "5.6.7"),
             (OutgoingLetter("", "b@example.net", "From: ä@example.net\r\n\r\n".encode()), ("8BITMIME",), "5.6.9"),
-            (OutgoingLetter("", "b@example.net", b"", DeliveryWishes(by="600;R")), ("DSN",), "5.3.3"),
-            (OutgoingLetter("", "b@example.net", b"", DeliveryWishes(by="600;RT")), ("DELIVERBY 900",), "5.4.7"),
+            (OutgoingLetter("", "b@example.net", b"", DsnOptions(by="600;R")), ("DSN",), "5.3.3"),
+            (OutgoingLetter("", "b@example.net", b"", DsnOptions(by="600;RT")), ("DELIVERBY 900",), "5.4.7"),
         ):
             self.begin(letter, *offered)
             self.assertEqual((type(self.outcome()), self.outcome().status), (_LacksExtension, status))
@@ -160,7 +160,7 @@ class DialogTests(SynchronousTestCase):
             self.assertEqual((type(self.outcome()), self.outcome().status), (kind, status))
 
     def test_smtp_client_sends_negative_deliverby_for_overdue_mail(self) -> None:
-        self.begin(OutgoingLetter("", "b@example.net", b"", DeliveryWishes(by="-60;N")), "DELIVERBY 900")
+        self.begin(OutgoingLetter("", "b@example.net", b"", DsnOptions(by="-60;N")), "DELIVERBY 900")
         self.assertEqual(self.sent_lines(), ["MAIL FROM:<> BY=-60;N"])
 
     # ------------------------------------------------------------ failures

@@ -56,8 +56,8 @@ def is_automatic(message: ScriptMessage) -> bool:
         return True
     if any(name.startswith(b"list-") for name, _ in message.fields):
         return True
-    wishes = " ".join(message.get_texts("x-auto-response-suppress")).lower()
-    return not {"all", "oof", "autoreply"}.isdisjoint(re.split(r"[,;\s]+", wishes))
+    suppressed = " ".join(message.get_texts("x-auto-response-suppress")).lower()
+    return not {"all", "oof", "autoreply"}.isdisjoint(re.split(r"[,;\s]+", suppressed))
 
 
 def is_submitted_automatically(message: ScriptMessage) -> bool:
@@ -326,13 +326,13 @@ class DeliveryFailure:
 
 def is_failure_report_wanted(mail: OutgoingMessage) -> bool:
     """Return whether the sender wants a report of a failure."""
-    notify = (mail.wishes.notify or "FAILURE").upper()
+    notify = (mail.dsn_options.notify or "FAILURE").upper()
     return bool(mail.sender) and mail.reason not in _UNREPORTED_REASONS and "FAILURE" in notify.split(",")
 
 
 def is_delay_report_wanted(mail: OutgoingMessage) -> bool:
     """Return whether the sender wants a report of a delay."""
-    notify = (mail.wishes.notify or "DELAY").upper()
+    notify = (mail.dsn_options.notify or "DELAY").upper()
     return bool(mail.sender) and mail.reason not in _UNREPORTED_REASONS and "DELAY" in notify.split(",")
 
 
@@ -387,11 +387,11 @@ def write_report(
 def _write_status_fields(mail: OutgoingMessage, trouble: DeliveryFailure, host: str, action: str) -> list[str]:
     """Return the fields of the message/delivery-status part, in ASCII (RFC 3464 2.1)."""
     fields = [f"Reporting-MTA: dns; {_escape_text(host)}", f"Arrival-Date: {format_datetime(mail.created_at)}"]
-    if mail.wishes.envid:
-        fields.insert(0, f"Original-Envelope-Id: {_escape_text(mail.wishes.envid)}")
+    if mail.dsn_options.envid:
+        fields.insert(0, f"Original-Envelope-Id: {_escape_text(mail.dsn_options.envid)}")
     fields.append("")
-    if mail.wishes.orcpt:
-        kind, _, address = mail.wishes.orcpt.partition(";")
+    if mail.dsn_options.orcpt:
+        kind, _, address = mail.dsn_options.orcpt.partition(";")
         fields.append(f"Original-Recipient: {_escape_text(kind)}; {_escape_text(address)}")
     fields += [
         f"Final-Recipient: {_write_typed_address(mail.recipient)}",
@@ -423,7 +423,7 @@ def _escape_character(character: str) -> str:
 
 def _write_returned_part(mail: OutgoingMessage, content: bytes) -> bytes:
     """Return the part with the original message or its header (RFC 3462 2, RFC 6533 4.2 and 4.3)."""
-    returns_full_message = (mail.wishes.ret or "HDRS").upper() == "FULL" and len(content) <= RETURNED_MESSAGE_MAX
+    returns_full_message = (mail.dsn_options.ret or "HDRS").upper() == "FULL" and len(content) <= RETURNED_MESSAGE_MAX
     header = content.partition(b"\r\n\r\n")[0] + b"\r\n\r\n"
     try:
         is_global = bool(header.decode()) and not header.isascii()

@@ -11,7 +11,7 @@ from sora.mail.filtering.automatic_messages import normalize_address
 from sora.mail.filtering.script_facts import make_remembered_key
 from sora.sieve.actions import RedirectAction
 from sora.sieve.message import ScriptMessage
-from sora.storage.interfaces.outbox import DeliveryWishes, NewOutgoing, OutgoingReason, RememberedKey
+from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing, OutgoingReason, RememberedKey
 from sora.storage.interfaces.scripts import ScriptStore
 
 HOPS_FIELD: Final = "x-sora-loop"
@@ -79,7 +79,7 @@ class RedirectRules:
             sender=recipient if sender and wants_reports else sender,
             recipient=action.address,
             head=head,
-            wishes=DeliveryWishes(notify=action.notify, ret=action.ret, by=by),
+            dsn_options=DsnOptions(notify=action.notify, ret=action.ret, by=by),
         )
 
 

@@ -33,7 +33,7 @@ from sora.servers.jmap.context import PLANS_MAX, JmapContext
 from sora.servers.jmap.email_patches import read_email_patch
 from sora.storage.interfaces.identities import StoredIdentity
 from sora.storage.interfaces.model import BodyRef, FetchWant, FlagChange
-from sora.storage.interfaces.outbox import DeliveryWishes
+from sora.storage.interfaces.outbox import DsnOptions
 from sora.storage.interfaces.submissions import (
     EmailFiling,
     FilingBasis,
@@ -93,7 +93,7 @@ async def _plan_and_send(
         envelope=json.dumps(envelope.to_json()),
         sender=envelope.mail_from.email,
         recipients=[
-            (recipient.email, _read_wishes(envelope.mail_from, recipient)) for recipient in envelope.recipients
+            (recipient.email, _parse_dsn_options(envelope.mail_from, recipient)) for recipient in envelope.recipients
         ],
         head=header.octets,
         skip=header.stored_size,
@@ -318,9 +318,9 @@ def _covers(identity: StoredIdentity, address: str) -> bool:
     return name == _find_name(identity.address) or (local == CATCH_ALL and name.endswith(f"@{domain}"))
 
 
-def _read_wishes(sender: SubmissionAddress, recipient: SubmissionAddress) -> DeliveryWishes:
+def _parse_dsn_options(sender: SubmissionAddress, recipient: SubmissionAddress) -> DsnOptions:
     """Return which reports are wanted about a recipient."""
-    return DeliveryWishes(
+    return DsnOptions(
         notify=recipient.parameters.get("NOTIFY"),
         orcpt=recipient.parameters.get("ORCPT"),
         ret=sender.parameters.get("RET"),

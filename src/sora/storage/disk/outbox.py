@@ -24,8 +24,8 @@ from sora.storage.disk.file_threads import FileThreads
 from sora.storage.disk.file_writing import inherit_owner, make_folders, sync_path
 from sora.storage.interfaces.outbox import (
     RELAY_DESTINATION,
-    DeliveryWishes,
     Destination,
+    DsnOptions,
     FailingDestinations,
     NewOutgoing,
     OutboxState,
@@ -53,6 +53,7 @@ class _QueuedFile:
     sender: str
     recipient: str
     wishes: dict[str, str | None]
+    """The fields of `DsnOptions`, under the name that existing files have."""
     attempts: int = 0
     created_at: float
     next_at: float
@@ -276,7 +277,7 @@ class DirectoryOutbox:
                 reason=message.reason.value,
                 sender=message.sender,
                 recipient=message.recipient,
-                wishes=attrs.asdict(message.wishes),
+                wishes=attrs.asdict(message.dsn_options),
                 created_at=now,
                 next_at=now,
                 expires_at=None if message.lifetime is None else now + message.lifetime,
@@ -382,7 +383,7 @@ class DirectoryOutbox:
             recipient=entry.recipient,
             head=file.read_bytes(),
             body=None,
-            wishes=DeliveryWishes(**entry.wishes),
+            dsn_options=DsnOptions(**entry.wishes),
             state=state,
             attempts=entry.attempts,
             created_at=datetime.fromtimestamp(entry.created_at, UTC),

@@ -1,13 +1,13 @@
 """The interface through which the outgoing queue hands mail to a relay."""
 
-# ruff: noqa: RUF009  wishes are frozen
+# ruff: noqa: RUF009  `DsnOptions` is frozen
 
 from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
 from sora.core.errors import SoraError, Temporary
-from sora.storage.interfaces.outbox import DeliveryWishes
+from sora.storage.interfaces.outbox import DsnOptions
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -21,7 +21,7 @@ class OutgoingLetter:
     """The envelope sender; empty for none."""
     recipient: str
     content: bytes
-    wishes: DeliveryWishes = DeliveryWishes()
+    dsn_options: DsnOptions = DsnOptions()
 
 
 class CarrierRefused(SoraError):

@@ -64,7 +64,7 @@ class RememberedKey:
 
 
 @attrs.frozen
-class DeliveryWishes:
+class DsnOptions:
     """The delivery options that the sender requested (RFC 3461, RFC 2852)."""
 
     notify: str | None = None
@@ -90,7 +90,7 @@ class NewOutgoing:
     body: NewBody | None = None
     once: RememberedKey | None = None
     """If this key is already remembered, the message is not sent."""
-    wishes: DeliveryWishes = DeliveryWishes()
+    dsn_options: DsnOptions = DsnOptions()
     lifetime: float | None = None
     """Seconds until the message is given up; None: as configured."""
 
@@ -106,7 +106,7 @@ class OutgoingMessage:
     recipient: str
     head: bytes
     body: BodyRef | None
-    wishes: DeliveryWishes
+    dsn_options: DsnOptions
     state: OutboxState
     attempts: int
     created_at: datetime

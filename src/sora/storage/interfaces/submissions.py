@@ -13,7 +13,7 @@ import attrs
 from sora.core.errors import NotPermitted
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ThreadId
 from sora.storage.interfaces.model import Actor, FlagChange, TransferResult
-from sora.storage.interfaces.outbox import DeliveryWishes, NewOutgoing
+from sora.storage.interfaces.outbox import DsnOptions, NewOutgoing
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -93,7 +93,7 @@ class NewSubmission:
     """The envelope as clients see it. The store does not read it."""
     sender: str
     """The envelope sender."""
-    recipients: Sequence[tuple[str, DeliveryWishes]]
+    recipients: Sequence[tuple[str, DsnOptions]]
     """Different addresses."""
     head: bytes
     """The octets that replace the first `skip` octets of the body."""

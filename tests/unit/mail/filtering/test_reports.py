@@ -7,7 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from sora.mail.filtering.automatic_messages import DeliveryFailure, write_report
-from sora.storage.interfaces.outbox import DeliveryWishes, OutboxState, OutgoingMessage, OutgoingReason
+from sora.storage.interfaces.outbox import DsnOptions, OutboxState, OutgoingMessage, OutgoingReason
 
 NOW = datetime(2026, 5, 4, tzinfo=UTC)
 
@@ -21,7 +21,7 @@ class ReportTests(SynchronousTestCase):
         *,
         recipient: str = "b@example.net",
         trouble: DeliveryFailure = DeliveryFailure("550 no", "5.0.0"),  # noqa: B008  it is frozen
-        **wishes: str,
+        **dsn_options: str,
     ) -> list[Any]:
         mail = OutgoingMessage(
             id=1,
@@ -31,7 +31,7 @@ class ReportTests(SynchronousTestCase):
             recipient=recipient,
             head=content,
             body=None,
-            wishes=DeliveryWishes(**wishes),
+            dsn_options=DsnOptions(**dsn_options),
             state=OutboxState.PROCESSING,
             attempts=0,
             created_at=NOW,

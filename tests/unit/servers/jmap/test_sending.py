@@ -220,9 +220,10 @@ class RefusalTests(SendingTestCase):
         envelope = self.envelope(TO, ret="HDRS", ENVID="a+b", SIZE="5")
         envelope["rcptTo"][0]["parameters"] = {"NOTIFY": "SUCCESS,FAILURE", "orcpt": "rfc822;z@x"}
         self.submit(x_envelope=envelope)
-        wishes = self.queue()[0].wishes
+        dsn_options = self.queue()[0].dsn_options
         self.assertEqual(
-            (wishes.ret, wishes.envid, wishes.notify, wishes.orcpt), ("HDRS", "a+b", "SUCCESS,FAILURE", "rfc822;z@x")
+            (dsn_options.ret, dsn_options.envid, dsn_options.notify, dsn_options.orcpt),
+            ("HDRS", "a+b", "SUCCESS,FAILURE", "rfc822;z@x"),
         )
 
     def test_jmap_submission_of_an_email_without_a_from_header_is_refused(self) -> None:

@@ -10,7 +10,7 @@ from sora.mail.outgoing_gate import TICKET_LIFETIME, OutgoingGate
 from sora.protocols.mta.milter import MilterFramer, MilterStep
 from sora.servers.mta.milter import MilterFactory, MilterServices
 from sora.storage.interfaces.accounts import AccountStatus
-from sora.storage.interfaces.outbox import DeliveryWishes, OutgoingReason
+from sora.storage.interfaces.outbox import DsnOptions, OutgoingReason
 from tests.contract.outbox import outgoing
 from tests.unit.servers.mta.server_case import ANN, ANNS_OTHER, MtaServerCase
 
@@ -80,7 +80,7 @@ class MilterTests(MtaServerCase):
         reply = outgoing(ZOE, account=self.account, reason=OutgoingReason.VACATION, sender="", head=head)
         self.successResultOf(self.store.outbox.add([reply]))
         [mail] = self.successResultOf(self.store.outbox.claim(1, 60.0))
-        letter = self.successResultOf(Deferred.fromCoroutine(self.gate.admit_queued(mail, head, DeliveryWishes())))
+        letter = self.successResultOf(Deferred.fromCoroutine(self.gate.admit_queued(mail, head, DsnOptions())))
         return letter.content.partition(b"\r\n")[0].decode()
 
     def test_milter_marks_a_users_own_mail_for_dkim_signing(self) -> None:

@@ -14,8 +14,8 @@ from sora.core.ids import AccountId, BodyId
 from sora.observe.storage_metrics import queue_operation
 from sora.storage.interfaces.model import InsertedMessage, NewBody, NewMessage
 from sora.storage.interfaces.outbox import (
-    DeliveryWishes,
     Destination,
+    DsnOptions,
     NewOutgoing,
     OutboxState,
     OutgoingMessage,
@@ -347,7 +347,7 @@ async def queue_messages(transaction: DatabaseTransaction, outgoing: Sequence[Ne
         "senders": make_text_array(message.sender for message in outgoing),
         "recipients": make_text_array(message.recipient for message in outgoing),
         "heads": make_octet_array(message.head for message in outgoing),
-        "wishes": make_text_array(write_wishes(message.wishes) for message in outgoing),
+        "wishes": make_text_array(encode_dsn_options(message.dsn_options) for message in outgoing),
         "lifetimes": [message.lifetime for message in outgoing],
         "keys": make_octet_array(None if message is None else message.key for message in once),
         "seconds": [None if message is None else message.seconds for message in once],
@@ -371,8 +371,8 @@ async def _store_bodies(
     return dict(zip(places, rows[0][0], strict=True))
 
 
-def write_wishes(wishes: DeliveryWishes) -> str | None:
-    values = {name: clean_text(value) for name, value in attrs.asdict(wishes).items() if value is not None}
+def encode_dsn_options(dsn_options: DsnOptions) -> str | None:
+    values = {name: clean_text(value) for name, value in attrs.asdict(dsn_options).items() if value is not None}
     return json.dumps(values) if values else None
 
 
@@ -386,6 +386,6 @@ def _make_remembered_parameters(remember: Sequence[RememberedKey]) -> dict[str, 
 
 
 def _make_outgoing(row: "tuple[Any, ...]") -> OutgoingMessage:
-    *message, wishes = row[:7]
+    *message, dsn_options = row[:7]
     body = None if row[15] is None else make_body_ref(row[15:])
-    return make_value(OutgoingMessage, (*message, body, DeliveryWishes(**(wishes or {})), *row[7:15]))
+    return make_value(OutgoingMessage, (*message, body, DsnOptions(**(dsn_options or {})), *row[7:15]))

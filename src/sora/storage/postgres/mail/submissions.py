@@ -25,7 +25,7 @@ from sora.storage.postgres.connection.binary import make_text_array
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.mail.messages import PostgresMessages
-from sora.storage.postgres.mail.outbox import DELETE_OUTGOING, queue_messages, write_wishes
+from sora.storage.postgres.mail.outbox import DELETE_OUTGOING, encode_dsn_options, queue_messages
 from sora.storage.postgres.rows import clean_text
 
 # Also returns the mailboxes of the filing, whose statements come before this one in the same transaction.
@@ -94,7 +94,7 @@ class PostgresSubmissions:
             "delay": submission.delay,
             "sender": clean_text(submission.sender),
             "recipients": make_text_array(address for address, _ in submission.recipients),
-            "wishes": make_text_array(write_wishes(wishes) for _, wishes in submission.recipients),
+            "wishes": make_text_array(encode_dsn_options(dsn_options) for _, dsn_options in submission.recipients),
             "head": psycopg2.Binary(submission.head),
             "skip": submission.skip,
             "body": submission.body,
