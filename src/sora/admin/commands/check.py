@@ -14,8 +14,8 @@ from sora.admin.parameters import address_callback
 from sora.admin.terminal import TerminalProgress, TerminalTable, json_option, print_json, print_note, print_text
 from sora.servers.admin_api.storage_check import (
     CheckedPart,
-    Found,
     KeptBodies,
+    ReportedFinding,
     check_storage,
     get_body,
     repair_storage,
@@ -127,7 +127,7 @@ class _FindingPrinter:
         self._counts = Counter[str]()
         self._first_by_kind: dict[str, str] = {}
 
-    def add_finding(self, finding: Found) -> None:
+    def add_finding(self, finding: ReportedFinding) -> None:
         """Print a finding, or keep it for the summary."""
         if self._as_json:
             print_json(finding)

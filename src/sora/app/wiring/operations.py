@@ -15,8 +15,8 @@ from sora.servers.admin_api.caller import (
     AdministrationCaller,
     ApiServices,
     BlockingRun,
-    Configured,
     ConfiguredServer,
+    EnabledFeatures,
     ProcessQuery,
 )
 from sora.storage.interfaces.api_keys import ApiKey, ApiKeyAccess
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 ACTOR_NAME: Final = "sora-admin"
 
 
-def find_enabled_features(configuration: Configuration) -> Configured:
+def find_enabled_features(configuration: Configuration) -> EnabledFeatures:
     """Return the servers and features that a configuration enables."""
     auth, relay = configuration.auth, configuration.relay
     features = {
@@ -51,7 +51,7 @@ def find_enabled_features(configuration: Configuration) -> Configured:
         ConfiguredServer(server.name, server.type, server.addr, server.tls or server.tls_use_starttls)
         for server in configuration.list_started_servers()
     )
-    return Configured(tuple(servers), features)
+    return EnabledFeatures(tuple(servers), features)
 
 
 class LazyService:

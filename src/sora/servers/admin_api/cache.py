@@ -63,12 +63,12 @@ class CacheMetrics:
 
 
 @attrs.frozen
-class WhichCache:
+class CacheSelection:
     instance_id: str | None = query(text(1, 20), "Only the caches of this process.", None)
 
 
 @OPERATIONS.add("GET", "/cache/metrics", in_domain=False)
-async def get_cache_metrics(caller: AdministrationCaller, command: WhichCache) -> CacheMetrics:
+async def get_cache_metrics(caller: AdministrationCaller, command: CacheSelection) -> CacheMetrics:
     """Show the hit rates of this server's caches for each process."""
     now = caller.current_time
     cache_metrics = []

@@ -104,7 +104,7 @@ class ConfiguredServer:
 
 
 @attrs.frozen
-class Configured:
+class EnabledFeatures:
     """The enabled servers and features of a configuration."""
 
     servers: tuple[ConfiguredServer, ...]
@@ -157,7 +157,7 @@ class ApiServices:
     """Returns the seconds since 1970; a reactor's clock has another epoch."""
     credentials_max: int
     hostname: str
-    configured: Configured
+    configured: EnabledFeatures
     read_schema: Callable[[], Awaitable["SchemaStatus"]]
     """Returns the schema version of the database."""
     directories: Collection["Path"] = ()

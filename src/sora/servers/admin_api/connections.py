@@ -121,7 +121,7 @@ class Kick:
 
 
 @attrs.frozen
-class Kicked:
+class KickResult:
     """The account whose connections end, and their number on the server that answers."""
 
     email: str | None
@@ -129,7 +129,7 @@ class Kicked:
 
 
 @OPERATIONS.add("POST", "/connections/kick")
-async def kick_connections(caller: AdministrationCaller, command: Kick) -> Kicked:
+async def kick_connections(caller: AdministrationCaller, command: Kick) -> KickResult:
     """End connections: those of an account on all nodes, others on this server.
 
     Programs connect again, unless the account is suspended or its password has changed.
@@ -147,4 +147,4 @@ async def kick_connections(caller: AdministrationCaller, command: Kick) -> Kicke
         ended = []
     if row is not None and everywhere:
         await caller.services.store.accounts.disconnect(row.id)
-    return Kicked(name, sum(count or 0 for count in ended))
+    return KickResult(name, sum(count or 0 for count in ended))

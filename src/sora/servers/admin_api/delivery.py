@@ -101,7 +101,7 @@ class Recipient:
 
 
 @attrs.frozen
-class Delivered:
+class ApiDeliveryResult:
     """The outcome of a delivery."""
 
     success: bool
@@ -126,7 +126,7 @@ def _read_header_recipients(raw: bytes) -> list[str]:
 @OPERATIONS.add(
     "POST",
     "/mail/deliver",
-    answer=Delivered,
+    answer=ApiDeliveryResult,
     # The delivery trace records what became of each message.
     audited=False,
     body_max=None,
@@ -170,7 +170,7 @@ async def deliver_mail(caller: AdministrationCaller, command: Deliver) -> Operat
     )
     id = find_first(parse_fields(command.message.partition(b"\r\n\r\n")[0]), b"message-id")
     accepted = [resolved.accepted for resolved in answered]
-    value = Delivered(all(accepted), answered, None if id is None else id.decode("utf-8", "replace"))
+    value = ApiDeliveryResult(all(accepted), answered, None if id is None else id.decode("utf-8", "replace"))
     if all(accepted):
         return OperationReply(HTTPStatus.OK, value)
     if any(accepted):

@@ -20,24 +20,24 @@ HOLDER: Final = "sora-admin"
 
 
 @attrs.frozen
-class Undescribed:
+class OutdatedDescriptionCount:
     """The number of bodies with a description of an earlier version."""
 
     bodies: int
 
 
 @attrs.frozen
-class AskUndescribed:
+class CountOutdated:
     account: str | None = query(ADDRESS, "Only messages of this account.", None)
 
 
 @OPERATIONS.add("GET", "/describe", in_domain=False)
-async def count_outdated(caller: AdministrationCaller, command: AskUndescribed) -> Undescribed:
+async def count_outdated(caller: AdministrationCaller, command: CountOutdated) -> OutdatedDescriptionCount:
     """Count descriptions of messages that were made by an earlier version."""
     from sora.mime.description import VERSION
 
     account = await _find_account_id(caller, command.account)
-    return Undescribed(await caller.services.store.descriptions.count_outdated(VERSION, account=account))
+    return OutdatedDescriptionCount(await caller.services.store.descriptions.count_outdated(VERSION, account=account))
 
 
 @attrs.frozen

@@ -122,28 +122,28 @@ class OneBackend:
 
 
 @attrs.frozen
-class Drained:
+class DrainResult:
     """The number of connections that will be closed."""
 
     connections: int
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/drain", in_domain=False)
-async def drain_backend(caller: AdministrationCaller, command: OneBackend) -> Drained:
+async def drain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend. Existing connections stay."""
     await caller.services.ask_processes("backends drain", {"backend": command.backend})
-    return Drained(0)
+    return DrainResult(0)
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/maintenance", in_domain=False)
-async def maintain_backend(caller: AdministrationCaller, command: OneBackend) -> Drained:
+async def maintain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend, and move its users to others."""
     ended = await caller.services.ask_processes("backends maintenance", {"backend": command.backend})
-    return Drained(sum(count or 0 for count in ended))
+    return DrainResult(sum(count or 0 for count in ended))
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/undrain", in_domain=False)
-async def undrain_backend(caller: AdministrationCaller, command: OneBackend) -> Drained:
+async def undrain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Use a backend again."""
     await caller.services.ask_processes("backends undrain", {"backend": command.backend})
-    return Drained(0)
+    return DrainResult(0)

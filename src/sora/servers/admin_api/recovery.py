@@ -16,7 +16,7 @@ from sora.servers.use_cases.recovery import (
     DeletedMailboxes,
     DeletedMessages,
     FindDeleted,
-    Restored,
+    RestoredMessageCount,
     read_deleted_mailboxes,
     read_deleted_messages,
     restore_deleted_mailbox,
@@ -62,7 +62,7 @@ class RestoreMessages(ChooseDeleted):
 
 
 @OPERATIONS.add("POST", "/accounts/{email}/messages/restore", body_max=1_048_576)
-async def restore_messages(caller: AdministrationCaller, command: RestoreMessages) -> Restored:
+async def restore_messages(caller: AdministrationCaller, command: RestoreMessages) -> RestoredMessageCount:
     """Restore deleted messages. The call can be repeated."""
     row = await caller.find_account(command.email)
     choice = ExpungedChoice(

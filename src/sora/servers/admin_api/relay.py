@@ -102,16 +102,16 @@ async def retry_queued(caller: AdministrationCaller, command: OneMessage) -> Wai
 
 
 @attrs.frozen
-class Retried:
+class RetryCount:
     """The number of messages that are tried again."""
 
     messages: int
 
 
 @OPERATIONS.add("POST", "/relay/retry", in_domain=False)
-async def retry_failed(caller: AdministrationCaller, command: NoParameters) -> Retried:
+async def retry_failed(caller: AdministrationCaller, command: NoParameters) -> RetryCount:
     """Retry all messages that were given up."""
-    return Retried(await caller.services.store.outbox.retry(None))
+    return RetryCount(await caller.services.store.outbox.retry(None))
 
 
 @OPERATIONS.add("DELETE", "/relay/queue/{id}", in_domain=False)

@@ -22,7 +22,7 @@ HASH = text(64, 64, check=bytes.fromhex, pattern="^[0-9a-fA-F]{64}$")
 
 
 @attrs.frozen
-class Found:
+class ReportedFinding:
     """A finding, and whether it was repaired."""
 
     kind: str
@@ -37,7 +37,7 @@ class Found:
 class CheckedPart:
     """The result for one part."""
 
-    findings: tuple[Found, ...]
+    findings: tuple[ReportedFinding, ...]
     bodies: int
     objects: int
     """The number of checked objects."""
@@ -110,12 +110,13 @@ def _make_part_answer(
     check: "StorageCheck", results: list[tuple[CheckFinding, bool]], position: str | None
 ) -> CheckedPart:
     findings = tuple(
-        Found(finding.kind, finding.where, finding.detail, finding.ids, repaired) for finding, repaired in results
+        ReportedFinding(finding.kind, finding.where, finding.detail, finding.ids, repaired)
+        for finding, repaired in results
     )
     return CheckedPart(findings, check.counted.bodies, check.counted.objects, position)
 
 
-class Whereabouts(Enum):
+class BodyAvailability(Enum):
     """The place of a stored body."""
 
     DATABASE = "database"
@@ -133,7 +134,7 @@ class KeptBody:
     id: int
     size: int
     object_key: str
-    whereabouts: Whereabouts
+    whereabouts: BodyAvailability
     trouble: str | None
     messages: int
     deleted: int
@@ -173,13 +174,13 @@ async def verify_body(caller: AdministrationCaller, command: OneHash) -> KeptBod
 
 async def _verify_kept_body(caller: AdministrationCaller, kept: KeptBodyRow) -> KeptBody:
     ref, trouble = kept.ref, None
-    location = Whereabouts.DATABASE
+    location = BodyAvailability.DATABASE
     if not await caller.services.store.bodies.read_staged([ref.id]):
         trouble = await make_storage_check(caller).find_damage(ref)
-        location = Whereabouts.OBJECTS
+        location = BodyAvailability.OBJECTS
         if trouble is not None:
             missing = await caller.services.objects.read_size(ref.object_key) is None
-            location = Whereabouts.NOWHERE if missing else Whereabouts.DAMAGED
+            location = BodyAvailability.NOWHERE if missing else BodyAvailability.DAMAGED
     return KeptBody(ref.id, ref.size, ref.object_key, location, trouble, kept.messages, kept.deleted)
 
 

@@ -34,14 +34,14 @@ def _compute_severity(entry: dict[str, Any]) -> tuple[float, float, int]:
 
 
 @attrs.frozen
-class Throttled:
+class ThrottleListing:
     """All names and networks that are delayed or blocked; an empty name or network stands for all others."""
 
     entries: tuple[ThrottledParty, ...]
 
 
 @attrs.frozen
-class Whom:
+class ThrottleSelection:
     email: str | None = query(ADDRESS, "A name used for signing in.", None)
     network: str | None = query(NETWORK, "An IP address, or a network in CIDR notation.", None)
 
@@ -52,23 +52,23 @@ class Whom:
 
 
 @OPERATIONS.add("GET", "/throttle", in_domain=False)
-async def list_throttled(caller: AdministrationCaller, command: Whom) -> Throttled:
+async def list_throttled(caller: AdministrationCaller, command: ThrottleSelection) -> ThrottleListing:
     """List the names and networks that this server delays or blocks.
 
     `delay` is the delay of the next sign-in, `blocked` the remaining time of the block, in seconds.
     """
     parties = merge_throttled(await caller.services.ask_processes("throttle list", command.to_filters()))
-    return Throttled(tuple(ThrottledParty(**party) for party in parties))
+    return ThrottleListing(tuple(ThrottledParty(**party) for party in parties))
 
 
 @OPERATIONS.add("DELETE", "/throttle", in_domain=False)
-async def forgive(caller: AdministrationCaller, command: Whom) -> None:
+async def forgive(caller: AdministrationCaller, command: ThrottleSelection) -> None:
     """Clear failed sign-ins and blocks on this server."""
     await caller.services.ask_processes("throttle clear", command.to_filters())
 
 
 @attrs.frozen
-class Blocked:
+class SignInBlock:
     """A name or network whose sign-ins are blocked; the empty one stands for all others."""
 
     ip: str
@@ -81,7 +81,7 @@ class Blocked:
 class AllBlocked:
     """All blocked names and networks."""
 
-    blocked_entries: tuple[Blocked, ...]
+    blocked_entries: tuple[SignInBlock, ...]
     count: int
 
 
@@ -90,7 +90,7 @@ async def list_blocked(caller: AdministrationCaller, command: NoParameters) -> A
     """List the names and networks that this server blocks, and until when."""
     now = caller.current_time
     blocked_parties = tuple(
-        Blocked(party["network"], party["name"], now + timedelta(seconds=party["blocked"]), party["failures"])
+        SignInBlock(party["network"], party["name"], now + timedelta(seconds=party["blocked"]), party["failures"])
         for party in merge_throttled(await caller.services.ask_processes("throttle list", {}))
         if party["blocked"] > 0
     )

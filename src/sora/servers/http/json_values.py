@@ -80,10 +80,15 @@ def from_json_value(kind: Any, value: Any) -> Any:
 
 
 _SCHEMA_NAMES: Final = {
+    "ApiDeliveryResult": "Delivered",
+    "ChangedMessageCount": "Counted",
     "CheckedScript": "Checked",
+    "DrainResult": "Drained",
     "EnvelopeAddress": "Person",
+    "KickResult": "Kicked",
     "MessageLocation": "Place",
     "MessageRemoval": "Removal",
+    "OutdatedDescriptionCount": "Undescribed",
     "OwnAccount": "Account",
     "OwnMailbox": "Mailbox",
     "OwnMailboxes": "Mailboxes",
@@ -93,8 +98,15 @@ _SCHEMA_NAMES: Final = {
     "QueueBacklog": "Backlog",
     "QuotaLimits": "Limits",
     "QuotaUsage": "Usage",
+    "ReportedFinding": "Found",
+    "RestoredMessageCount": "Restored",
     "RestoredPart": "Part",
+    "RetryCount": "Retried",
     "SchemaStatus": "Schema",
+    "SignInBlock": "Blocked",
+    "StoredMessageId": "Stored",
+    "ThrottleListing": "Throttled",
+    "TransferredMessageIds": "Transferred",
     "WaitingMessage": "Waiting",
 }
 """Names of schemas in the published OpenAPI documents, where the class has another name."""

@@ -85,7 +85,7 @@ class DeletedMessages:
 
 
 @attrs.frozen
-class Restored:
+class RestoredMessageCount:
     """The number of restored messages."""
 
     messages: int
@@ -137,13 +137,13 @@ async def read_deleted_messages(
 
 async def restore_deleted_messages(
     recovery: MailRecovery, account: AccountId, choice: ExpungedChoice, *, into: str | None, dry_run: bool
-) -> Restored:
+) -> RestoredMessageCount:
     """Restore messages, or with `dry_run` only return what would be restored."""
     if dry_run:
         parts = await recovery.plan_restore(account, choice, into=into)
     else:
         parts = [part async for part in recovery.restore(account, choice, into=into)]
-    return Restored(sum(part.messages for part in parts), tuple(parts))
+    return RestoredMessageCount(sum(part.messages for part in parts), tuple(parts))
 
 
 async def read_deleted_mailboxes(

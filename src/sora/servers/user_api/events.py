@@ -43,7 +43,7 @@ _NUMBERS_PER_MAILBOX: Final = 3
 
 
 @attrs.frozen
-class Changed:
+class MailboxChangeEvent:
     """The changes in a mailbox."""
 
     mailbox_id: int
@@ -215,7 +215,7 @@ class UserEventStream(FollowingClient):
             return
         self.wake()
 
-    async def _read_changes(self, id: MailboxId, known: _KnownMailbox) -> Changed | None:
+    async def _read_changes(self, id: MailboxId, known: _KnownMailbox) -> MailboxChangeEvent | None:
         """Return the unreported changes of a mailbox; None if the client sees none."""
         services, since = self._services, known.modseq
         sharing = services.sharing
@@ -236,7 +236,7 @@ class UserEventStream(FollowingClient):
         def named(uids: Sequence[int]) -> tuple[str, ...]:
             return () if needs_reload else tuple(format_expunged_id(id, uid) for uid in uids)
 
-        return Changed(
+        return MailboxChangeEvent(
             mailbox_id=id,
             mailbox=known.name,
             total=row.messages,
@@ -263,7 +263,7 @@ def _read_last_event_id(request: OperationRequest) -> OperationRequest:
 
 
 @attrs.frozen
-class Listen:
+class OpenEventStream:
     since: str = query(
         text(0, CURSOR_MAX),
         "The id of the last received event, which the field `Last-Event-ID` can also contain.",
@@ -272,7 +272,7 @@ class Listen:
 
 
 @OPERATIONS.add("GET", "/events", answer=bytes, media_type="text/event-stream", convert_request=_read_last_event_id)
-async def listen(user: SignedInCaller, command: Listen) -> HttpAnswer:
+async def listen(user: SignedInCaller, command: OpenEventStream) -> HttpAnswer:
     """Report changes as Server-Sent Events until the token expires.
 
     `messages`: messages of a mailbox arrived, changed or are gone. `mailboxes`: mailboxes were created, deleted or

@@ -59,7 +59,7 @@ FLAGS: Final = list_of(
 
 
 @attrs.frozen
-class Counted:
+class ChangedMessageCount:
     """The number of changed messages, without those that no longer exist."""
 
     messages: int
@@ -73,13 +73,13 @@ class SetFlags:
 
 
 @OPERATIONS.add("POST", "/messages/flags", body_max=IDS_BODY_MAX)
-async def set_flags(user: SignedInCaller, command: SetFlags) -> Counted:
+async def set_flags(user: SignedInCaller, command: SetFlags) -> ChangedMessageCount:
     """Change the flags of messages."""
     count = 0
     async for opened, uids in open_mailboxes_of(user, command.ids):
         await _change_flags(user, opened, uids, command.add_flags, command.remove_flags)
         count += len(uids)
-    return Counted(count)
+    return ChangedMessageCount(count)
 
 
 @attrs.frozen
@@ -121,7 +121,7 @@ class Transfer:
 
 
 @attrs.frozen
-class Transferred:
+class TransferredMessageIds:
     """A message, and its new id in the target; null without the right to read there."""
 
     id: str
@@ -132,7 +132,7 @@ class Transferred:
 class Transfers:
     """The messages that existed."""
 
-    messages: tuple[Transferred, ...]
+    messages: tuple[TransferredMessageIds, ...]
 
 
 @OPERATIONS.add("POST", "/messages/move", body_max=IDS_BODY_MAX)
@@ -148,7 +148,7 @@ async def copy_messages(user: SignedInCaller, command: Transfer) -> Transfers:
 
 
 async def _transfer_messages(user: SignedInCaller, ids: Sequence[MessageId], mailbox: str, *, moves: bool) -> Transfers:
-    transferred_messages: list[Transferred] = []
+    transferred_messages: list[TransferredMessageIds] = []
     async for opened, uids in open_mailboxes_of(user, ids):
         transferred_messages += await _transfer_from_mailbox(user, opened, uids, mailbox, moves=moves)
     return Transfers(tuple(transferred_messages))
@@ -156,7 +156,7 @@ async def _transfer_messages(user: SignedInCaller, ids: Sequence[MessageId], mai
 
 async def _transfer_from_mailbox(
     user: SignedInCaller, opened: NamedOpenMailbox, uids: Sequence[int], mailbox: str, *, moves: bool
-) -> list[Transferred]:
+) -> list[TransferredMessageIds]:
     target, changer = MailboxByName(user.account, normalize_mailbox_name(mailbox)), user.services.changer
     if moves:
         opened.require_rights("t", "e")
@@ -164,7 +164,7 @@ async def _transfer_from_mailbox(
     else:
         copied = await changer.copy(opened.mailbox, uids, target, user.address)
     return [
-        Transferred(
+        TransferredMessageIds(
             opened.make_message_id(before), None if copied.hides_uids else format_expunged_id(copied.mailbox, now)
         )
         for before, now in zip(copied.source_uids, copied.target_uids, strict=True)
@@ -178,13 +178,13 @@ class DeleteMessages:
 
 
 @OPERATIONS.add("POST", "/messages/delete", body_max=IDS_BODY_MAX)
-async def delete_messages(user: SignedInCaller, command: DeleteMessages) -> Counted:
+async def delete_messages(user: SignedInCaller, command: DeleteMessages) -> ChangedMessageCount:
     """Move messages to Trash. Messages in Trash, or with `permanently`, are deleted."""
     count = 0
     async for opened, uids in open_mailboxes_of(user, command.ids):
         await _delete_from_mailbox(user, opened, uids, permanently=command.permanently)
         count += len(uids)
-    return Counted(count)
+    return ChangedMessageCount(count)
 
 
 @attrs.frozen
@@ -245,7 +245,7 @@ class Upload:
 
 
 @attrs.frozen
-class Stored:
+class StoredMessageId:
     """A stored message; without an id if the user may not read the mailbox."""
 
     id: str | None
@@ -254,7 +254,7 @@ class Stored:
 
 
 @OPERATIONS.add("POST", "/mailboxes/{mailbox}/messages", status=HTTPStatus.CREATED, body_max=None)
-async def upload_message(user: SignedInCaller, command: Upload) -> Stored:
+async def upload_message(user: SignedInCaller, command: Upload) -> StoredMessageId:
     """Store a message unchanged, such as a draft or a sent message."""
     raw = await user.services.run_parsing(_normalize_line_ends, command.message)
     if not raw:
@@ -277,6 +277,6 @@ async def upload_message(user: SignedInCaller, command: Upload) -> Stored:
     services.wake_uploader()
     services.quota_watch.record_arrival(user.account, inserted.quota_fill)
     if inserted.hides_uids:
-        return Stored(None, None, len(raw))
+        return StoredMessageId(None, None, len(raw))
     row = await services.mailboxes.find(user.account, name)
-    return Stored(format_expunged_id(row.id, inserted.uid), inserted.uid, len(raw))
+    return StoredMessageId(format_expunged_id(row.id, inserted.uid), inserted.uid, len(raw))

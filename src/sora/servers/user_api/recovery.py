@@ -12,7 +12,7 @@ from sora.servers.use_cases.recovery import (
     DeletedMailboxes,
     DeletedMessages,
     FindDeleted,
-    Restored,
+    RestoredMessageCount,
     limit_to_grace_period,
     read_deleted_mailboxes,
     read_deleted_messages,
@@ -45,7 +45,7 @@ class RestoreOwnMessages(ChooseDeleted):
 
 
 @OPERATIONS.add("POST", "/deleted/messages/restore", body_max=1_048_576)
-async def restore_messages(user: SignedInCaller, command: RestoreOwnMessages) -> Restored:
+async def restore_messages(user: SignedInCaller, command: RestoreOwnMessages) -> RestoredMessageCount:
     """Restore deleted messages. The call can be repeated."""
     choice = ExpungedChoice(
         ids=command.ids or None,

@@ -21,7 +21,7 @@ from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision, decide_for_inbox
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
 from sora.mail.mailboxes import MailboxUseCases
-from sora.servers.admin_api.caller import ApiServices, Configured, ConfiguredServer
+from sora.servers.admin_api.caller import ApiServices, ConfiguredServer, EnabledFeatures
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler
 from sora.servers.admin_api.table import OPERATIONS
 from sora.servers.http.connection_limits import HttpConnectionLimits
@@ -123,7 +123,9 @@ class ApiTestCase(unittest.SynchronousTestCase):
             now=self.clock.seconds,
             credentials_max=10,
             hostname="mx.example.org",
-            configured=Configured((ConfiguredServer("imap", "imap", "127.0.0.1:143", False),), {"auth_cache": True}),
+            configured=EnabledFeatures(
+                (ConfiguredServer("imap", "imap", "127.0.0.1:143", False),), {"auth_cache": True}
+            ),
             read_schema=lambda: succeed(SchemaStatus(3, 3, 1, ())),
         )
 
