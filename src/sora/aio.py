@@ -94,11 +94,11 @@ async def run_for_each(items: Iterable[S], work: "Callable[[S], Awaitable[T]]", 
     waiting = iter(items)
     done: list[T] = []
 
-    async def one_after_the_other() -> None:
+    async def process_items() -> None:
         for item in waiting:
             done.append(await work(item))
 
-    await gather([start(one_after_the_other()) for _ in range(concurrency)])
+    await gather([start(process_items()) for _ in range(concurrency)])
     return done
 
 

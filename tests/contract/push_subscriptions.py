@@ -66,19 +66,21 @@ class PushSubscriptionsContract(StoreContract):
         store = self.store.push_subscriptions
         await self.add()
         [due] = await store.claim_due(None, limit=5, lease=60.0)
-        self.assertEqual((due.subscription, due.account, due.told, due.attempts), (SUBSCRIPTION, self.account, None, 1))
+        self.assertEqual(
+            (due.subscription, due.account, due.pushed_states, due.attempts), (SUBSCRIPTION, self.account, None, 1)
+        )
         self.assertEqual(await store.claim_due(None, limit=5, lease=60.0), [])
-        await store.record_told("W1", {"Email": "s"}, due.change_count, pause=0.0)
+        await store.record_pushed_states("W1", {"Email": "s"}, due.change_count, pause=0.0)
         await self.fill(1)
         self.assertEqual(await store.claim_due([self.account], limit=5, lease=60.0), [])
         await store.update(self.owner, attrs.evolve(SUBSCRIPTION, is_verified=True))
         self.assertEqual(await store.claim_due([AccountId(self.account + 1)], limit=5, lease=60.0), [])
         [due] = await store.claim_due([self.account], limit=5, lease=60.0)
-        self.assertEqual(due.told, {"Email": "s"})
+        self.assertEqual(due.pushed_states, {"Email": "s"})
         await store.postpone("W1", 0.0)
         [due] = await store.claim_due([self.account], limit=5, lease=60.0)
         self.assertEqual(due.attempts, 2)
-        await store.record_told("W1", {}, due.change_count, pause=0.0)
+        await store.record_pushed_states("W1", {}, due.change_count, pause=0.0)
         self.assertEqual(await store.claim_due(None, limit=5, lease=60.0), [])
 
     async def test_web_push_watches_the_mailboxes_of_an_account_only_if_it_has_a_push_subscription(self) -> None:

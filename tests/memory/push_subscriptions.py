@@ -21,7 +21,7 @@ class _StoredSubscription:
     owner: SubscriptionOwner
     subscription: PushSubscription
     next_at: float
-    told: Mapping[str, str] | None = None
+    pushed_states: Mapping[str, str] | None = None
     change_count: int = 0
     attempts: int = 0
 
@@ -94,17 +94,19 @@ class MemoryPushSubscriptions:
         now, due = self._state.clock.seconds(), []
         for row in self._list_alive():
             account, number = row.owner.account, self._count_changes(row.owner.account)
-            is_due = row.told is None or (row.subscription.is_verified and row.change_count != number)
+            is_due = row.pushed_states is None or (row.subscription.is_verified and row.change_count != number)
             if is_due and row.next_at <= now and (accounts is None or account in accounts) and len(due) < limit:
                 row.next_at, row.attempts = now + lease, row.attempts + 1
-                due.append(DuePush(row.subscription, account, row.told, number, row.attempts))
+                due.append(DuePush(row.subscription, account, row.pushed_states, number, row.attempts))
         return due
 
     @returns_fired_deferred
-    def record_told(self, id: str, told: Mapping[str, str], change_count: int, *, pause: float) -> None:
+    def record_pushed_states(
+        self, id: str, pushed_states: Mapping[str, str], change_count: int, *, pause: float
+    ) -> None:
         row = self._rows.get(id)
         if row is not None:
-            row.told, row.change_count, row.attempts = told, change_count, 0
+            row.pushed_states, row.change_count, row.attempts = pushed_states, change_count, 0
             row.next_at = self._state.clock.seconds() + pause
 
     @returns_fired_deferred

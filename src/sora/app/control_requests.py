@@ -169,7 +169,7 @@ def backends_list(servers: "ProxyListeners", _: dict[str, Any]) -> list[dict[str
         {
             "proxy": proxy,
             "backend": str(backend),
-            "state": "drained" if backend.is_draining else "away" if backend.is_away else "serves",
+            "state": "drained" if backend.is_draining else "away" if backend.is_unavailable else "serves",
             "connections": backend.connections,
             "trouble": backend.last_problem,
         }
@@ -208,12 +208,12 @@ def affinity_delete(servers: "ProxyListeners", request: dict[str, Any]) -> None:
     servers.set_affinity(str(request["user"]), None)
 
 
-def tell_sign_ins(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, Any] | None:
+def export_sign_ins(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, Any] | None:
     """Return the sign-in data that a new process needs."""
     return servers.authenticator.throttle.export_state()
 
 
-def hear_sign_ins(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+def import_sign_ins(servers: "ProxyListeners", request: dict[str, Any]) -> None:
     """Take the sign-in data of another process."""
     servers.authenticator.throttle.import_state(request["told"])
 
@@ -240,7 +240,7 @@ _ADMIN_COMMANDS: Final[dict[str, Callable[["ProxyListeners", dict[str, Any]], An
     "throttle clear": throttle_clear,
 }
 """The requests that the control socket accepts."""
-_PARENT_COMMANDS: Final = {"tell sign-ins": tell_sign_ins, "hear sign-ins": hear_sign_ins}
+_PARENT_COMMANDS: Final = {"tell sign-ins": export_sign_ins, "hear sign-ins": import_sign_ins}
 """The requests that the parent sends to its workers."""
 
 

@@ -228,7 +228,7 @@ class ParentServer(ServerService):
         )
         self._processes.add(child)
         if not jobs:
-            aio.start(self._brief_worker(child))
+            aio.start(self._send_shared_state(child))
         sockets = self._api_sockets.get_worker_sockets(0) if jobs else self.sockets.get_worker_sockets(int(slot))
         return self._child_starter.start_child(
             child, orders, sockets, change_page=self._change_page, search_cache=None if jobs else self._search_cache
@@ -236,7 +236,7 @@ class ParentServer(ServerService):
 
     # ------------------------------------------------------------ while it runs
 
-    async def _brief_worker(self, child: ChildProcess) -> None:
+    async def _send_shared_state(self, child: ChildProcess) -> None:
         """Tell a worker that has just started what the others know about sign-ins and connections."""
         try:
             await child.ready.wait()

@@ -43,7 +43,7 @@ class AuthorityTimeouts:
     """For one call with all its requests."""
     work_timeout: float = 180.0
     """For the authority to check a challenge, or to issue a certificate."""
-    look_interval: float = 2.0
+    poll_interval: float = 2.0
     """The interval between two checks whether the authority has finished."""
 
 
@@ -208,7 +208,7 @@ class CertificateOrderer:
             await self._wait_under_lease(turn, self._proof.delay)
             if challenge.is_pending:
                 await self._call_authority(turn, AcmeDialogue.accept_challenge, challenge)
-            async for _ in self._wait_between_looks(turn):
+            async for _ in self._wait_between_polls(turn):
                 if await self._call_authority(turn, AcmeDialogue.is_host_proven, authorization):
                     return
             raise AuthorityUnavailable(
@@ -229,16 +229,16 @@ class CertificateOrderer:
                 return order
             if order.status == "invalid":
                 raise AuthorityRefused(f"the order has failed: {order.error}")
-            pause = min(max(self._timeouts.look_interval, order.retry_after or 0.0), seconds_left)
+            pause = min(max(self._timeouts.poll_interval, order.retry_after or 0.0), seconds_left)
             await self._wait_under_lease(turn, pause)
             seconds_left -= pause
         raise AuthorityUnavailable(f"the authority has made no certificate within {self._timeouts.work_timeout:.0f} s")
 
-    async def _wait_between_looks(self, turn: _OrderingTurn) -> AsyncIterator[None]:
+    async def _wait_between_polls(self, turn: _OrderingTurn) -> AsyncIterator[None]:
         """Yield at each time for another check, until `work_timeout` is over."""
-        for _ in range(int(self._timeouts.work_timeout / self._timeouts.look_interval)):
+        for _ in range(int(self._timeouts.work_timeout / self._timeouts.poll_interval)):
             yield
-            await self._wait_under_lease(turn, self._timeouts.look_interval)
+            await self._wait_under_lease(turn, self._timeouts.poll_interval)
 
     async def _store_certificate(self, row: CertificateRow, pair: CertificatePair) -> CertificateRow:
         """Store a certificate, and return its row."""

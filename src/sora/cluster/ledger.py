@@ -145,7 +145,7 @@ class FactLedger:
         self._on_fact = on_fact
         self._own = _FactLog(run, node)
         self._logs = {run: self._own}
-        self._told_upto = 0
+        self._sent_upto = 0
         self._counts: Counter[str] = Counter()
 
     def __len__(self) -> int:
@@ -174,10 +174,10 @@ class FactLedger:
 
     def take_new_facts(self) -> FactBatch | None:
         """Return the facts that were published since the last call."""
-        if self._told_upto == self._own.upto:
+        if self._sent_upto == self._own.upto:
             return None
-        part = self._make_batch(self._own, self._told_upto)
-        self._told_upto = part.upto
+        part = self._make_batch(self._own, self._sent_upto)
+        self._sent_upto = part.upto
         return part
 
     def get_known_numbers(self) -> KnownNumbers:

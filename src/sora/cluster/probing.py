@@ -32,7 +32,7 @@ class _Probe:
 
 
 @attrs.define(eq=False)
-class _Relayed:
+class _RelayedPing:
     """A ping on behalf of another node."""
 
     reply_address: str
@@ -63,7 +63,7 @@ class NodeProber:
         self._number = 0
         self._next_at = random.random() * pace.probe_interval
         self._current: tuple[int, _Probe] | None = None
-        self._relayed: dict[int, _Relayed] = {}
+        self._relayed: dict[int, _RelayedPing] = {}
         self.strain = 0
         """How much trouble this node itself seems to have; all its waiting times are multiplied by 1 + this number."""
 
@@ -141,7 +141,7 @@ class NodeProber:
         """Ping a node on behalf of another one."""
         if len(self._relayed) < RELAYED_MAX:
             self._number += 1
-            self._relayed[self._number] = _Relayed(home, number, now + self._pace.answer_timeout * 0.8)
+            self._relayed[self._number] = _RelayedPing(home, number, now + self._pace.answer_timeout * 0.8)
             self._send(address, MembershipMessageKind.PING, number=self._number, target_name=name)
 
     def record_ack(self, number: int) -> None:

@@ -61,9 +61,9 @@ class _WatchedSocket:
         self._socket = socket
         self._on_message = on_message
         self._descriptor = socket.getsockopt(zmq.FD)
-        self._look_call: IDelayedCall | None = None
+        self._read_call: IDelayedCall | None = None
         reactor.addReader(self)
-        self._schedule_look()
+        self._schedule_read()
 
     def fileno(self) -> int:
         return int(self._descriptor)
@@ -74,12 +74,12 @@ class _WatchedSocket:
     def connectionLost(self, reason: Failure) -> None:
         self.close()
 
-    def _schedule_look(self) -> None:
-        if self._look_call is None:
-            self._look_call = self._reactor.callLater(0, self._look_again)
+    def _schedule_read(self) -> None:
+        if self._read_call is None:
+            self._read_call = self._reactor.callLater(0, self._read_again)
 
-    def _look_again(self) -> None:
-        self._look_call = None
+    def _read_again(self) -> None:
+        self._read_call = None
         self.doRead()
 
     def doRead(self) -> None:
@@ -88,13 +88,13 @@ class _WatchedSocket:
             if self._socket.closed or not self._socket.getsockopt(zmq.EVENTS) & zmq.POLLIN:
                 return
             self._on_message(self._socket.recv_multipart(zmq.NOBLOCK))
-        self._schedule_look()
+        self._schedule_read()
 
     def close(self) -> None:
         """Close the socket."""
-        if self._look_call is not None:
-            self._look_call.cancel()
-            self._look_call = None
+        if self._read_call is not None:
+            self._read_call.cancel()
+            self._read_call = None
         if not self._socket.closed:
             self._reactor.removeReader(self)
             self._socket.close(0)

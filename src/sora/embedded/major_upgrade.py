@@ -213,12 +213,12 @@ class VersionMove:
             reading = {**_TEMPORARY_SETTINGS, "default_transaction_read_only": "on"}
             old = await self._start_server(self.former, data, _OLD_PORT, reading)
             new = await self._start_server(self.target, draft, _NEW_PORT, _FILLING_SETTINGS)
-            telling = Deferred.fromCoroutine(self._log_progress(old, new))
-            telling.addErrback(_ignore_cancelled)
+            progress_log = Deferred.fromCoroutine(self._log_progress(old, new))
+            progress_log.addErrback(_ignore_cancelled)
             try:
                 await self._copy_databases(old, new)
             finally:
-                telling.cancel()
+                progress_log.cancel()
             await self._run_in_thread(_copy_settings, old, new)
             await self._stop_server(draft)
             syncing = ["--sync-only", *startup.make_sync_options(self.target.major)]

@@ -192,8 +192,8 @@ def _read_last_error(data: Path) -> str:
     except (OSError, ValueError):
         return ""
     start_line = max((number for number, line in enumerate(lines) if " starting PostgreSQL " in line), default=0)
-    telling = _find_error_lines(lines[start_line:])
-    return telling[-1].strip() if telling else ""
+    error_lines = _find_error_lines(lines[start_line:])
+    return error_lines[-1].strip() if error_lines else ""
 
 
 def connect(lock: cluster_status.PostmasterLock, database: str = "postgres") -> Any:

@@ -70,7 +70,7 @@ class Describer(BackgroundWorker):
         return True
 
     def _count_result(self, renewed: RenewalResult) -> None:
-        if renewed.is_storage_away and self._tries < _TRIES:
+        if renewed.is_storage_unavailable and self._tries < _TRIES:
             self._tries += 1
             raise BodyUnavailable(f"stored messages cannot be read: {renewed.failed[0][1]}")
         self._tries = 0

@@ -136,7 +136,7 @@ class WebPushSender(BackgroundWorker):
             self._changed |= accounts
             raise
         for due in claimed:
-            work = aio.start(self._tell_client(due))
+            work = aio.start(self._push_to_client(due))
             if not work.called:
                 self._running.add(work)
                 work.addBoth(self._finish_message, work)
@@ -170,7 +170,7 @@ class WebPushSender(BackgroundWorker):
             del self._accounts[mailbox]
             self._unsubscribe_by_mailbox.pop(mailbox)()
 
-    async def _tell_client(self, due: DuePush) -> None:
+    async def _push_to_client(self, due: DuePush) -> None:
         """Send what a client does not know; errors do not affect others."""
         subscription, pause = due.subscription, PAUSE
         try:
@@ -178,7 +178,7 @@ class WebPushSender(BackgroundWorker):
             message = make_message(due, states)
             if message is not None:
                 await self._client.push(subscription, message)
-            await self._subscriptions.record_told(subscription.id, states, due.change_count, pause=pause)
+            await self._subscriptions.record_pushed_states(subscription.id, states, due.change_count, pause=pause)
         except CancelledError:
             return
         except PushSubscriptionGone as error:
@@ -188,7 +188,7 @@ class WebPushSender(BackgroundWorker):
         except (PushFailed, SoraError) as error:
             failure = error if isinstance(error, PushFailed) else PushFailed(str(error))
             # An unverified URL gets only one request (RFC 8620 7.2).
-            if due.told is None and (failure.was_received or due.attempts >= CODE_ATTEMPTS_MAX):
+            if due.pushed_states is None and (failure.was_received or due.attempts >= CODE_ATTEMPTS_MAX):
                 log.info("a push subscription has ended: {reason}", event="push-subscription-ended", reason=error)
                 await self._subscriptions.remove(due.account, subscription.id)
                 return
@@ -220,14 +220,14 @@ class WebPushSender(BackgroundWorker):
 
 def make_message(due: DuePush, states: dict[str, str]) -> dict[str, Any] | None:
     """Return the message for a client; None if nothing has changed for it."""
-    subscription, told_states = due.subscription, due.told
-    if told_states is None:
+    subscription, pushed_states = due.subscription, due.pushed_states
+    if pushed_states is None:
         return {
             "@type": "PushVerification",
             "pushSubscriptionId": subscription.id,
             "verificationCode": subscription.verification_code,
         }
-    changed = choose_types(find_changed_states(told_states, states), subscription.types)
+    changed = choose_types(find_changed_states(pushed_states, states), subscription.types)
     if not changed:
         return None
     if _is_too_long(changed):

@@ -73,7 +73,7 @@ class CachedBodyReader:
         for ref in refs:
             if ref.id in outcomes or ref.id in missing:
                 continue
-            near = self._look_in_caches(ref)
+            near = self._find_in_caches(ref)
             if isinstance(near, bytes):
                 outcomes[ref.id] = near
             else:
@@ -122,7 +122,7 @@ class CachedBodyReader:
 
     def purge(self) -> None:
         """Empty the memory and the disk cache."""
-        self._empty_memory()
+        self._clear_memory()
         if self._cache is not None:
             self._cache.purge()
 
@@ -136,7 +136,7 @@ class CachedBodyReader:
 
     # ------------------------------------------------------------ memory and disk
 
-    def _look_in_caches(self, ref: BodyRef) -> "bytes | Deferred[bytes | None] | None":
+    def _find_in_caches(self, ref: BodyRef) -> "bytes | Deferred[bytes | None] | None":
         data = self.find_in_memory(ref.hash)
         if data is not None:
             return data
@@ -167,9 +167,9 @@ class CachedBodyReader:
             self._was_memory_used = False
             self._memory_check = self._clock.callLater(QUIET_TIME, self._check_memory)
         else:
-            self._empty_memory()
+            self._clear_memory()
 
-    def _empty_memory(self) -> None:
+    def _clear_memory(self) -> None:
         self._memory.clear()
         self._memory_octets = 0
 
@@ -213,7 +213,7 @@ class CachedBodyReader:
         # A caller that got its body may ask for the same body again before this load ends. That is another load.
         awaited = [(ref, self._loading.get(ref.id)) for ref in refs]
 
-        def ended(result: object) -> None:
+        def forget_load(result: object) -> None:
             self._loads.discard(load)
             reason = result.value if isinstance(result, Failure) else None
             for ref, once in awaited:
@@ -222,7 +222,7 @@ class CachedBodyReader:
 
         self._loads.add(load)
         aio.timeout(load, self._deadline, self._clock, lambda: BodyUnavailable("the body could not be read in time"))
-        load.addBoth(ended)
+        load.addBoth(forget_load)
 
     def _finish_load(self, ref: BodyRef, outcome: BodyOutcome) -> None:
         once = self._loading.pop(ref.id, None)

@@ -32,7 +32,7 @@ class RenewalResult:
     """Bodies that could not be read, with the reason. They keep their description."""
 
     @property
-    def is_storage_away(self) -> bool:
+    def is_storage_unavailable(self) -> bool:
         """Whether no body could be read because the storage is unavailable."""
         return not self.done and any(isinstance(error, Temporary) for _, error in self.failed)
 

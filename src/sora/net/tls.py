@@ -85,7 +85,7 @@ class ServerCertificates:
         self._key_file = key_file
         self._password = None if password is None else password.reveal().encode()
         self._clock = clock
-        self._looked_at = clock()
+        self._checked_at = clock()
         self._file_states = self._read_file_states()
         self._last_problem = ""
         """Why the changed files cannot be used."""
@@ -136,9 +136,9 @@ class ServerCertificates:
             connection.context = certificates.ssl_context()
 
     def _check_files(self) -> None:
-        if self._clock() - self._looked_at < FILE_CHECK_INTERVAL:
+        if self._clock() - self._checked_at < FILE_CHECK_INTERVAL:
             return
-        self._looked_at = self._clock()
+        self._checked_at = self._clock()
         for certificates in self.other_certificates:
             # The changed certificate may have other host names.
             certificates._check_files()

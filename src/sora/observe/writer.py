@@ -24,7 +24,7 @@ RETRY_DELAY: Final = 1.0
 GATHER_TIME: Final = 0.05
 """Seconds in which records are collected before the next ones are written: waking a thread for each costs as much as
 writing it."""
-LOOK_EVERY: Final = 1.0
+CHECK_INTERVAL: Final = 1.0
 """Seconds between checks whether the log file was renamed."""
 END_MAX: Final = 2.0
 """Maximum seconds for writing the last records when the process ends."""
@@ -43,7 +43,7 @@ class LogWriter:
         self._records: deque[bytes] = deque()
         self._octets = 0
         self._dropped = 0
-        self._looked_at = 0.0
+        self._checked_at = 0.0
         self._is_moved = False
         """Whether the thread must check if the log file was renamed."""
         self._changed = threading.Condition()
@@ -143,6 +143,6 @@ class LogWriter:
 
     def _check_file(self) -> None:
         now = time.monotonic()
-        if now - self._looked_at >= LOOK_EVERY or not self._looked_at:
-            self._looked_at = now
+        if now - self._checked_at >= CHECK_INTERVAL or not self._checked_at:
+            self._checked_at = now
             self._outlet.reopen_if_moved()

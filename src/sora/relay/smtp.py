@@ -108,7 +108,7 @@ class _LacksExtension(CarrierRefused):
     """The server cannot accept the message, but another one may."""
 
 
-class _Unanswered(CarrierPostponed):
+class _FinalReplyMissing(CarrierPostponed):
     """The server has the complete message and may have accepted it."""
 
 
@@ -150,7 +150,7 @@ class _Transaction:
         try:
             return await self._send_message(envelope)
         except ConnectionFailed as error:
-            kind = _Unanswered if self._sent else CarrierPostponed
+            kind = _FinalReplyMissing if self._sent else CarrierPostponed
             raise kind(f"{self._server}: {error}", "4.4.2", self._server.host, of_destination=True) from None
 
     def _make_unreachable_error(self, text: str) -> CarrierUnreachable:
@@ -342,7 +342,7 @@ class SmtpCarrier:
         for server in self._order_servers():
             try:
                 return await self._send_to_server(letter, server)
-            except _Unanswered:
+            except _FinalReplyMissing:
                 # Another server might deliver the message a second time.
                 raise
             except (CarrierPostponed, _LacksExtension) as error:

@@ -68,7 +68,7 @@ class CertificatesTests(unittest.TestCase):
             settings=OrderSettings(domains=[*waiting, NAME], key_type="ecdsa-p256", renew_before=30 * 24 * HOUR),
             holder=name,
             reactor=reactor,
-            timeouts=AuthorityTimeouts(call_timeout=call, work_timeout=5.0, look_interval=0.01),
+            timeouts=AuthorityTimeouts(call_timeout=call, work_timeout=5.0, poll_interval=0.01),
             can_begin=can_begin,
         )
 

@@ -67,7 +67,7 @@ class AdapterTests(DatabaseTests):
         )
 
     async def test_database_pool_drops_a_connection_to_an_unresponsive_server(self) -> None:
-        self.patch(pool, "_LOOK_EVERY", 0.05)
+        self.patch(pool, "_CHECK_INTERVAL", 0.05)
         store = await self.open(max_connections=1, silence_max=0.3)
         for statement in ("read", "change"):
             rows = await store.database.fetch("SELECT pg_backend_pid()")

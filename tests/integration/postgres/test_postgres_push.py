@@ -33,7 +33,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
     async def claim_accounts(self) -> list[AccountId]:
         claimed = await self.subscriptions.claim_due(None, limit=9, lease=0.0)
         for due in claimed:
-            await self.subscriptions.record_told(due.subscription.id, {}, due.change_count, pause=0.0)
+            await self.subscriptions.record_pushed_states(due.subscription.id, {}, due.change_count, pause=0.0)
         return [due.account for due in claimed]
 
     async def test_push_notifications_stop_when_the_password_used_to_subscribe_expires(self) -> None:

@@ -137,7 +137,7 @@ class ImapProxyTests(ProxyTests):
             await in_thread(lambda: signed_in(port).close())
         assert sora.servers is not None
         pool = next(iter(sora.servers.find_factories("imap_proxy"))).services.pool
-        self.assertEqual([one.is_away for one in pool.backends], [True, False])
+        self.assertEqual([one.is_unavailable for one in pool.backends], [True, False])
 
     # Covers P2 of docs/develop/promises.md.
     async def test_imap_proxy_sends_bye_between_responses_if_the_backend_dies(self) -> None:

@@ -25,7 +25,7 @@ class OrderPollingTests(unittest.SynchronousTestCase):
             settings=OrderSettings(domains=[], key_type="", renew_before=0.0),
             holder="",
             reactor=nothing,
-            timeouts=AuthorityTimeouts(work_timeout=60.0, look_interval=2.0),
+            timeouts=AuthorityTimeouts(work_timeout=60.0, poll_interval=2.0),
         )
         states, pauses = list(shown), []
 

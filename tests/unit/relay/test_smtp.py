@@ -13,9 +13,9 @@ from sora.relay.smtp import (
     SmtpCarrier,
     SmtpServer,
     SmtpSettings,
+    _FinalReplyMissing,
     _LacksExtension,
     _Transaction,
-    _Unanswered,
     stuff_dots,
 )
 from sora.relay.smtp_connection import SmtpConnection
@@ -214,7 +214,7 @@ class DialogTests(SynchronousTestCase):
         self.assertIsInstance(self.outcome(), CarrierUnreachable)
 
     def test_smtp_client_reports_a_temporary_failure_if_the_connection_is_lost(self) -> None:
-        for accepted, kind in ((0, CarrierPostponed), (1, CarrierPostponed), (3, _Unanswered)):
+        for accepted, kind in ((0, CarrierPostponed), (1, CarrierPostponed), (3, _FinalReplyMissing)):
             self.begin(OutgoingLetter("a@example.org", "b@example.net", b"x"))
             self.answer(*["250 ok", "250 ok", "354 go on"][:accepted])
             self.pump()
@@ -301,4 +301,6 @@ class SeveralServersTests(SynchronousTestCase):
         self.assertIs(type(self.send(one=lacking, two=CarrierUnreachable("away"))), CarrierPostponed)
 
     def test_mail_is_not_sent_to_a_second_relay_if_the_first_never_answers_the_end_of_data(self) -> None:
-        self.assertEqual((type(self.send(one=_Unanswered("silence"))), self.asked), (_Unanswered, ["one"]))
+        self.assertEqual(
+            (type(self.send(one=_FinalReplyMissing("silence"))), self.asked), (_FinalReplyMissing, ["one"])
+        )

@@ -47,7 +47,7 @@ from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import load_deltas
 
-_UNUSED_LOOKS: Final = 20
+_UNUSED_CHECKS: Final = 20
 _UNUSED_INTERVAL: Final = 0.1
 _CLOCK_ERROR_MAX: Final = timedelta(days=1)
 """A backup that is dated further ahead was made by a host with a wrong clock."""
@@ -238,7 +238,7 @@ class RestoreRun:
 
     async def _wait_until_unused(self, database: DatabaseSettings) -> DatabaseFacts:
         """Return the facts about a database. Waits for connections of a server that has just been stopped."""
-        for _ in range(_UNUSED_LOOKS):
+        for _ in range(_UNUSED_CHECKS):
             facts = await aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), read_facts, database)
             if not facts.connections:
                 break

@@ -42,14 +42,16 @@ async def create_demo_account(configuration: Configuration, store: DemoStore) ->
     If there is a webmail page, the account has some messages to look at.
     """
     if _uses_embedded_defaults(configuration) and not await store.accounts.list_accounts(limit=1):
-        account = await _create_with_password_file(store.accounts, _password_file(configuration), configuration.auth)
+        account = await _create_with_password_file(
+            store.accounts, _get_password_path(configuration), configuration.auth
+        )
         if account is not None and any(server.webmail for server in configuration.list_started_servers()):
             await store_demo_messages(store, account)
 
 
 def print_demo_commands(configuration: Configuration, addresses: ServerAddresses) -> None:
     """Print the commands to try next, if the embedded defaults are used and the demonstration account exists."""
-    file = _password_file(configuration)
+    file = _get_password_path(configuration)
     if _uses_embedded_defaults(configuration) and file.exists():
         _print_commands(addresses, file, configuration.embedded.state.absolute())
 
@@ -58,7 +60,7 @@ def _uses_embedded_defaults(configuration: Configuration) -> bool:
     return configuration.database is None and configuration.s3 is None
 
 
-def _password_file(configuration: Configuration) -> Path:
+def _get_password_path(configuration: Configuration) -> Path:
     return configuration.embedded.state.absolute() / PASSWORD_FILE
 
 

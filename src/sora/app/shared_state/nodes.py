@@ -93,7 +93,7 @@ class ClusterNodes:
         """The connection counts of each process and node."""
         self._decisions = DecisionFacts(configuration.embedded.state, self._publish_fact, self._start_request)
         self._forward_fact = forward_fact
-        self._backends_away: set[tuple[str, str]] = set()
+        self._unavailable_backends: set[tuple[str, str]] = set()
         """Backends that do not answer this node."""
         self._repeat_timer: IDelayedCall | None = None
         self._section = configuration.cluster
@@ -178,12 +178,12 @@ class ClusterNodes:
         elif self.publish_sign_in is not None:
             self.publish_sign_in(ThrottleFact.from_list(fact))
 
-    def _publish_backend_state(self, protocol: str, backend: str, away: bool) -> None:
+    def _publish_backend_state(self, protocol: str, backend: str, is_unavailable: bool) -> None:
         """Tell other nodes that a backend went away or is back, so that they check it."""
         failing_backend = protocol, backend
-        if away != (failing_backend in self._backends_away):
-            self._backends_away ^= {failing_backend}
-            self._publish_fact(BACKEND, f"{protocol} {backend}", True if away else None)
+        if is_unavailable != (failing_backend in self._unavailable_backends):
+            self._unavailable_backends ^= {failing_backend}
+            self._publish_fact(BACKEND, f"{protocol} {backend}", True if is_unavailable else None)
 
     def _handle_fact(self, fact: ClusterFact) -> None:
         try:

@@ -36,17 +36,17 @@ class AccountsOfAllCells:
         self._credential_cells = BoundedCache[int, str](_RECENT_MAX)
         self.read_salt_key = store.accounts.read_salt_key
 
-    async def _ask(self, cell: str | None, query: Callable[[PostgresStore], Awaitable[T]]) -> T:
+    async def _query_cell(self, cell: str | None, query: Callable[[PostgresStore], Awaitable[T]]) -> T:
         if cell is None:
             raise AccountMoved("the account's server is not known any more, try again")
         if cell == self._own:
             return await query(self._store)
 
-        async def ask_other() -> T:
+        async def query_other_cell() -> T:
             return await query((await self._cells.reach_cell(cell)).store)
 
         return await aio.timeout(
-            aio.start(ask_other()),
+            aio.start(query_other_cell()),
             self._router.settings.timeout,
             self._reactor,
             lambda: DatabaseUnavailable("the account's database does not answer, try again later"),
@@ -58,19 +58,21 @@ class AccountsOfAllCells:
             return await self._router.find_cell(name)
         return cell
 
-    async def _ask_about(self, name: str, query: Callable[[PostgresStore], Awaitable[T]]) -> tuple[str, T] | None:
+    async def _query_cell_of_name(
+        self, name: str, query: Callable[[PostgresStore], Awaitable[T]]
+    ) -> tuple[str, T] | None:
         """Return the cell of a name with its answer; None if no cell has the domain. Follows a move once."""
         cell = await self._find_cell(name)
         if cell is None:
             return None
         try:
-            return cell, await self._ask(cell, query)
+            return cell, await self._query_cell(cell, query)
         except AccountMoved:
             await self._router.refresh()
             new_cell = await self._router.find_cell(name)
             if new_cell is None or new_cell == cell:
                 raise
-            return new_cell, await self._ask(new_cell, query)
+            return new_cell, await self._query_cell(new_cell, query)
 
     def find_cached_recipient(self, address: str) -> None:
         """Return nothing: changes in other cells are not announced here."""
@@ -94,7 +96,7 @@ class AccountsOfAllCells:
                 raise AccountMoved("the recipient cannot be looked up now, try again later")
             return {name: row for name, row in rows.items() if not row.is_elsewhere}
 
-        cell, rows = await self._ask_about(candidates[0], find) or ("", {})
+        cell, rows = await self._query_cell_of_name(candidates[0], find) or ("", {})
         for row in rows.values():
             self._account_cells.put(row.account, cell)
         return rows
@@ -109,7 +111,7 @@ class AccountsOfAllCells:
         cells = [first]
         for cell in cells:
             try:
-                if await self._ask(cell, lambda store: store.accounts.has_domain(domain)):
+                if await self._query_cell(cell, lambda store: store.accounts.has_domain(domain)):
                     return True
             except Temporary as error:
                 failure = error
@@ -123,13 +125,13 @@ class AccountsOfAllCells:
     async def read_rooms(self, addresses: Sequence[str]) -> dict[str, QuotaRoom | None]:
         """Return the room of an address and its catch-all."""
         await self._find_candidates(addresses)
-        answer = await self._ask_about(addresses[0], lambda store: store.quotas.read_rooms(addresses))
+        answer = await self._query_cell_of_name(addresses[0], lambda store: store.quotas.read_rooms(addresses))
         return {} if answer is None else answer[1]
 
     @returns_deferred
     async def count_recipients(self, account: AccountId, messages: Sequence[int | None], *, hourly_max: int) -> None:
         """Count recipients towards the sending limit of an account that was just looked up."""
-        await self._ask(
+        await self._query_cell(
             self._account_cells.get(account),
             lambda store: store.submissions.count_recipients(account, messages, hourly_max=hourly_max),
         )
@@ -137,7 +139,9 @@ class AccountsOfAllCells:
     @returns_deferred
     async def find_login_account(self, address: str) -> LoginAccount | None:
         """Return the account with an address, and its credentials."""
-        cell, login = await self._ask_about(address, lambda store: store.accounts.find_login_account(address)) or (
+        cell, login = await self._query_cell_of_name(
+            address, lambda store: store.accounts.find_login_account(address)
+        ) or (
             "",
             None,
         )
@@ -153,7 +157,7 @@ class AccountsOfAllCells:
             by_cell.setdefault(self._credential_cells.get(credential), []).append(credential)
 
         def record(cell: str | None) -> Awaitable[None]:
-            return self._ask(cell, lambda store: store.accounts.record_credential_uses(by_cell[cell]))
+            return self._query_cell(cell, lambda store: store.accounts.record_credential_uses(by_cell[cell]))
 
         await aio.gather([aio.start(record(cell)) for cell in by_cell if cell is not None])
 
@@ -161,13 +165,15 @@ class AccountsOfAllCells:
     async def read_former_scrams(self, credential: int) -> list[str]:
         """Return the SCRAM data of the passwords that a credential replaced."""
         cell = self._credential_cells.get(credential)
-        return await self._ask(cell, lambda store: store.accounts.read_former_scrams(credential))
+        return await self._query_cell(cell, lambda store: store.accounts.read_former_scrams(credential))
 
     @returns_deferred
     async def replace_hash(self, credential: int, old_hash: str, new_hash: str, *, scram: str | None = None) -> None:
         """Replace the hash of an unchanged password."""
         cell = self._credential_cells.get(credential)
-        await self._ask(cell, lambda store: store.accounts.replace_hash(credential, old_hash, new_hash, scram=scram))
+        await self._query_cell(
+            cell, lambda store: store.accounts.replace_hash(credential, old_hash, new_hash, scram=scram)
+        )
 
 
 def _find_catch_all(address: str) -> str:

@@ -144,11 +144,11 @@ class ProxyListeners(ListenerGroup):
         self._maintenance.end_connections(connections)
         return len(connections)
 
-    def _recheck_backend(self, protocol: str, name: str, away: bool) -> None:
+    def _recheck_backend(self, protocol: str, name: str, is_unavailable: bool) -> None:
         """Check a backend at once, because another process or node reports that its state has changed."""
         for _, pool, health in self._watched_pools.values():
             for backend in pool.all_backends:
-                if (pool.protocol, str(backend)) == (protocol, name) and backend.is_away != away:
+                if (pool.protocol, str(backend)) == (protocol, name) and backend.is_unavailable != is_unavailable:
                     aio.start(health.check_backend(backend))
 
     def undrain_backend(self, backend: str) -> None:
@@ -177,7 +177,7 @@ class ProxyListeners(ListenerGroup):
     def check_backends(self) -> str:
         """Return why no session can be served, or an empty text if at least one backend answers."""
         backends = [backend for pool in self.pools.values() for backend in pool.backends]
-        serving = any(not (backend.is_away or backend.is_draining) for backend in backends)
+        serving = any(not (backend.is_unavailable or backend.is_draining) for backend in backends)
         return "" if serving or not backends else "no backend of the proxies answers"
 
     # ------------------------------------------------------------ the services of each proxy
@@ -289,7 +289,7 @@ class ProxyListeners(ListenerGroup):
             round_robin=server.remote_balance == "turns" and not server.enable_affinity,
         )
         pool.report_change = lambda backend: self._report_fact(
-            process_channel.BACKEND, [pool.protocol, str(backend), backend.is_away]
+            process_channel.BACKEND, [pool.protocol, str(backend), backend.is_unavailable]
         )
         self._maintenance.update_pool(pool)
         health = BackendHealth(pool, self._reactor, interval=CHECK_INTERVAL if server.remote_health_checks else 0.0)

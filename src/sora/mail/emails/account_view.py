@@ -136,12 +136,12 @@ class AccountView:
 
     def find_email(self, email: int) -> list[EmailCopy]:
         """Return the visible messages of an Email; empty if there is no such Email."""
-        return self._visible(self._emails.find(email))
+        return self._omit_deleted(self._emails.find(email))
 
     def find_thread(self, thread: int) -> list[EmailCopy]:
         """Return the visible messages of a thread."""
-        return self._visible(self._threads.find(thread))
+        return self._omit_deleted(self._threads.find(thread))
 
     @staticmethod
-    def _visible(copies: list[EmailCopy]) -> list[EmailCopy]:
+    def _omit_deleted(copies: list[EmailCopy]) -> list[EmailCopy]:
         return [copy for copy in copies if not copy.flags & DELETED]

@@ -131,7 +131,7 @@ class _MailboxWriter:
     async def update_all(self, updates: Mapping[MailboxId, MailboxUpdate]) -> None:
         if len(updates) > 1:
             for id, update in updates.items():
-                await self._vacate(id, update)
+                await self._release_name_and_use(id, update)
         for id, update in updates.items():
             await self._update(id, update)
 
@@ -143,7 +143,7 @@ class _MailboxWriter:
         await self._set_subscription(id, is_subscribed=False)
         await self._mailboxes.delete(self._view.user, self._find_path(id), self._actor)
 
-    async def _vacate(self, id: MailboxId, update: MailboxUpdate) -> None:
+    async def _release_name_and_use(self, id: MailboxId, update: MailboxUpdate) -> None:
         """Free the special use and the name that a mailbox gives up, so that another one can take them."""
         if update.settings.special_use != self._view.mailboxes[id].row.special_use:
             await self._store.mailboxes.set_special_use(id, None)

@@ -104,10 +104,10 @@ class ThreadLinker:
                 return True, has_moved
         if account not in self._in_background:
             self._in_background.add(account)
-            aio.start(self._link_rest(account)).addBoth(self._finish_background, account)
+            aio.start(self._link_remaining_pages(account)).addBoth(self._finish_background, account)
         return False, has_moved
 
-    async def _link_rest(self, account: AccountId) -> None:
+    async def _link_remaining_pages(self, account: AccountId) -> None:
         while (await self._link_page(account))[0] is _PageOutcome.MORE:
             pass
 

@@ -141,7 +141,7 @@ _FORBIDDEN: Final = frozenset(
 _IMPORTANCE: Final = {1: "high", 2: "normal", 3: "low"}
 
 
-def _first_value(message: ScriptMessage, name: str) -> str:
+def _get_first_value(message: ScriptMessage, name: str) -> str:
     return next(iter(message.get_texts(name)), "")
 
 
@@ -193,7 +193,7 @@ def write_vacation_reply(
     action: VacationAction, message: ScriptMessage, *, sender: str, to: str, now: datetime, host: str
 ) -> bytes:
     """Write an automatic answer (RFC 5230 5)."""
-    about = _first_value(message, "subject")
+    about = _get_first_value(message, "subject")
     subject = action.subject or (f"Auto: {about}" if about else "Automated reply")
     fields = _write_common_fields(
         sender=sender,
@@ -233,7 +233,7 @@ def write_notification(
     fields = _write_common_fields(
         sender=author,
         to=", ".join(target.to),
-        subject=action.message or uri_headers.get("subject") or _first_value(message, "subject") or "New mail",
+        subject=action.message or uri_headers.get("subject") or _get_first_value(message, "subject") or "New mail",
         submitted=f'auto-notified; owner-email="{owner}"',
         now=now,
         host=host,
@@ -256,7 +256,7 @@ def write_rejection(reason: str, message: ScriptMessage, *, sender: str, to: str
     fields = _write_common_fields(
         sender=sender,
         to=to,
-        subject=f"Rejected: {_first_value(message, 'subject')}",
+        subject=f"Rejected: {_get_first_value(message, 'subject')}",
         submitted="auto-replied (rejected)",
         now=now,
         host=host,
@@ -293,7 +293,7 @@ def write_receipt(
     host: str,
 ) -> bytes:
     """Write the notification that a user sends about a message, such as a read receipt (RFC 8098)."""
-    about = _first_value(message, "subject")
+    about = _get_first_value(message, "subject")
     fields = _write_common_fields(
         sender=sender,
         to=to,

@@ -31,7 +31,7 @@ DecodeName = Callable[[str], str | None]
 """Decodes a mailbox name in modified UTF-7 (RFC 3501 5.1.3); None if it is not one."""
 
 
-def keep_name(name: str) -> str | None:
+def skip_name_decoding(name: str) -> str | None:
     """Decode no name."""
     return None
 
@@ -71,7 +71,7 @@ class ScriptFacts:
         sharing: MailboxSharing,
         metadata: MetadataUseCases,
         lists: Callable[[], Mapping[str, Iterable[str]]] = dict,
-        decode_name: DecodeName = keep_name,
+        decode_name: DecodeName = skip_name_decoding,
     ) -> None:
         """`mailboxes` must include shared ones. `lists` returns the configured external lists by URI."""
         self._mailboxes = mailboxes

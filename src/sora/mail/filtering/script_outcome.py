@@ -31,11 +31,11 @@ from sora.mail.filtering.redirects import RedirectRules
 from sora.mail.filtering.script_facts import (
     DecodeName,
     find_stored_name,
-    keep_name,
     make_duplicate_key,
     make_remembered_key,
     may_deliver_to,
     parse_mailbox_id,
+    skip_name_decoding,
 )
 from sora.mail.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
 from sora.mail.outgoing_gate import is_from_account
@@ -90,7 +90,7 @@ class ScriptOutcomes:
         redirects: RedirectRules,
         hostname: str,
         has_relay: bool = True,
-        decode_name: DecodeName = keep_name,
+        decode_name: DecodeName = skip_name_decoding,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         """`mailboxes` must include shared ones. `has_relay`: whether outgoing mail can be sent."""
@@ -312,13 +312,13 @@ class ScriptOutcomes:
                 old = parse_originator_fields(before)
                 # The original Sender must not become an author.
                 added = (added - old.addresses) | ({*new.authors} - {*old.authors})
-            if len(after) < _ADDRESSES_MAX and await self._are_own(recipient, added):
+            if len(after) < _ADDRESSES_MAX and await self._are_own_addresses(recipient, added):
                 start = changed_message.body_start
                 return rewrite_originators(changed[:start]) + changed[start:]
         restored = filter(_names_origin, message.split_header())
         return changed_message.with_header([*restored, *filterfalse(_names_origin, changed_message.split_header())]).raw
 
-    async def _are_own(self, recipient: RecipientRow, addresses: Collection[str]) -> bool:
+    async def _are_own_addresses(self, recipient: RecipientRow, addresses: Collection[str]) -> bool:
         return len(await find_own_addresses(self._accounts, recipient.account, addresses)) == len(addresses)
 
     async def _choose_sender(self, recipient: RecipientRow, wanted: str | None) -> str:

@@ -63,7 +63,7 @@ class SearchAnswerCache:
         yes, may = bytes([uid in matching_uids for uid in view_uids]), bytes([uid not in others for uid in view_uids])
         return int.from_bytes(yes, "little"), int.from_bytes(may, "little")
 
-    def put_search_result(
+    def store_search_result(
         self,
         edition: MailboxEdition,
         step: keys.Step,
@@ -80,9 +80,9 @@ class SearchAnswerCache:
             return
         if matching_uids := set(found):
             yes |= int.from_bytes(bytes([uid in matching_uids for uid in view_uids]), "little")
-        self.put_answer(edition, step, view_uids, yes, checked_count=checked_count)
+        self.store_answer(edition, step, view_uids, yes, checked_count=checked_count)
 
-    def put_answer(
+    def store_answer(
         self, edition: MailboxEdition, step: keys.Step, view_uids: "array[int]", yes: int, *, checked_count: int
     ) -> None:
         """Cache a complete result, and share it with other processes if many messages were checked."""

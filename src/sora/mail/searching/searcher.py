@@ -120,7 +120,7 @@ class Searcher:
             return []
         forget_count = self._answers.forget_count
         edition = self._shared_cache.find_edition(mailbox.row)
-        view_result = await self._narrow_down(edition, mailbox, view, resolved)
+        view_result = await self._narrow_candidates(edition, mailbox, view, resolved)
         uids, undecided = view_result.uids, view_result.undecided
         if undecided and not view_result.complete:
             results = await self._search_store(mailbox, view, resolved, undecided)
@@ -130,7 +130,7 @@ class Searcher:
             uids = _merge_uids(uids, await self._search_bodies(mailbox, view, resolved, undecided))
         step = None if view_result.complete else in_view.find_deciding_step(resolved)
         if step is not None and forget_count == self._answers.forget_count:
-            self._answers.put_search_result(
+            self._answers.store_search_result(
                 edition, step, view_result.searched, uids, checked_count=view_result.undecided_count
             )
         return uids
@@ -158,7 +158,7 @@ class Searcher:
             for program in programs
         )
 
-    async def _narrow_down(
+    async def _narrow_candidates(
         self, edition: MailboxEdition, mailbox: OpenMailbox, view: SessionView, criteria: SearchCriteria
     ) -> "_ViewResult":
         """Return what the view, the caches and the text index know of the result."""
@@ -197,7 +197,9 @@ class Searcher:
                 return answered
             if (decided := by_column(step)) is not None:
                 if decided[0] == decided[1]:
-                    self._answers.put_answer(edition, step, messages.uids, decided[0], checked_count=len(messages.uids))
+                    self._answers.store_answer(
+                        edition, step, messages.uids, decided[0], checked_count=len(messages.uids)
+                    )
                 return decided
             complete = False
             yes, may = answered or (0, int.from_bytes(b"\1" * len(messages.uids), "little"))

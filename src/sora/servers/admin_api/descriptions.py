@@ -84,7 +84,7 @@ async def describe_bodies(caller: AdministrationCaller, command: DescribePart) -
     renewed = await DescriptionRenewer(descriptions, services.bodies, background=services.run_parsing).renew(
         outdated.bodies
     )
-    if renewed.is_storage_away:
+    if renewed.is_storage_unavailable:
         raise BodyUnavailable(f"stored mail cannot be read: {renewed.failed[0][1]}")
     failed = tuple(Unread(ref.id, ref.object_key, str(error)) for ref, error in renewed.failed)
     return DescribedPart(renewed.done, failed, outdated.upto)

@@ -196,7 +196,7 @@ class _ApiRequest(http.Request):
         """Close the connection if less than the minimum of the body arrives within a minute."""
         least = self._factory.bounds.min_upload_per_minute
 
-        def look() -> None:
+        def check_upload_rate() -> None:
             self._pace_timer = None
             if self._size - size < least:
                 self._drop_body()
@@ -205,7 +205,7 @@ class _ApiRequest(http.Request):
             else:
                 self._watch_pace(self._size)
 
-        self._pace_timer = self._factory.reactor.callLater(60.0, look) if least else None
+        self._pace_timer = self._factory.reactor.callLater(60.0, check_upload_rate) if least else None
 
     def requestReceived(self, command: bytes, path: bytes, version: bytes) -> None:
         self._receive_timer.cancel()

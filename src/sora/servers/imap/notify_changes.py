@@ -142,12 +142,12 @@ def find_name_changes(before: MailboxRows, now: MailboxRows) -> list[tuple[str, 
             names.setdefault(parent)
         names.setdefault(name)
     for old, new in sorted(renamed.items()):
-        if not _moved_with_parent(old, new, renamed):
+        if not _has_moved_with_parent(old, new, renamed):
             names[new] = old
     return list(names.items())
 
 
-def _moved_with_parent(old: str, new: str, renamed: Mapping[str, str]) -> bool:
+def _has_moved_with_parent(old: str, new: str, renamed: Mapping[str, str]) -> bool:
     """Tell whether a name changed only because a parent was renamed."""
     end = old.rfind(SEPARATOR)
     while end > 0:

@@ -468,7 +468,7 @@ def find_source_mailboxes(
     if SearchSource.SUBSCRIBED in source_kinds:
         exact_names.update(listing.subscriptions)
 
-    def wanted(name: str) -> bool:
+    def is_in_scope(name: str) -> bool:
         parent = name.rpartition(SEPARATOR)[0]
         if (
             SearchSource.PERSONAL in source_kinds
@@ -480,4 +480,4 @@ def find_source_mailboxes(
             parent = parent.rpartition(SEPARATOR)[0]
         return bool(parent)
 
-    return [row for row in listing.mailboxes if wanted(row.name)]
+    return [row for row in listing.mailboxes if is_in_scope(row.name)]

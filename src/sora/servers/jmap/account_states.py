@@ -24,7 +24,7 @@ from sora.mail.sharing import SharedAccount
 from sora.protocols.jmap.state_changes import States, choose_types, find_changed_states
 from sora.protocols.jmap.states import write_mailbox_state
 from sora.servers.jmap.context import JmapContext, JmapServices, write_account_id
-from sora.servers.jmap.mailboxes import know_mailboxes
+from sora.servers.jmap.mailboxes import make_known_mailboxes
 from sora.servers.jmap.objects import write_state
 from sora.servers.jmap.quotas import PresentQuotas, read_quotas
 from sora.servers.jmap.table import OBJECT_TYPES
@@ -52,7 +52,7 @@ def list_states(view: AccountView) -> States:
         states = _known_states[view] = {
             "Email": state,
             "Thread": state,
-            "Mailbox": write_mailbox_state(know_mailboxes(view)),
+            "Mailbox": write_mailbox_state(make_known_mailboxes(view)),
             "EmailDelivery": f"d{view.last_email}",
         }
     return states

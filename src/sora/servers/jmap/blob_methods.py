@@ -170,7 +170,7 @@ class CopyBlobs:
 async def copy_blobs(context: JmapContext, command: CopyBlobs) -> dict[str, Any]:
     """Answer Blob/copy. Uploads belong to the caller in all accounts; parts of messages are copied into uploads."""
     check_count(context, command.blob_ids)
-    source = await context.enter_other(command.from_account_id)
+    source = await context.enter_source_account(command.from_account_id)
     copied, not_copied = {}, {}
     for id in command.blob_ids:
         try:

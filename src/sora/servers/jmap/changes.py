@@ -20,7 +20,7 @@ from sora.protocols.jmap.states import (
 )
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.servers.jmap.email_query import find_emails, parse_search
-from sora.servers.jmap.mailboxes import COUNTS, find_mailboxes, know_mailboxes
+from sora.servers.jmap.mailboxes import COUNTS, find_mailboxes, make_known_mailboxes
 from sora.servers.jmap.objects import read_as_given
 from sora.servers.jmap.threads import list_thread
 
@@ -41,7 +41,7 @@ class GetChanges:
     max_changes: int | None = argument(_read_count, None)
 
 
-def cannot_calculate() -> MethodError:
+def make_cannot_calculate_error() -> MethodError:
     """Return the error for a state since which the server does not know all changes."""
     return MethodError("cannotCalculateChanges", "what changed since that state is not remembered any more")
 
@@ -53,7 +53,7 @@ async def _find_changes(
     await context.budget.spend_work(10 * len(state))
     client_state = read_email_state(state, (await context.get_view()).state_key)
     if client_state is None:
-        raise cannot_calculate()
+        raise make_cannot_calculate_error()
     view = await context.get_view_not_older_than(
         {id: position for part in client_state for id, position in part.positions.items()}
     )
@@ -62,7 +62,7 @@ async def _find_changes(
             view, client_state, kind, count_max=count_max
         )
     except HistoryForgotten:
-        raise cannot_calculate() from None
+        raise make_cannot_calculate_error() from None
 
 
 async def _answer_changes(
@@ -100,7 +100,7 @@ async def _read_known_mailboxes(context: JmapContext, state: str) -> dict[int, K
     await context.budget.spend_work(10 * len(state))
     mailboxes = read_mailbox_state(state)
     if mailboxes is None:
-        raise cannot_calculate()
+        raise make_cannot_calculate_error()
     await context.budget.pause()
     return mailboxes
 
@@ -109,7 +109,7 @@ async def get_mailbox_changes(context: JmapContext, command: GetChanges) -> dict
     """Answer Mailbox/changes."""
     former_mailboxes = await _read_known_mailboxes(context, command.since_state)
     view = await context.get_view_not_older_than({id: mailbox.position for id, mailbox in former_mailboxes.items()})
-    present = know_mailboxes(view)
+    present = make_known_mailboxes(view)
     changed = sorted(
         id for id in former_mailboxes.keys() | present.keys() if former_mailboxes.get(id) != present.get(id)
     )
@@ -213,7 +213,7 @@ async def get_mailbox_query_changes(context: JmapContext, command: GetMailboxQue
     """Answer Mailbox/queryChanges. One changed name can move many mailboxes, so all are reported then."""
     former_mailboxes = await _read_known_mailboxes(context, command.since_query_state)
     view = await context.get_view()
-    ids, present = await find_mailboxes(context, view, command), know_mailboxes(view)
+    ids, present = await find_mailboxes(context, view, command), make_known_mailboxes(view)
     removed: list[str] = []
     added: list[tuple[int, str]] = []
     if former_mailboxes.keys() != present.keys() or not _have_same_properties(

@@ -90,5 +90,5 @@ async def _iterate_cards(
 
 async def copy_cards(context: JmapContext, command: CopyEmails) -> JsonObject:
     """Answer ContactCard/copy, which always fails: a user has cards in only one account. Raises `MethodError`."""
-    await context.enter_other(command.from_account_id, CONTACTS)
+    await context.enter_source_account(command.from_account_id, CONTACTS)
     raise invalid_arguments("cards are copied between two different accounts", ["fromAccountId"])

@@ -206,7 +206,7 @@ class JmapContext:
             raise MethodError("accountNotSupportedByMethod", "this works only with your own account")
         return self._entered[account_id]
 
-    async def enter_other(self, account_id: str, capability: str = MAIL) -> "JmapContext":
+    async def enter_source_account(self, account_id: str, capability: str = MAIL) -> "JmapContext":
         """Return the context for the account that a method copies from. Raises `MethodError`."""
         try:
             return await self.enter_account(account_id, capability)

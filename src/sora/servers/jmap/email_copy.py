@@ -206,7 +206,7 @@ async def copy_emails(context: JmapContext, command: CopyEmails) -> list[MethodC
     if command.from_account_id == command.account_id:
         raise invalid_arguments("within an account, change mailboxIds instead", ["fromAccountId"])
     check_create(context, command.create)
-    source = await context.enter_other(command.from_account_id)
+    source = await context.enter_source_account(command.from_account_id)
     context.check_writable()
     answer, originals = await _EmailCopier(source, context, command).run()
     answers = [MethodCall("Email/copy", answer, "")]

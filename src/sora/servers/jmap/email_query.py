@@ -118,7 +118,7 @@ class _OpenOperator:
         self.missing_count -= 1
 
 
-class _Evaluation:
+class _FilterEvaluator:
     """Finds the Emails of one view that match a program."""
 
     def __init__(self, context: JmapContext, view: AccountView, program: FilterProgram) -> None:
@@ -308,10 +308,10 @@ def _list_flagged(box: MailboxView, bit: int) -> Iterator[int]:
     return compress(box.select_visible(box.columns.emails), box.select_visible(has_flag))
 
 
-class _Sorter:
+class _EmailSorter:
     """Sorts Emails."""
 
-    def __init__(self, context: JmapContext, evaluation: _Evaluation) -> None:
+    def __init__(self, context: JmapContext, evaluation: _FilterEvaluator) -> None:
         self._context = context
         self._evaluation = evaluation
         self._has_missed_envelopes = False
@@ -454,12 +454,12 @@ async def find_emails(context: JmapContext, view: AccountView, search: EmailSear
     cached = context.services.queries.find(view, search)
     if cached is not None:
         return cached
-    evaluation = _Evaluation(context, view, search.program)
+    evaluation = _FilterEvaluator(context, view, search.program)
     box = _find_only_mailbox(view, search)
     if search.has_lasting_order:
-        emails = await _Sorter(context, evaluation).sort_again(view, search, await evaluation.run())
+        emails = await _EmailSorter(context, evaluation).sort_again(view, search, await evaluation.run())
     elif box is None:
-        emails = await _Sorter(context, evaluation).sort(await evaluation.run(), search.sort)
+        emails = await _EmailSorter(context, evaluation).sort(await evaluation.run(), search.sort)
     else:
         emails = await box.list_newest(context.budget.pause)
     if search.collapses_threads:

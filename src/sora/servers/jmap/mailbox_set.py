@@ -27,7 +27,13 @@ from sora.protocols.jmap.states import write_mailbox_state
 from sora.servers.jmap.context import MAIL, PLANS_MAX, JmapContext, JmapMethod
 from sora.servers.jmap.error_mapping import make_set_error
 from sora.servers.jmap.mailbox_sharing import SHARE_WITH, plan_shares
-from sora.servers.jmap.mailboxes import know_mailboxes, list_properties, role_of, show_counted_mailbox, show_mailbox
+from sora.servers.jmap.mailboxes import (
+    get_role,
+    list_properties,
+    make_known_mailboxes,
+    show_counted_mailbox,
+    show_mailbox,
+)
 from sora.servers.jmap.objects import SetObjects, SetResult, check_set
 
 _SETTABLE: Final = ("name", "parentId", "role", "isSubscribed", "sortOrder")
@@ -80,7 +86,7 @@ class _MailboxSetter:
         """Return the response."""
         context, command, result = self._context, self._command, self._result
         before = await context.get_view()
-        former_mailboxes = know_mailboxes(before)
+        former_mailboxes = make_known_mailboxes(before)
         if command.if_in_state not in (None, write_mailbox_state(former_mailboxes)):
             raise MethodError("stateMismatch", "the mailboxes have changed")
         pending = [
@@ -97,7 +103,7 @@ class _MailboxSetter:
         if len(blocked) > 1 and await self._update_together(blocked):
             await self._run_in_rounds([change for change in pending if change.failures is not result.not_updated])
         after = await self._read_view_again()
-        present = know_mailboxes(after)
+        present = make_known_mailboxes(after)
         changed = {id for id in former_mailboxes.keys() | present.keys() if former_mailboxes.get(id) != present.get(id)}
         others = {write_id(ObjectKind.MAILBOX, id) for id in changed} - self._touched
         return self._result.to_json(
@@ -254,7 +260,7 @@ class _MailboxSetter:
             share_changes = await plan_shares(context, view.shares.get(box.row.id, ()), target[SHARE_WITH])
         keeps_role = target["role"] == present["role"]
         special_use = box.row.special_use if keeps_role else _read_new_role(view, box, target["role"])
-        if location is not None and role_of(box.row) == "inbox":
+        if location is not None and get_role(box.row) == "inbox":
             raise invalid_properties("the inbox cannot be renamed", "name")
         settings = MailboxSettings(
             special_use=special_use, sort_order=sort_order, is_subscribed=is_subscribed, share_changes=share_changes
@@ -290,7 +296,7 @@ def _sort_by_parents(create: Mapping[str, dict[str, Any]]) -> list[tuple[str, di
 
 def _read_new_role(view: AccountView, box: MailboxView, role: Any) -> str | None:
     """Return the special use for a mailbox that changes its role. Raises `SetError`."""
-    if "inbox" in (role, role_of(box.row)):
+    if "inbox" in (role, get_role(box.row)):
         raise invalid_properties("the inbox stays what it is", "role")
     if view.is_shared:
         raise SetError("forbidden", "only the owner of a mailbox can give it a role")

@@ -45,7 +45,7 @@ _known_mailboxes: Final[WeakKeyDictionary[AccountView, Mapping[int, KnownMailbox
 _FILTERED: Final = frozenset(("name", "parentId", "role", "isSubscribed"))
 
 
-def role_of(row: MailboxRow) -> str | None:
+def get_role(row: MailboxRow) -> str | None:
     """Return the role of a mailbox; None if it has none."""
     if row.name == INBOX:
         return "inbox"
@@ -54,7 +54,7 @@ def role_of(row: MailboxRow) -> str | None:
 
 def find_sort_order(row: MailboxRow) -> int:
     """Return the position that the owner has given a mailbox, or else that of its role."""
-    return _SORT_ORDERS.get(role_of(row) or "", _SORT_ORDER) if row.sort_order is None else row.sort_order
+    return _SORT_ORDERS.get(get_role(row) or "", _SORT_ORDER) if row.sort_order is None else row.sort_order
 
 
 def find_mailbox(view: AccountView, name: str) -> MailboxView | None:
@@ -86,7 +86,7 @@ def show_mailbox(view: AccountView, box: MailboxView, property_names: frozenset[
     """Return a mailbox as an object, without its counts."""
     row = box.row
     parent, name = split_name(view, row)
-    role = role_of(row)
+    role = get_role(row)
     mailbox_object: dict[str, Any] = {
         "id": write_id(ObjectKind.MAILBOX, row.id),
         "name": name,
@@ -188,7 +188,7 @@ async def filter_mailboxes(
     ]
 
 
-def know_mailboxes(view: AccountView) -> Mapping[int, KnownMailbox]:
+def make_known_mailboxes(view: AccountView) -> Mapping[int, KnownMailbox]:
     """Return what a client that has read all mailboxes knows of them."""
     mailbox_states = _known_mailboxes.get(view)
     if mailbox_states is None:
@@ -219,7 +219,7 @@ async def query_mailboxes(context: JmapContext, command: QueryMailboxes) -> dict
     """Answer Mailbox/query."""
     view = await context.get_view()
     ids = await find_mailboxes(context, view, command)
-    return await answer_query(context, command, ids, write_mailbox_state(know_mailboxes(view)))
+    return await answer_query(context, command, ids, write_mailbox_state(make_known_mailboxes(view)))
 
 
 async def get_mailboxes(context: JmapContext, command: GetObjects) -> dict[str, Any]:
@@ -233,7 +233,7 @@ async def get_mailboxes(context: JmapContext, command: GetObjects) -> dict[str, 
     await context.budget.spend_work(len(ids))
     existing_ids = context.budget.iterate([id for id in ids if id in by_id], _MAILBOX_STEPS)
     objects = {id: await show_counted_mailbox(context, view, by_id[id], property_names) async for id in existing_ids}
-    return answer_get(context, write_mailbox_state(know_mailboxes(view)), ids, objects)
+    return answer_get(context, write_mailbox_state(make_known_mailboxes(view)), ids, objects)
 
 
 METHODS: Final = (

@@ -3,7 +3,7 @@
 from collections.abc import Callable, Mapping
 from typing import Any, ClassVar
 
-from sora.servers.jmap.changes import GetQueryChanges, answer_query_changes, cannot_calculate
+from sora.servers.jmap.changes import GetQueryChanges, answer_query_changes, make_cannot_calculate_error
 from sora.servers.jmap.context import JmapContext, JmapMethod
 from sora.servers.jmap.object_types import JsonObject, ObjectType, read_state
 from sora.servers.jmap.objects import QueryObjects, SortKey, answer_query, find_objects
@@ -41,7 +41,7 @@ class QueriedObjectType(ObjectType):
         since = read_state(command.since_query_state)
         changes = await context.services.object_changes.list_changes(account, self.name, since)
         if changes is None:
-            raise cannot_calculate()
+            raise make_cannot_calculate_error()
         touched = [*changes.created, *changes.updated, *changes.destroyed]
         ids = await self.find_ids(context, command)
         changed = set(touched)

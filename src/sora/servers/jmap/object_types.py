@@ -11,7 +11,7 @@ from sora.core.errors import SoraError
 from sora.core.ids import AccountId
 from sora.protocols.jmap.errors import MethodError, SetError, invalid_properties
 from sora.protocols.jmap.patches import apply_patch
-from sora.servers.jmap.changes import GetChanges, cannot_calculate
+from sora.servers.jmap.changes import GetChanges, make_cannot_calculate_error
 from sora.servers.jmap.context import JmapContext, JmapMethod
 from sora.servers.jmap.error_mapping import make_set_error
 from sora.servers.jmap.objects import (
@@ -111,7 +111,7 @@ class ObjectType:
                 await self.find_log_account(context), self.name, since, count_max=command.max_changes
             )
             if changes is None:
-                raise cannot_calculate()
+                raise make_cannot_calculate_error()
             state, has_more = changes.state, changes.has_more
             created, updated, destroyed = [*changes.created], [*changes.updated], [*changes.destroyed]
         return {
@@ -230,7 +230,7 @@ class ObjectSetter:
 def read_state(text: str) -> int:
     """Return the number in a state string. Raises `MethodError`."""
     if not (text.isascii() and text.isdecimal() and len(text) <= _STATE_DIGITS_MAX):
-        raise cannot_calculate()
+        raise make_cannot_calculate_error()
     return int(text)
 
 

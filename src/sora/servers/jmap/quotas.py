@@ -15,7 +15,7 @@ from sora.mail.emails.account_view import AccountView
 from sora.mail.quota import QuotaUseCases
 from sora.protocols.jmap.arguments import read_string
 from sora.protocols.jmap.states import read_quota_state, write_quota_state
-from sora.servers.jmap.changes import GetChanges, GetQueryChanges, answer_query_changes, cannot_calculate
+from sora.servers.jmap.changes import GetChanges, GetQueryChanges, answer_query_changes, make_cannot_calculate_error
 from sora.servers.jmap.context import MAIL, QUOTA, JmapContext, JmapMethod
 from sora.servers.jmap.objects import (
     GetObjects,
@@ -46,7 +46,7 @@ class PresentQuotas:
 
     def make_state(self, used: Sequence[int] | None = None) -> str:
         """Return the state of a client that knows this usage; None: the present one."""
-        return write_quota_state((*self._number_limits(), *(self.used if used is None else used)))
+        return write_quota_state((*self._encode_limits(), *(self.used if used is None else used)))
 
     def make_later_state(self, view: AccountView) -> str:
         """Return the state of the account as a later view shows it, without a query."""
@@ -55,7 +55,7 @@ class PresentQuotas:
         used = [0 if limit is None else now for limit, now in zip(self.limits, later, strict=False)]
         return self.make_state([*used, *self.used[2:]])
 
-    def _number_limits(self) -> list[int]:
+    def _encode_limits(self) -> list[int]:
         return [0 if limit is None else limit + 1 for limit in self.limits]
 
     def find_changed(self, state: str) -> tuple[list[str], list[int]]:
@@ -64,8 +64,8 @@ class PresentQuotas:
         Raises `MethodError` if limits have changed as well: there are so few quotas that a client can read them again.
         """
         numbers = read_quota_state(state)
-        if numbers is None or len(numbers) != 2 * len(_IDS) or numbers[: len(_IDS)] != self._number_limits():
-            raise cannot_calculate()
+        if numbers is None or len(numbers) != 2 * len(_IDS) or numbers[: len(_IDS)] != self._encode_limits():
+            raise make_cannot_calculate_error()
         former_usage = numbers[len(_IDS) :]
         pairs = zip(_IDS, self.limits, self.used, former_usage, strict=True)
         return [id for id, limit, used, before in pairs if limit is not None and used != before], former_usage

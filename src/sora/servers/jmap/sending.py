@@ -267,7 +267,7 @@ async def _make_envelope(
         if header.unreadable:
             text = f"{header.unreadable[0]} is not an address"
             raise SetError("invalidRecipients", text, invalidRecipients=list(header.unreadable))
-        sender = originators.sender if _covers(identity, originators.sender) else identity.address
+        sender = originators.sender if _covers_address(identity, originators.sender) else identity.address
         recipients = tuple(map(SubmissionAddress, header.recipients))
         envelope = SubmissionEnvelope(SubmissionAddress(sender), recipients)
     else:
@@ -311,7 +311,7 @@ def _find_name(address: str) -> str:
         return ""
 
 
-def _covers(identity: StoredIdentity, address: str) -> bool:
+def _covers_address(identity: StoredIdentity, address: str) -> bool:
     """Tell whether an identity is for an address: its own, or any in the domain after an asterisk."""
     local, _, domain = identity.address.rpartition("@")
     name = _find_name(address)

@@ -99,7 +99,7 @@ class JmapWebSocket:
                 reading = aio.start(self._receive_messages(connection))
                 reading.addErrback(self._handle_broken_reading)
                 while frames.is_open:
-                    await self._tell_states()
+                    await self._push_changed_states()
                     if output := self._take_output():
                         yield output
                     elif listener.is_ended:
@@ -147,7 +147,7 @@ class JmapWebSocket:
         self._is_alive = False
         self._frames.ping()
 
-    async def _tell_states(self) -> None:
+    async def _push_changed_states(self) -> None:
         changed = await self._listener.take_changes(self._types)
         if changed:
             self._send_states(changed)
@@ -219,7 +219,7 @@ class JmapWebSocket:
 
     async def _choose_types(self, choice: PushChoice) -> None:
         await self._listener.confirm_sign_in()
-        await self._tell_states()
+        await self._push_changed_states()
         self._types = choice.types
         if choice.push_state and choice.push_state != self._listener.push_state:
             self._send_states(self._listener.choose_states(choice.types))

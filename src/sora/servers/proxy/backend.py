@@ -49,7 +49,7 @@ class Backend:
         return name.lower() in (self.host, str(self))
 
     @property
-    def is_away(self) -> bool:
+    def is_unavailable(self) -> bool:
         """Whether the backend counts as away."""
         return self.failures >= FAILURES_MAX
 
@@ -60,11 +60,11 @@ class Backend:
 
     def record_success(self, now: float) -> bool:
         """Record that the backend answers; returns whether it was away."""
-        was_away = self.is_away
-        if was_away:
+        was_unavailable = self.is_unavailable
+        if was_unavailable:
             self.returned_at = now
         self.failures, self.last_problem = 0, ""
-        return was_away
+        return was_unavailable
 
     def compute_rank(self, user: str) -> float:
         """Return the rank of this backend for a user, whose home has the highest rank (rendezvous hashing).
@@ -76,7 +76,7 @@ class Backend:
 
     def accepts_user(self, user: str, now: float) -> bool:
         """Return whether a user may be sent to this backend now."""
-        if self.is_away or self.is_draining:
+        if self.is_unavailable or self.is_draining:
             return False
         since = now - self.returned_at
         return since >= SLOW_START or _hash_text(user) / _HASH_RANGE < since / SLOW_START

@@ -174,7 +174,7 @@ class BackendPool:
     def capabilities(self) -> tuple[bytes, ...] | None:
         """The capabilities before the sign-in, of the first backend that has reported any; None: none has."""
         for backend in self.backends:
-            if backend.capabilities is not None and not backend.is_away:
+            if backend.capabilities is not None and not backend.is_unavailable:
                 return backend.capabilities
         return None
 
@@ -184,7 +184,7 @@ class BackendPool:
         reporting_backends = [
             backend.capabilities
             for backend in self.all_backends
-            if backend.capabilities is not None and not backend.is_away
+            if backend.capabilities is not None and not backend.is_unavailable
         ]
         return (
             frozenset.intersection(*(find_capability_names(backend) for backend in reporting_backends))
@@ -367,7 +367,7 @@ class BackendPool:
 
     async def _connect_first(self, user: str, origin: ForwardedOrigin, backends: list[Backend]) -> BackendConnection:
         for backend in backends:
-            known_away = backend.is_away
+            was_unavailable = backend.is_unavailable
             while True:
                 try:
                     link = self._take_spare(backend, origin) or await self.connect_backend(backend, origin)
@@ -377,7 +377,7 @@ class BackendPool:
                 else:
                     self._success_counter.inc()
                     return link
-                if known_away or backend.is_away:
+                if was_unavailable or backend.is_unavailable:
                     break
                 await aio.sleep(self._reactor, RETRY_DELAY)
         if self._lookup is not None:
@@ -414,13 +414,13 @@ class BackendPool:
 
     def record_failure(self, backend: Backend, why: BackendUnavailable) -> None:
         """Record that a backend could not be reached or violated its protocol."""
-        before = backend.is_away
+        before = backend.is_unavailable
         backend.record_failure(str(why), proven=why.proven)
         metrics.BACKEND_FAILURES.labels(self.protocol).inc()
         if not before:
             context = {"protocol": self.protocol, "backend": str(backend)}
             self.log.warn("{protocol}: {backend} has failed: {why}", event="backend-fails", why=why, **context)
-            if backend.is_away:
+            if backend.is_unavailable:
                 self.log.warn(
                     "{protocol}: {backend} is away, its users are sent to other backends",
                     event="backend-away",

@@ -48,7 +48,7 @@ class DuePush:
 
     subscription: PushSubscription
     account: AccountId
-    told: Mapping[str, str] | None
+    pushed_states: Mapping[str, str] | None
     """The states that the client knows; None: it was not sent the code yet."""
     change_count: int
     """Grows with each change of the account, and of mailboxes that are shared with it."""
@@ -91,7 +91,9 @@ class PushSubscriptionStore(Protocol):
     ) -> "Deferred[list[DuePush]]":
         """Return subscriptions whose client must be told something, which no other process gets for `lease` seconds."""
 
-    def record_told(self, id: str, told: Mapping[str, str], change_count: int, *, pause: float) -> "Deferred[None]":
+    def record_pushed_states(
+        self, id: str, pushed_states: Mapping[str, str], change_count: int, *, pause: float
+    ) -> "Deferred[None]":
         """Record the states that were reported to a client. The next report follows after `pause` seconds."""
 
     def postpone(self, id: str, seconds: float) -> "Deferred[None]":

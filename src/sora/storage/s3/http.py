@@ -201,7 +201,7 @@ def _make_no_answer(error: BaseException | None) -> NoAnswer:
 def _make_tls_policy(settings: S3Section) -> IPolicyForHTTPS:
     """Return the policy that decides which server certificates are trusted."""
     if not settings.verify:
-        return _Unverified()
+        return _UnverifiedTlsPolicy()
     if settings.ca_file is None:
         return BrowserLikePolicyForHTTPS()  # type: ignore[no-untyped-call]
     with open(settings.ca_file, "rb") as file:
@@ -212,7 +212,7 @@ def _make_tls_policy(settings: S3Section) -> IPolicyForHTTPS:
 
 
 @implementer(IPolicyForHTTPS)
-class _Unverified:
+class _UnverifiedTlsPolicy:
     """Accepts any certificate, for installations that disable verification."""
 
     def creatorForNetloc(self, hostname: bytes, port: int) -> "_UnverifiedCreator":  # noqa: N802 - Twisted's name

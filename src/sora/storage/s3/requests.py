@@ -161,7 +161,7 @@ class S3Requests:
 
         def late() -> ObjectStoreUnavailable:
             last = f"; at last: {troubles[-1]}" if troubles else ""
-            return ObjectStoreUnavailable(f"{self._what(request)}: no success in {deadline:.0f} s{last}")
+            return ObjectStoreUnavailable(f"{self._describe_request(request)}: no success in {deadline:.0f} s{last}")
 
         since = self._reactor.seconds()
         try:
@@ -172,7 +172,7 @@ class S3Requests:
             metrics.S3_SECONDS.labels(request.operation).observe(took)
             storage_metrics.S3_OPERATION_SECONDS.labels(request.operation.upper()).observe(took)
 
-    def _what(self, request: S3Request) -> str:
+    def _describe_request(self, request: S3Request) -> str:
         """Return the name of a request and its store for messages."""
         return f"S3 {request.operation} at {self._settings.url}"
 
@@ -202,7 +202,7 @@ class S3Requests:
                 if isinstance(error, NameUnknown) and self._seek_by_path():
                     continue
                 if len(troubles) >= self._settings.attempts_max:
-                    text = f"{self._what(request)}: {error} ({len(troubles)} attempts)"
+                    text = f"{self._describe_request(request)}: {error} ({len(troubles)} attempts)"
                     raise ObjectStoreUnavailable(text) from error
                 log.debug(
                     "S3 {operation}: {reason}; trying again",

@@ -92,7 +92,7 @@ class PoolTests(SynchronousTestCase):
         for _ in range(5):
             pool.record_failure(pool.backends[0], BackendUnavailable("nobody answers"))
             pool.backends[0].record_success(self.clock.seconds())
-        self.assertFalse(pool.backends[0].is_away)
+        self.assertFalse(pool.backends[0].is_unavailable)
 
     def test_recovered_backend_gets_its_users_back_gradually(self) -> None:
         pool = self.pool(backends("a", "b"))

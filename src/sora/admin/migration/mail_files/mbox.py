@@ -120,9 +120,9 @@ class _MessageCollector:
             self._length -= len(line)
         elif self._in_header and line in _EMPTY_LINES:
             self._in_header = False
-            self._length = self._find_told_length()
+            self._length = self._find_declared_length()
 
-    def _find_told_length(self) -> int:
+    def _find_declared_length(self) -> int:
         length = next((match[1] for line in self._lines if (match := _LENGTH.match(line))), b"0")
         return int(length) if int(length) <= self._max - self._size else 0
 

@@ -89,7 +89,7 @@ class Dovecot:
         home = fields.get("home", "")
         path, layout = self._find_maildir(user, fields, home)
         # A user could have linked a folder in his home to the mail of others, which root can read.
-        if path is not None and home and path.startswith(f"{home}/") and _leads_away(path, home):
+        if path is not None and home and path.startswith(f"{home}/") and _is_outside_home(path, home):
             raise PathUnreadable(f"{format_path(path)} is a link, and links are not followed")
         copied = path is None
         if path is None:
@@ -237,7 +237,7 @@ def _parse_mail_location(mail: str, home: str) -> tuple[str | None, FolderLayout
     return _expand_home(path, home), layout
 
 
-def _leads_away(path: str, home: str) -> bool:
+def _is_outside_home(path: str, home: str) -> bool:
     return os.path.realpath(path) != os.path.realpath(home) + path.removeprefix(home).rstrip("/")
 
 

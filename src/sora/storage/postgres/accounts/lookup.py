@@ -176,7 +176,7 @@ class AccountLookup(SqlStore):
         before = {address: self._cached_recipients.mark_scope(address) for address in different}
         recipients = {}
         for row in await _RECIPIENTS.fetch(self._database, different):
-            account, is_away = AccountId(row[1]), row[7] is not None
+            account, is_absent = AccountId(row[1]), row[7] is not None
             recipient = recipients[row[0]] = RecipientRow(
                 account,
                 row[2],
@@ -184,11 +184,11 @@ class AccountLookup(SqlStore):
                 MailboxId(row[4]),
                 None if row[5] is None else ActiveScript(row[5], bytes(row[6])),
                 VacationRow(subject=row[7], text=row[8], html=row[9], days=row[10])
-                if is_away and not row[11]
+                if is_absent and not row[11]
                 else None,
                 forward=None if row[12] is None else _parse_expanded_forward(row[12]),
             )
-            if not is_away and recipient.forward is None:
+            if not is_absent and recipient.forward is None:
                 # An automatic reply begins and ends without a notification, and so does a member of a forward.
                 self._cached_recipients.store(row[0], ((get_account_feed_id(account), 0),), before[row[0]], recipient)
         return [{address: recipients[address] for address in addresses if address in recipients} for addresses in asked]

@@ -104,7 +104,7 @@ UPDATE push_subscriptions AS p
   FROM due WHERE p.id = due.id
 RETURNING p.account_id, p.told, due.number, p.attempts, {_COLUMNS}
 """)
-_TOLD: Final = SqlStatement("""
+_RECORD_PUSHED_STATES: Final = SqlStatement("""
 UPDATE push_subscriptions
    SET told = %(told)s, change_count = %(change_count)s, attempts = 0,
        next_at = now() + make_interval(secs => %(pause)s)
@@ -156,19 +156,21 @@ class PostgresPushSubscriptions(SqlStore):
             DuePush(
                 make_value(PushSubscription, row),
                 AccountId(account),
-                None if told_states is None else json.loads(told_states),
+                None if pushed_states is None else json.loads(pushed_states),
                 change_count,
                 attempts,
             )
-            for account, told_states, change_count, attempts, *row in await self._database.change(
+            for account, pushed_states, change_count, attempts, *row in await self._database.change(
                 _CLAIM, parameters, mailboxes=()
             )
         ]
 
     @returns_deferred
-    async def record_told(self, id: str, told: Mapping[str, str], change_count: int, *, pause: float) -> None:
-        values = {"id": id, "told": json.dumps(told), "change_count": change_count, "pause": float(pause)}
-        await self._database.change(_TOLD, values, mailboxes=())
+    async def record_pushed_states(
+        self, id: str, pushed_states: Mapping[str, str], change_count: int, *, pause: float
+    ) -> None:
+        values = {"id": id, "told": json.dumps(pushed_states), "change_count": change_count, "pause": float(pause)}
+        await self._database.change(_RECORD_PUSHED_STATES, values, mailboxes=())
 
     @returns_deferred
     async def postpone(self, id: str, seconds: float) -> None:

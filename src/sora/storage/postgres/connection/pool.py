@@ -31,7 +31,7 @@ _TRUSTED_TIME: Final = 1.0
 """Seconds after its last use from which an idle connection is checked before it is reused."""
 _READ_ONLY_TIME: Final = 2.0
 """Seconds until a connection to a read-only server is replaced, in case this or another server accepts changes now."""
-_LOOK_EVERY: Final = 1.0
+_CHECK_INTERVAL: Final = 1.0
 """Seconds between two checks for servers that do not answer."""
 _STOP_MAX: Final = 5.0
 """Seconds for which `stop` waits for running statements."""
@@ -108,7 +108,7 @@ class ConnectionPool:
         for _ in range(self.settings.min_connections - len(self.connections)):
             self._open_if_needed()
         self._cleanup_call = self.reactor.callLater(self.settings.max_conn_idle_time, self._close_unused)
-        self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._check_servers)
+        self._silence_call = self.reactor.callLater(_CHECK_INTERVAL, self._check_servers)
 
     async def stop(self) -> None:
         """Refuse new requests, wait up to 5 s for running statements, and close all connections."""
@@ -408,4 +408,4 @@ class ConnectionPool:
                 self._opener.start_ending_commit(connection)
         if self._running:
             self.primary_watch.probe_hosts()
-            self._silence_call = self.reactor.callLater(_LOOK_EVERY, self._check_servers)
+            self._silence_call = self.reactor.callLater(_CHECK_INTERVAL, self._check_servers)

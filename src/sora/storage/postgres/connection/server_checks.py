@@ -58,7 +58,7 @@ SELECT least(
 """
 
 
-_LOOK_EVERY: Final = 0.05
+_CHECK_INTERVAL: Final = 0.05
 """Seconds between two counts of the connections that a pooler has accepted."""
 _QUIET: Final = 20
 """Successive counts without a new connection after which no more are expected."""
@@ -126,7 +126,7 @@ async def count_available_connections(
     quiet = 0
     while len(opened) < wanted and quiet < _QUIET:
         before = len(opened)
-        await sleep(reactor, _LOOK_EVERY)
+        await sleep(reactor, _CHECK_INTERVAL)
         quiet = quiet + 1 if len(opened) == before else 0
     opener.stop()
     for connection in opened:

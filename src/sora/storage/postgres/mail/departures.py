@@ -14,7 +14,7 @@ from sora.storage.postgres.sql_store import SqlStore
 
 _LIST: Final = SqlStatement(f"""
 WITH asked AS (
-    SELECT * FROM unnest((SELECT %(mailboxes)s::bigint[]), (SELECT %(sinces)s::bigint[])) AS a (mailbox, since)
+    SELECT * FROM unnest((SELECT %(mailboxes)s::bigint[]), (SELECT %(since_modseqs)s::bigint[])) AS a (mailbox, since)
 ), box AS (
     SELECT a.mailbox, a.since,
            a.since >= b.forgotten_modseq AND NOT a.since <@ {LOST_MODSEQS} AS complete
@@ -60,7 +60,7 @@ class PostgresDepartures(SqlStore):
         parameters = {
             "account": account,
             "mailboxes": format_integers(since),
-            "sinces": format_integers(since.values()),
+            "since_modseqs": format_integers(since.values()),
         }
         return {
             MailboxId(mailbox): DepartedMessages(MailboxId(mailbox), uids, emails, threads, is_complete, former)

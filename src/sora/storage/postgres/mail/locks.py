@@ -46,7 +46,7 @@ class PostgresLocks:
         self._claimed.add(account)
         answer: Deferred[bool] = Deferred(lambda _: None)
 
-        def arrived(result: bool | Failure) -> None:
+        def handle_lock_result(result: bool | Failure) -> None:
             if result is not True:
                 self._claimed.discard(account)
             elif answer.called:
@@ -58,20 +58,20 @@ class PostgresLocks:
             else:
                 answer.callback(result)
 
-        start(self._lock_in_database(account)).addBoth(arrived)
+        start(self._lock_in_database(account)).addBoth(handle_lock_result)
         return answer
 
     def unlock(self, account: AccountId) -> "Deferred[None]":
         self._claimed.discard(account)
         done: Deferred[None] = Deferred(lambda _: None)
 
-        def freed(result: Failure | None) -> None:
+        def handle_unlock_result(result: Failure | None) -> None:
             if isinstance(result, Failure) and result.check(SoraError) is None:  # type: ignore[no-untyped-call]
                 self.log.failure("an inbox could not be unlocked", result, event="inbox-locked")
             if not done.called:
                 done.callback(None)
 
-        start(self._unlock_in_database(account)).addBoth(freed)
+        start(self._unlock_in_database(account)).addBoth(handle_unlock_result)
         return done
 
     def stop(self) -> None:

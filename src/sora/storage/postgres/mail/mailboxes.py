@@ -78,7 +78,7 @@ RETURNING g.mailbox_id
 """)
 WARM_UP_STATEMENTS: Final = (
     (OPEN, {"account": 0, "name": "INBOX", "claim": True, "vanished": None, "most": None}),
-    (CHANGES, {"mailboxes": "{0}", "sinces": "{0}", "tellings": "{0}"}),
+    (CHANGES, {"mailboxes": "{0}", "since_modseqs": "{0}", "recent_claims": "{0}"}),
     (_LISTING, {"account": 0}),
 )
 _REFRESHES_MAX: Final = 64
@@ -362,8 +362,8 @@ class PostgresMailboxes(SqlStore):
     async def _read_change_batch(self, asked: "list[tuple[MailboxId, ModSeq, bool]]") -> list[MailboxChanges | None]:
         parameters = {
             "mailboxes": format_integers(mailbox for mailbox, _, _ in asked),
-            "sinces": format_integers(since for _, since, _ in asked),
-            "tellings": format_integers(int(telling) for _, _, telling in asked),
+            "since_modseqs": format_integers(since for _, since, _ in asked),
+            "recent_claims": format_integers(int(claims_recent) for _, _, claims_recent in asked),
         }
         return _match_answers(await self._database.fetch(CHANGES, parameters), len(asked))
 
@@ -372,8 +372,8 @@ class PostgresMailboxes(SqlStore):
     ) -> list[MailboxChanges | None]:
         parameters = {
             "mailboxes": format_integers(mailbox for mailbox, _, _, _ in asked),
-            "sinces": format_integers(since for _, since, _, _ in asked),
-            "tellings": format_integers(int(telling) for _, _, telling, _ in asked),
+            "since_modseqs": format_integers(since for _, since, _, _ in asked),
+            "recent_claims": format_integers(int(claims_recent) for _, _, claims_recent, _ in asked),
             "readers": format_integers(reader for _, _, _, reader in asked),
         }
         return _match_answers(await self._database.fetch(CHANGES_PRIVATE, parameters), len(asked))

@@ -91,7 +91,7 @@ UPDATE outbox SET leased_until = NULL, next_at = greatest(next_at, now() + make_
 # A body without further references is condemned, as after the deletion of its last message.
 DELETE_OUTGOING: Final = """
 WITH gone AS (
-    DELETE FROM outbox WHERE {which} RETURNING id, body_id, recipient, submission_id
+    DELETE FROM outbox WHERE {condition} RETURNING id, body_id, recipient, submission_id
 ), condemned AS (
     UPDATE bodies AS b SET condemned_at = now()
      WHERE b.id IN (SELECT body_id FROM gone) AND b.condemned_at IS NULL
@@ -99,23 +99,27 @@ WITH gone AS (
        AND NOT EXISTS (SELECT FROM tombstones AS t WHERE t.body_id = b.id)
        AND NOT is_in_bulk_tombstone(b.id)
        AND NOT EXISTS (SELECT FROM outbox AS o WHERE o.body_id = b.id AND o.id NOT IN (SELECT id FROM gone))
-){more}
-SELECT count(*){told} FROM gone
+){more_statements}
+SELECT count(*){more_columns} FROM gone
 """
-"""The statement that deletes messages and returns their number. `told` is for more columns."""
-_TOLD: Final = """,
+"""The statement that deletes messages and returns their number."""
+_RECORD_OUTCOMES: Final = """,
        (SELECT count(record_submission_outcome(submission_id, recipient, {outcome}, {reply})::text)
           FROM gone WHERE submission_id IS NOT NULL)"""
 _DROP: Final = SqlStatement(
     DELETE_OUTGOING.format(
-        which="id = ANY (%(ids)s::bigint[])",
-        more="",
-        told=_TOLD.format(outcome="'failed'", reply="'550 5.0.0 the message was deleted from the queue'"),
+        condition="id = ANY (%(ids)s::bigint[])",
+        more_statements="",
+        more_columns=_RECORD_OUTCOMES.format(
+            outcome="'failed'", reply="'550 5.0.0 the message was deleted from the queue'"
+        ),
     )
 )
 _CLEAN: Final = SqlStatement(
     DELETE_OUTGOING.format(
-        which=f"failed_at < now() - make_interval(secs => %(failed)s) AND {_IS_FREE}", more="", told=""
+        condition=f"failed_at < now() - make_interval(secs => %(failed)s) AND {_IS_FREE}",
+        more_statements="",
+        more_columns="",
     )
 )
 _CLEAN_SUBMISSIONS: Final = SqlStatement(f"""
@@ -126,9 +130,9 @@ SELECT extract(epoch FROM min(next_at) - now())::float8 FROM outbox WHERE failed
 """)
 _SENT: Final = SqlStatement(
     DELETE_OUTGOING.format(
-        which="id = ANY (%(ids)s::bigint[])",
-        told=_TOLD.format(outcome="'sent'", reply="%(reply)s"),
-        more=f""", works AS (
+        condition="id = ANY (%(ids)s::bigint[])",
+        more_columns=_RECORD_OUTCOMES.format(outcome="'sent'", reply="%(reply)s"),
+        more_statements=f""", works AS (
     DELETE FROM destinations
      WHERE name = '' OR name IN (SELECT {_DESTINATION.format(recipient="recipient")} FROM gone)
 )""",

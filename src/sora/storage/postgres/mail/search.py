@@ -47,7 +47,7 @@ SELECT b.id, found.uids, found.undecided
                 WHERE m.mailbox_id = b.id{bounds}
                 ORDER BY m.uid OFFSET 0) AS judged
         WHERE verdict IS NOT FALSE) AS found
- WHERE {which}
+ WHERE {condition}
 """
 # OFFSET 0 keeps PostgreSQL from evaluating the criteria twice for messages that match.
 _NUMBERED: Final = """(
@@ -257,7 +257,9 @@ def compose_search(
         # An array literal, so that PostgreSQL plans for the actual number of UIDs.
         bounds += f" AND m.uid = ANY ({program.add_parameter(format_integers(among))}::bigint[])"
     joins = "".join(sorted(program.joins))
-    sql = _SEARCH.format(verdict=verdict, messages="messages", joins=joins, bounds=bounds, which="b.id = %(mailbox)s")
+    sql = _SEARCH.format(
+        verdict=verdict, messages="messages", joins=joins, bounds=bounds, condition="b.id = %(mailbox)s"
+    )
     return sql, {**program.parameters, "uid_max": uid_max}
 
 
@@ -268,7 +270,7 @@ def compose_search_many(
     program = _QueryBuilder(None, None, reader, packed)
     verdict = _write_criteria(criteria, program)
     joins = "".join(sorted(program.joins))
-    which = "b.id = ANY (%(mailboxes)s::bigint[]) AND (found.uids <> '' OR found.undecided <> '')"
+    condition = "b.id = ANY (%(mailboxes)s::bigint[]) AND (found.uids <> '' OR found.undecided <> '')"
     sql = _SEARCH.format(
         verdict=verdict,
         messages=_NUMBERED if program.needs_numbers else "messages",
@@ -276,7 +278,7 @@ def compose_search_many(
         bounds=""
         if packed is None
         else f" AND m.uid = ANY ({program.add_parameter(format_integers(packed.uids))}::bigint[])",
-        which=which,
+        condition=condition,
     )
     return sql, program.parameters
 

@@ -61,7 +61,9 @@ SELECT s.id, s.identity_id, s.email_id, s.thread_id, s.envelope, s.send_at, s.st
 """)
 _CANCEL: Final = SqlStatement(
     DELETE_OUTGOING.format(
-        which="id = ANY (ARRAY(SELECT unnest(cancel_submission(%(account)s, %(id)s))))", more="", told=""
+        condition="id = ANY (ARRAY(SELECT unnest(cancel_submission(%(account)s, %(id)s))))",
+        more_statements="",
+        more_columns="",
     )
 )
 _REMOVE: Final = SqlStatement("DELETE FROM submissions WHERE id = %(id)s AND account_id = %(account)s")

@@ -33,7 +33,7 @@ _CLAIMED: Final = """, claimed AS (
 # holds the lock causes another read. Losing this update in a crash does no harm.
 _CLAIMED_IF_FREE: Final = """, free AS (
     SELECT b.id FROM mailboxes AS b JOIN box ON b.id = box.id
-     WHERE box.telling <> 0 AND b.recent_from < b.uid_next
+     WHERE box.claims_recent <> 0 AND b.recent_from < b.uid_next
        FOR NO KEY UPDATE OF b SKIP LOCKED
 ), taken AS (
     UPDATE mailboxes AS b SET recent_from = b.uid_next, recent = 0 FROM free WHERE b.id = free.id
@@ -76,7 +76,7 @@ SELECT {PACKED_COLUMNS} FROM (
 _CHANGED: Final = f"""
 WITH box AS (
     SELECT {{columns}}, {HISTORY_COLUMNS}, gaps.modseqs AS lost, b.changed_modseq,
-           asked.n, asked.telling, lost.it AS whole,
+           asked.n, asked.claims_recent, lost.it AS whole,
            CASE WHEN lost.it THEN 0 ELSE asked.since END AS since,
            CASE WHEN lost.it THEN least(b.lost_from, asked.since) ELSE asked.since END AS gone_since{{reader}}
       FROM {{asked}}
@@ -125,21 +125,21 @@ def _write_requests(**columns: str) -> str:
 CHANGES: Final = _make_claiming_statement(
     _CHANGED,
     _CLAIMED_IF_FREE,
-    asked=_write_requests(mailbox="mailboxes", since="sinces", telling="tellings"),
+    asked=_write_requests(mailbox="mailboxes", since="since_modseqs", claims_recent="recent_claims"),
     **_OWNER_VIEW,
     **_BATCHED,
 )
 CHANGES_ALONE: Final = _make_claiming_statement(
     _CHANGED,
     _CLAIMED,
-    asked="(VALUES (%(mailbox)s::bigint, %(since)s::bigint, 0, 1)) AS asked (mailbox, since, telling, n)",
+    asked="(VALUES (%(mailbox)s::bigint, %(since)s::bigint, 0, 1)) AS asked (mailbox, since, claims_recent, n)",
     **_OWNER_VIEW,
     **_SINGLE,
 )
 CHANGES_PRIVATE: Final = _make_claiming_statement(
     _CHANGED,
     _CLAIMED_IF_FREE,
-    asked=_write_requests(mailbox="mailboxes", since="sinces", telling="tellings", reader="readers"),
+    asked=_write_requests(mailbox="mailboxes", since="since_modseqs", claims_recent="recent_claims", reader="readers"),
     **_READER_VIEW,
     **_BATCHED,
 )
@@ -147,7 +147,7 @@ CHANGES_PRIVATE_ALONE: Final = _make_claiming_statement(
     _CHANGED,
     _CLAIMED,
     asked="""(VALUES (%(mailbox)s::bigint, %(since)s::bigint, 0, %(reader)s::bigint, 1))
-       AS asked (mailbox, since, telling, reader, n)""",
+       AS asked (mailbox, since, claims_recent, reader, n)""",
     **_READER_VIEW,
     **_SINGLE,
 )

@@ -295,7 +295,7 @@ class PostgresChecks(SqlStore):
     async def find_contradictions(self, among: IdSlice | None = None) -> list[CheckFinding]:
         slices = [among] if among is not None else [IdSlice(table) for table in TABLES]
 
-        async def look(transaction: DatabaseTransaction) -> list[CheckFinding]:
+        async def collect_findings(transaction: DatabaseTransaction) -> list[CheckFinding]:
             await transaction.fetch(_BEGIN_SNAPSHOT)
             findings: list[CheckFinding] = []
             for slice_to_check in slices:
@@ -311,7 +311,7 @@ class PostgresChecks(SqlStore):
                         return findings
             return findings
 
-        return await self._database.transact(look)
+        return await self._database.transact(collect_findings)
 
     @returns_deferred
     async def repair(self, finding: CheckFinding) -> bool:

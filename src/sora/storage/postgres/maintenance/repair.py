@@ -145,7 +145,7 @@ async def repair_finding(database: DatabaseClient, finding: CheckFinding) -> boo
         return False
     ids = {"id": finding.ids[0], "other": finding.ids[-1]}
 
-    async def mend(transaction: DatabaseTransaction) -> bool:
+    async def apply_repair(transaction: DatabaseTransaction) -> bool:
         await transaction.fetch("SET LOCAL statement_timeout = 0")
         rows: list[tuple[object, ...]] = []
         for statement in statements:
@@ -153,4 +153,4 @@ async def repair_finding(database: DatabaseClient, finding: CheckFinding) -> boo
         await transaction.fetch(_ANNOUNCE, ids)
         return bool(rows)
 
-    return await database.transact(mend)
+    return await database.transact(apply_repair)
