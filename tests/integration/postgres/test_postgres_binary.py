@@ -54,6 +54,17 @@ class BinaryTests(DatabaseTests):
         self.assertEqual([row[1] for row in binary], [every.hex(), "", None, "275c", "00"])
         self.assertEqual([row[:3] for row in text], [row[:3] for row in binary])
 
+    async def test_arrays_sent_as_text_are_unchanged_with_either_setting_of_standard_conforming_strings(self) -> None:
+        words = ["\\'); SELECT 1; --", "\\", '"', "{a,b}", "%(texts)s", "$do$", " NULL ", "NULL", None, "Grüße 😀"]
+        octets = [None if word is None else word.encode() + b"\0\xff" for word in words]
+        expected = [(None if one is None else one.hex(), word) for one, word in zip(octets, words, strict=True)]
+        sent = {"octets": make_octet_array(octets), "texts": make_text_array(words)}
+        self.patch(BinaryConnection, "library", None)
+        for setting in ("off", "on"):
+            await self.store.database.fetch(f"SET standard_conforming_strings = {setting}")
+            rows = await self.store.database.fetch(ECHO, sent)
+            self.assertEqual([row[1:3] for row in rows], expected, setting)
+
     async def test_bytea_results_are_returned_unchanged(self) -> None:
         every = [bytes(range(256)) * 5_000, b"", b"\0", b"a\0"]
         expected = [(one, n.to_bytes(4, "big"), None) for n, one in enumerate(every, 1)]

@@ -10,6 +10,8 @@ from typing import Final
 
 import attrs
 
+from sora.storage.postgres.connection.statement import quote_identifier
+
 ROWS_END: Final = b"\\.\n"
 _NAME: Final = r'(?:[a-z_][a-z0-9_$]*|"(?:[^"\0]|"")+")'
 _ROWS_START: Final = re.compile(rf"COPY (?:{_NAME}\.)?({_NAME}) \(({_NAME}(?:, {_NAME})*)\) FROM stdin;\n")
@@ -52,23 +54,19 @@ def _decode_field(field: bytes) -> str | None:
     return _ESCAPE.sub(lambda found: _ESCAPED.get(found[1], found[1]), field).decode()
 
 
-def _quote_name(name: str) -> str:
-    return '"' + name.replace('"', '""') + '"'
-
-
-def _unquote_name(name: str) -> str:
+def _unquote_identifier(name: str) -> str:
     return name[1:-1].replace('""', '"') if name.startswith('"') else name
 
 
 def format_rows_start(table: str, columns: Sequence[str]) -> bytes:
     """Return the line before the rows of a table."""
-    return f"COPY {_quote_name(table)} ({', '.join(map(_quote_name, columns))}) FROM stdin;\n".encode()
+    return f"COPY {quote_identifier(table)} ({', '.join(map(quote_identifier, columns))}) FROM stdin;\n".encode()
 
 
 def format_sequence(sequence: DumpedSequence) -> bytes:
     """Return the line for a sequence."""
     is_called = "true" if sequence.is_called else "false"
-    return f"SELECT pg_catalog.setval('{_quote_name(sequence.name)}', {sequence.value}, {is_called});\n".encode()
+    return f"SELECT pg_catalog.setval('{quote_identifier(sequence.name)}', {sequence.value}, {is_called});\n".encode()
 
 
 class DumpParser:
@@ -105,9 +103,9 @@ class DumpParser:
 
     def _parse_line(self, line: str) -> Iterator[DumpedSequence]:
         if match := _ROWS_START.fullmatch(line):
-            columns = tuple(map(_unquote_name, re.findall(_NAME, match[2])))
-            self._open_table = DumpedRows(_unquote_name(match[1]), columns, b"")
+            columns = tuple(map(_unquote_identifier, re.findall(_NAME, match[2])))
+            self._open_table = DumpedRows(_unquote_identifier(match[1]), columns, b"")
         elif match := _SEQUENCE.fullmatch(line):
-            yield DumpedSequence(_unquote_name(match[1]), int(match[2]), match[3] == "true")
+            yield DumpedSequence(_unquote_identifier(match[1]), int(match[2]), match[3] == "true")
         elif self._is_strict and line.startswith("COPY ") and not line.endswith(" () FROM stdin;\n"):
             raise ValueError(f"a restore would skip the table in {line[:100]!r}")

@@ -162,21 +162,17 @@ def grants(invocation: Invocation) -> None:
 
     Run it with `psql` as the role of [database].
     """
+    from sora.storage.postgres.connection.statement import quote_identifier
     from sora.storage.postgres.mail.replica import READ_TABLES
 
     section = invocation.load_configuration().database
     reading = section.read_endpoint if section is not None else None
     if section is None or reading is None or reading.user == section.user:
         exit_refused("[database.read] names no user of its own, so that there is nothing to grant")
-    role = _quote_identifier(reading.user)
-    print_text(f"GRANT CONNECT ON DATABASE {_quote_identifier(section.name)} TO {role};")
+    role = quote_identifier(reading.user)
+    print_text(f"GRANT CONNECT ON DATABASE {quote_identifier(section.name)} TO {role};")
     print_text(f"GRANT USAGE ON SCHEMA public TO {role};")
     print_text(f"GRANT SELECT ON {', '.join(READ_TABLES)} TO {role};")
-
-
-def _quote_identifier(name: str) -> str:
-    """Return a name as a quoted SQL identifier."""
-    return '"' + name.replace('"', '""') + '"'
 
 
 add_other_name(config, "check", "validate")

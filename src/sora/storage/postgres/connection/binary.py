@@ -17,6 +17,7 @@ from typing import Any, Final
 
 import psycopg2
 from psycopg2 import _psycopg
+from psycopg2.extensions import QuotedString
 from twisted.internet.defer import Deferred, fail
 from twisted.python.failure import Failure
 from txpostgres.txpostgres import AlreadyPolling
@@ -48,7 +49,7 @@ _RECEIVER: Final = ctypes.CFUNCTYPE(None, ctypes.c_void_p, ctypes.c_void_p)
 
 
 class BinaryColumn:
-    """An array of octets or texts as a parameter, written as a literal or in binary form."""
+    """An array of octets or texts as a parameter, sent as text or in binary form."""
 
     __slots__ = ("_oid", "_values")
 
@@ -68,16 +69,16 @@ class BinaryColumn:
             pieces += (_NULL,) if value is None else (size(len(value)), value)
         return b"".join(pieces)
 
-    def __conform__(self, protocol: object) -> "BinaryColumn":
-        """Return the adapter for psycopg2, which calls `getquoted`."""
-        return self
+    def to_text(self) -> bytes:
+        """Return the array in the format of the server's `array_in`."""
+        elements = [b"NULL" if value is None else self._format_element(value) for value in self._values]
+        return b"{" + b",".join(elements) + b"}"
 
-    def getquoted(self) -> bytes:
-        """Return the array as an SQL literal. The prefix E makes it independent of `standard_conforming_strings`."""
-        literal = b",".join([b"NULL" if value is None else self._quote_element(value) for value in self._values])
-        return b"E'{" + literal.replace(b"\\", b"\\\\").replace(b"'", b"''") + b"}'"
+    def __conform__(self, protocol: object) -> QuotedString:
+        """Let psycopg2 quote the array as a string. Unlike a list, a string takes the type that the statement needs."""
+        return QuotedString(self.to_text())
 
-    def _quote_element(self, value: bytes) -> bytes:
+    def _format_element(self, value: bytes) -> bytes:
         if self._oid == _BYTEA:
             return b'"\\\\x' + value.hex().encode() + b'"'
         return b'"' + value.replace(b"\\", b"\\\\").replace(b'"', b'\\"') + b'"'

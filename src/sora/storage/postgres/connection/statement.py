@@ -63,6 +63,11 @@ def describe_operation(text: str) -> str:
     return "other" if plain is None else f"{plain[1]}_{plain[2]}".lower()
 
 
+def quote_identifier(name: str) -> str:
+    """Return a name as a quoted identifier, for SQL that is written without a connection."""
+    return '"' + name.replace('"', '""') + '"'
+
+
 def format_integers(values: Iterable[int | None]) -> str:
     """Return integers as an array literal, which is faster than a list of parameters."""
     return "{" + ",".join(["NULL" if value is None else str(value) for value in values]) + "}"
