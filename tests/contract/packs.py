@@ -78,7 +78,7 @@ class PacksContract(StoreContract):
             self.assertEqual([read[ref.id] for ref in here], [self.mails[uid] for uid in refs if uid in self.mails])
         clock = Clock()
         clock.advance(9_000_000_000)
-        check = StorageCheck(self.store.checks, self.objects, clock=clock)
+        check = StorageCheck(self.store.checks, self.objects, now=clock.seconds)
         self.assertEqual([found async for found in check.list_findings()], [])
 
     async def pack(self, uploads: list[ClaimedUpload], packer: BodyPacker | None = None) -> int:
@@ -176,14 +176,14 @@ class PacksContract(StoreContract):
             [(ref, self.mails[uid]) for uid, ref in (await self.refs()).items()], {}
         )
         await self.objects.delete([old])
-        check = StorageCheck(self.store.checks, self.objects, clock=Clock())
+        check = StorageCheck(self.store.checks, self.objects, now=Clock().seconds)
         found = [one async for one in check.list_findings()]
         self.assertEqual([one.kind for one in found], ["object-missing"] * 6)
         self.assertEqual([await check.repair(one) for one in found], [True] * 6)
         self.assertEqual([await check.repair(one) for one in found], [True] * 6)
         await self.check_all_readable()
         await self.objects.delete(await self.packs())
-        self.assertFalse(await StorageCheck(self.store.checks, self.objects, clock=Clock()).repair(found[0]))
+        self.assertFalse(await StorageCheck(self.store.checks, self.objects, now=Clock().seconds).repair(found[0]))
 
     async def test_bodies_in_the_intact_part_of_a_truncated_pack_can_still_be_read(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))

@@ -59,10 +59,10 @@ class DatabaseOutageTests(DatabaseFaultCase):
         left = await sora.storage.objects.list_keys()
         self.assertEqual(len(left), 1, "it is not certain that nothing refers to it, so it stays")
         clock: Any = _FutureClock()
-        check = StorageCheck(self.store.checks, sora.storage.objects, clock=clock)
+        check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
         self.assertEqual([finding.kind async for finding in check.list_findings()], ["object-orphan"])
         self.assertEqual(await self.deliver(large), 250)
-        check = StorageCheck(self.store.checks, sora.storage.objects, clock=clock)
+        check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
         self.assertEqual([finding.where async for finding in check.list_findings()], [left[0][0]])
 
     # Covers D7 of docs/develop/promises.md.
@@ -76,7 +76,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.assertIn(large, line)
         clock: Any = _FutureClock()
         assert sora.storage is not None
-        check = StorageCheck(self.store.checks, sora.storage.objects, clock=clock)
+        check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
         self.assertEqual([finding async for finding in check.list_findings()], [])
 
     # Covers P10 of docs/develop/promises.md.

@@ -1,13 +1,12 @@
 """Compares the database with the object store in parts, while the server runs, and repairs differences on request."""
 
 import re
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
 import attrs
 from blake3 import blake3
 from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorTime
 
 from sora import aio
 from sora.core.errors import Corrupt
@@ -55,14 +54,14 @@ class StorageCheck:
         audit: CheckStore,
         objects: PackStore,
         *,
-        clock: IReactorTime,
+        now: Callable[[], float],
         sealed: bool = False,
         contents: bool = False,
     ) -> None:
-        """`contents`: read every object and compare its hash, instead of only its size."""
+        """`now` returns the time of day. `contents`: read every object and compare its hash, not only its size."""
         self._audit = audit
         self._objects = objects
-        self._clock = clock
+        self._now = now
         self._sealed = sealed
         self._contents = contents
         self._page = PAGE_READ if contents else PAGE
@@ -160,7 +159,7 @@ class StorageCheck:
 
     async def _check_objects_page(self, after: str) -> tuple[list[CheckFinding], str]:
         """Compare a page of the object store's listing with the bodies' keys, both in the order of keys."""
-        before = self._clock.seconds() - ORPHAN_AGE
+        before = self._now() - ORPHAN_AGE
         findings: list[CheckFinding] = []
         listed = await self._objects.list_keys(after=after, limit=self._page)
         if not listed:

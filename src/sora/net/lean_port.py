@@ -21,6 +21,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
+from sora.aio import Reactor
 from sora.core.origin import ForwardedOrigin
 from sora.net.lean_transport import LeanConnection, LeanTlsConnection, make_address, wrap_server_socket
 
@@ -38,7 +39,7 @@ class LeanPort:
 
     log = Logger()
 
-    def __init__(self, listening: socket.socket, factory: Factory, *, reactor: Any, tls: Any = None) -> None:
+    def __init__(self, listening: socket.socket, factory: Factory, *, reactor: Reactor, tls: Any = None) -> None:
         """Take over a listening socket; `tls` is a `ServerCertificates` for TLS from the start."""
         listening.setblocking(False)
         self.socket = listening

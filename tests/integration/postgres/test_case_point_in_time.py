@@ -86,7 +86,7 @@ class PointInTimeTests(unittest.TestCase):
     async def _check(self, store: PostgresStore, objects: S3ObjectStore) -> list[tuple[str, str]]:
         clock = Clock()
         clock.advance(reactor.seconds() + TWO_DAYS)  # type: ignore[attr-defined]
-        check = StorageCheck(store.checks, objects, clock=clock, contents=True)
+        check = StorageCheck(store.checks, objects, now=clock.seconds, contents=True)
         return [(finding.kind, finding.where.rpartition("(")[2].rstrip(")")) async for finding in check.list_findings()]
 
     # Covers D14 of docs/develop/promises.md.

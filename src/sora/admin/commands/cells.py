@@ -39,7 +39,7 @@ class CellReport:
 def _run(invocation: Invocation, work: "Callable[[CellStorages, Reactor], Awaitable[T]]", audit_in: str = "") -> T:
     """Run `work` with the open directory, and then record the command in the audit trail of the cell `audit_in`."""
 
-    async def main(reactor: Any) -> T:
+    async def main(reactor: "Reactor") -> T:
         from sora.admin.command_audit import record_command
         from sora.app.wiring.cells import open_cells
 

@@ -15,6 +15,7 @@ from sora.core.errors import AccountExists, ConfigurationInvalid, Impossible, No
 if TYPE_CHECKING:
     from collections.abc import Awaitable, Callable
 
+    from sora.aio import Reactor
     from sora.directory.people import DirectoryPerson
     from sora.directory.user_directory import UserDirectory
 
@@ -30,7 +31,7 @@ def _run(invocation: Invocation, work: "Callable[[UserDirectory], Awaitable[Any]
         invocation.explain_config()
         exit_with_error(ConfigurationInvalid(["the configuration has no [directory]"]))
 
-    async def main(storage: CommandStorage, reactor: Any) -> Any:
+    async def main(storage: CommandStorage, reactor: "Reactor") -> Any:
         opened: Any = storage
         if configuration.cells is not None:
             from sora.app.wiring.cells import attach_cells

@@ -1,8 +1,7 @@
 """Operations that compare the database with the object store, part by part, and repair differences."""
 
 from enum import Enum
-from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any
+from typing import TYPE_CHECKING
 
 import attrs
 
@@ -68,9 +67,9 @@ def make_storage_check(caller: AdministrationCaller, *, contents: bool = False) 
     from sora.mail.storage_check import StorageCheck
 
     services = caller.services
-    # The age of objects is computed from the time of day.
-    clock: Any = SimpleNamespace(seconds=services.now)
-    return StorageCheck(services.store.checks, services.objects, clock=clock, sealed=services.sealed, contents=contents)
+    return StorageCheck(
+        services.store.checks, services.objects, now=services.now, sealed=services.sealed, contents=contents
+    )
 
 
 async def _check_part(
