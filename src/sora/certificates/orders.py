@@ -10,7 +10,7 @@
 Before each call to the authority the node extends its lease for longer than the call may take.
 """
 
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Concatenate, Final, ParamSpec, TypeVar
 
 import attrs
@@ -24,6 +24,7 @@ from sora.certificates.authority_errors import AuthorityRefused, AuthorityUnavai
 from sora.certificates.pair import CertificatePair, make_private_key, read_certificate
 from sora.certificates.proofs import DomainProof, ProofFailed
 from sora.certificates.vault import PrivateKeyVault
+from sora.config.letsencrypt import LetsEncryptSection
 from sora.core.errors import SoraError
 from sora.storage.interfaces.certificates import CERTIFICATES_LEASE, CertificateRow, CertificateStore
 from sora.storage.interfaces.leases import LeaseStore
@@ -47,16 +48,6 @@ class AuthorityTimeouts:
     """The interval between two checks whether the authority has finished."""
 
 
-@attrs.frozen(kw_only=True)
-class OrderSettings:
-    """The settings for orders."""
-
-    domains: Collection[str]
-    key_type: str
-    renew_before: float
-    """Seconds before the end of a certificate at which it is renewed."""
-
-
 @attrs.define
 class _OrderingTurn:
     """The work of one node under one lease, and its session with the authority."""
@@ -78,7 +69,7 @@ class CertificateOrderer:
         *,
         authority: AcmeAuthority,
         proof: DomainProof,
-        settings: OrderSettings,
+        section: LetsEncryptSection,
         holder: str,
         reactor: Reactor,
         timeouts: AuthorityTimeouts = AuthorityTimeouts(),
@@ -92,7 +83,7 @@ class CertificateOrderer:
         self._vault = vault
         self._authority = authority
         self._proof = proof
-        self._settings = settings
+        self._section = section
         self._holder = holder
         self._reactor = reactor
         self._timeouts = timeouts
@@ -116,7 +107,8 @@ class CertificateOrderer:
 
     async def _find_due(self) -> list[str]:
         listing = await self._certificates.list_certificates()
-        missing = [name for name in self._settings.domains if name not in listing.rows]
+        names = self._section.names
+        missing = [name for name in names if name not in listing.rows]
         if self._can_begin is not None:
             missing = [name for name in missing if await self._can_begin(name)]
         if missing:
@@ -124,8 +116,7 @@ class CertificateOrderer:
         return missing + [
             name
             for name, row in listing.rows.items()
-            if name in self._settings.domains
-            and (schedule.is_due(row, listing.now) or schedule.is_suggestion_due(row, listing.now))
+            if name in names and (schedule.is_due(row, listing.now) or schedule.is_suggestion_due(row, listing.now))
         ]
 
     async def _handle_host(self, turn: _OrderingTurn, name: str) -> None:
@@ -165,7 +156,7 @@ class CertificateOrderer:
         key = None if row.order_key is None else await self._vault.get(row.order_key)
         if key is None:
             # The key is stored before the order begins. If that fails, nothing is ordered.
-            key = {"key": await aio.run_in_own_thread(self._reactor, make_private_key, self._settings.key_type)}
+            key = {"key": await aio.run_in_own_thread(self._reactor, make_private_key, self._section.key_type)}
             row = attrs.evolve(row, order_key=await self._vault.put(key), order_url=None)
             await self._certificates.save_certificate(turn.number, row)
         order = await self._find_or_begin_order(turn, row)
@@ -253,7 +244,7 @@ class CertificateOrderer:
             directory=self._authority.directory,
             starts_at=details.starts_at,
             ends_at=details.ends_at,
-            renew_at=schedule.plan_renewal(details.starts_at, details.ends_at, self._settings.renew_before),
+            renew_at=schedule.plan_renewal(details.starts_at, details.ends_at, self._section.renew_before),
             ask_at=listing.now,
         )
 

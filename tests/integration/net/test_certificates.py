@@ -14,11 +14,12 @@ from twisted.trial import unittest
 from sora import aio
 from sora.certificates.acme_client import AcmeAuthority, AcmeChallenge
 from sora.certificates.certificate_directory import CertificateDirectory
-from sora.certificates.orders import LEASE_TIME, AuthorityTimeouts, CertificateOrderer, OrderSettings
+from sora.certificates.orders import LEASE_TIME, AuthorityTimeouts, CertificateOrderer
 from sora.certificates.pair import make_pair_path
 from sora.certificates.proofs import HTTP, DnsCommandProof, ProofFailed, SharedChallengeAnswers
 from sora.certificates.schedule import RENEWAL_AGE_MIN
 from sora.certificates.vault import PrivateKeyVault
+from sora.config.letsencrypt import LetsEncryptSection
 from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.interfaces.certificates import CertificateRow
 from sora.storage.interfaces.leases import LeaseLost
@@ -65,7 +66,7 @@ class CertificatesTests(unittest.TestCase):
             self.vault,
             authority=AcmeAuthority(directory=self.authority.directory, email="me@example.org", **more),
             proof=SharedChallengeAnswers(HTTP, self.store.certificates),
-            settings=OrderSettings(domains=[*waiting, NAME], key_type="ecdsa-p256", renew_before=30 * 24 * HOUR),
+            section=LetsEncryptSection(domains=(*waiting, NAME), key_type="ecdsa-p256", renew_before=30 * 24 * HOUR),
             holder=name,
             reactor=reactor,
             timeouts=AuthorityTimeouts(call_timeout=call, work_timeout=5.0, poll_interval=0.01),

@@ -7,7 +7,8 @@ from twisted.trial import unittest
 from sora import aio
 from sora.certificates.acme_client import AcmeAuthority, AcmeOrder
 from sora.certificates.authority_errors import AuthorityRefused, AuthorityUnavailable
-from sora.certificates.orders import AuthorityTimeouts, CertificateOrderer, OrderSettings
+from sora.certificates.orders import AuthorityTimeouts, CertificateOrderer
+from sora.config.letsencrypt import LetsEncryptSection
 
 
 class OrderPollingTests(unittest.SynchronousTestCase):
@@ -22,7 +23,7 @@ class OrderPollingTests(unittest.SynchronousTestCase):
             nothing,
             authority=AcmeAuthority(directory=""),
             proof=nothing,
-            settings=OrderSettings(domains=[], key_type="", renew_before=0.0),
+            section=LetsEncryptSection(),
             holder="",
             reactor=nothing,
             timeouts=AuthorityTimeouts(work_timeout=60.0, poll_interval=2.0),

@@ -51,7 +51,7 @@ def make_certificate_jobs(
         return []
     # The ACME library takes as long to import as everything else, and many servers do not need it.
     from sora.certificates.certificate_directory import CertificateDirectory
-    from sora.certificates.orders import CertificateOrderer, OrderSettings
+    from sora.certificates.orders import CertificateOrderer
     from sora.certificates.proofs import DnsCommandProof, DomainProof, SharedChallengeAnswers
     from sora.certificates.vault import PrivateKeyVault
     from sora.jobs.certificates import CertificateMirror, CertificateOrders
@@ -74,7 +74,7 @@ def make_certificate_jobs(
         vault,
         authority=_make_authority(section),
         proof=proof,
-        settings=OrderSettings(domains=section.names, key_type=section.key_type, renew_before=section.renew_before),
+        section=section,
         holder=hostname,
         reactor=reactor,
         can_begin=HostReadiness(section, DnsClient(reactor), reactor).can_begin if section.autoconfig_names else None,
