@@ -2,11 +2,14 @@
 
 import atexit
 import os
+import socket
 import sys
 from collections.abc import Mapping
 from pathlib import Path
+from typing import Final
 
 from twisted.application.service import IService
+from twisted.logger import Logger
 
 from sora.aio import Reactor, get_reactor
 from sora.app.hostname import find_hostname
@@ -15,7 +18,6 @@ from sora.app.processes import executable_memory
 from sora.app.processes.memory_tuning import MemoryTrimmer
 from sora.app.processes.monotonic_clock import use_monotonic_clock
 from sora.app.processes.signals import SignalHandlers
-from sora.app.processes.systemd_notify import notify_ready
 from sora.app.server_service import ServerService
 from sora.app.wiring.state_directory import choose_state_directory
 from sora.config.load import load_configuration
@@ -23,6 +25,10 @@ from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.observe import log as server_log
 from sora.observe.watchdog import ReactorWatchdog
+
+SOCKET_VARIABLE: Final = "NOTIFY_SOCKET"
+"""The variable in which systemd names its socket for `Type=notify`."""
+_log = Logger()
 
 
 def _exit_after_failed_start(_: object, reactor: Reactor) -> None:
@@ -129,3 +135,17 @@ def _announce_ready(_: object, service: ServerService, reactor: Reactor) -> None
     executable_memory.warn_of_failing_connections(service.configuration)
     ReactorWatchdog(reactor).setServiceParent(service)  # type: ignore[no-untyped-call]
     MemoryTrimmer(reactor).setServiceParent(service)  # type: ignore[no-untyped-call]
+
+
+def notify_ready(environment: Mapping[str, str] = os.environ) -> None:
+    """Tell systemd that the server is ready (sd_notify(3)); does nothing if no service manager waits for it."""
+    path = environment.get(SOCKET_VARIABLE, "")
+    if not path.startswith(("/", "@")):
+        return
+    try:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as line:
+            # An abstract socket name begins with a zero octet.
+            line.connect("\0" + path[1:] if path.startswith("@") else path)
+            line.send(b"READY=1")
+    except OSError as error:
+        _log.warn("systemd cannot be told that the server is ready: {error}", event="manager-unreached", error=error)

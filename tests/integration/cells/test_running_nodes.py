@@ -10,8 +10,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.admin.doctor.cell_checks import check_cells
 from sora.admin.doctor.host_probe import HostProbe
-from sora.admin.move.mover import AccountMover
-from sora.admin.move.node_checks import find_node_obstacle
+from sora.admin.move.mover import AccountMover, find_node_obstacle
 from sora.app.wiring import node_presence
 from sora.app.wiring.node_presence import NodePresence
 from sora.app.wiring.storage import open_storage

@@ -14,24 +14,26 @@ from typing import Final
 
 import attrs
 
-from sora.admin.backup.contact_restore import restore_contacts
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.migration.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
 from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted, SoraError
 from sora.core.flags import DELETED
-from sora.core.ids import MailboxId
+from sora.core.ids import AccountId, MailboxId
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
 from sora.mail.append import Appender, DescribedBody
 from sora.mail.filtering.compiled_scripts import NAME_MAX
 from sora.mail.importing import IMPORT_ACTOR, LostMailbox, MailboxImporter, MessageFingerprint
 from sora.mail.message_reader import split_rows
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, CredentialKind
+from sora.storage.interfaces.contacts import FIRST_BOOK, ContactStore, iterate_card_pages
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX, VisibleMailbox
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.model import FetchRow, FetchWant, InsertedMessage, MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.second_factors import FactorKind
 
+_UNLIMITED_CONTACTS: Final = 2**62
+"""A restore applies no limit to the contacts of an account."""
 PAGE: Final = 5_000
 SKIPPED_UIDS: Final = 100_000
 SKIPPED_MODSEQS: Final = 1_000_000
@@ -147,7 +149,7 @@ class AccountRestore:
             address=account.address,
         )
         await self._restore_scripts(former, account)
-        await restore_contacts(self._source.contacts, former.id, self._target.contacts, account.id)
+        await _restore_contacts(self._source.contacts, former.id, self._target.contacts, account.id)
         mailboxes = await self._find_missing(former, account, importer, result)
         deleted = await self._target.recoveries.list_former_mailboxes(account.id)
         existing = {row.id for row in (await self._target.mailboxes.read_listing(account.id)).mailboxes}
@@ -577,3 +579,24 @@ def _make_fingerprint(row: FetchRow) -> MessageFingerprint | None:
     if row.ref is None or row.internal_date is None:
         return None
     return row.ref.hash, int(row.internal_date.timestamp())
+
+
+async def _restore_contacts(source: ContactStore, former: AccountId, target: ContactStore, account: AccountId) -> None:
+    """Add the cards whose uids an account lacks, and the address books that they need. Other cards stay as they are."""
+    former_books = {book.id: book.settings for book in await source.list_books(former)}
+    present = {book.settings.name: book.id for book in await target.list_books(account)}
+    uids = {card.content.uid async for page in iterate_card_pages(target, account, with_media=False) for card in page}
+    async for page in iterate_card_pages(source, former):
+        missing = []
+        for card in page:
+            if card.content.uid in uids:
+                continue
+            book = card.content.book
+            if book != FIRST_BOOK:
+                settings = former_books[book]
+                if settings.name not in present:
+                    present[settings.name] = await target.add_book(account, settings, count_max=_UNLIMITED_CONTACTS)
+                book = present[settings.name]
+            missing.append(attrs.evolve(card.content, book=book))
+        if missing:
+            await target.add_cards(account, missing, count_max=_UNLIMITED_CONTACTS, size_max=_UNLIMITED_CONTACTS)

@@ -3,14 +3,13 @@
 The marks in the source decide: until its accounts have `left`, the move can be undone; afterwards only finished.
 """
 
-from collections.abc import Awaitable, Callable, Collection
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from contextlib import closing, suppress
 from typing import Final, TypeVar
 
 import attrs
 
 from sora import aio
-from sora.admin.move.node_checks import find_node_obstacle
 from sora.admin.move.objects import CellObjectCarrier
 from sora.admin.move.placement import copy_domain_rules
 from sora.app.wiring.administration import AdministrationStorage
@@ -21,10 +20,9 @@ from sora.core.errors import Busy, Impossible, NoSuchAccount, SoraError, Tempora
 from sora.storage.interfaces.cells import MoveRow, name_move
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.cells.own_cell import OwnCell
-from sora.storage.postgres.cells.running_nodes import list_running_nodes
-from sora.storage.postgres.moves.copier import RowCopier
+from sora.storage.postgres.cells.running_nodes import RunningNode, list_running_nodes
+from sora.storage.postgres.moves.copier import RowCopier, update_member_addresses
 from sora.storage.postgres.moves.marks import DRAIN_TIME, PAUSE_TIME, SourceMarks, TargetMarks
-from sora.storage.postgres.moves.member_addresses import update_member_addresses
 from sora.storage.postgres.moves.obstacles import MoveContents, find_obstacles, list_domain_accounts, read_contents
 from sora.storage.postgres.schema.migrate import PACKS_DELTA
 
@@ -99,6 +97,23 @@ async def find_subject(cells: CellStorages, name: str) -> MoveSubject:
     for record in await directory.list_moves(subject=primary):
         return MoveSubject(primary, record.source, record)
     return MoveSubject(primary, cell)
+
+
+def find_node_obstacle(own: RunningNode, sources: Sequence[RunningNode], targets: Sequence[RunningNode]) -> str | None:
+    """Return why this host, `own`, must not copy accounts between the cells of these nodes; None if it may."""
+    # Bodies are sealed anew with this host's key. Previews and the secrets of apps keep the keys of the source.
+    sealing_keys = {key for node in (own, *sources) for key in node.sealing_keys}
+    factor_keys = {key for node in (own, *sources) for key in node.second_factor_keys}
+    if not sealing_keys.issubset(own.sealing_keys):
+        return "this host lacks a key of storage.sealing.keys that the source's nodes have: add it here"
+    if not all(sealing_keys.issubset(node.sealing_keys) for node in targets):
+        return "a node of the target lacks a key of storage.sealing.keys: give all hosts the same keys"
+    if not own.is_sealing and any(node.is_sealing for node in targets):
+        return "this host would not encrypt the bodies, as the target's nodes do: give it their [storage.sealing]"
+    # Only nodes with the webmail need these keys.
+    if targets and not factor_keys.issubset(key for node in targets for key in node.second_factor_keys):
+        return "the target's nodes lack a key of auth.second_factor_keys: give all hosts the same keys"
+    return None
 
 
 class AccountMover:

@@ -1,6 +1,6 @@
 """The connections of an HTTP server, with limits for their number, for the size of requests and for their duration."""
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Callable
 from email.utils import formatdate
 from typing import Any, Final, Protocol
 
@@ -21,7 +21,6 @@ from sora.servers.http.connection_limits import CountedHttpChannel, HangUpProtoc
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.memory import UNCOUNTED_MAX, HttpMemoryCounter
 from sora.servers.http.operation_runner import NO_ROOM_ANSWER
-from sora.servers.http.upgraded_input import UpgradedInput
 
 IDLE_TIMEOUT: Final = 60.0
 """Seconds of silence until a connection is closed."""
@@ -75,6 +74,42 @@ class BodyFlow:
             if request.channel is not None:
                 request.unregisterProducer()
             await pieces.aclose()
+
+
+class UpgradedInput:
+    """The input of a connection that has changed from HTTP to another protocol: an `exchange.UpgradedConnection`.
+
+    The transport is paused while received octets wait for a reader.
+    """
+
+    def __init__(self, transport: Any, hold_memory: Callable[[str, int], bool]) -> None:
+        self._transport = transport
+        self.hold_memory = hold_memory
+        self._pieces: list[bytes] = []
+        self._arrival: aio.SharedResult[None] = aio.SharedResult()
+        self._is_paused = True
+
+    def feed(self, data: bytes) -> None:
+        """Take received octets."""
+        if data:
+            self._pieces.append(data)
+            if not self._arrival.is_done:
+                self._arrival.fire(None)
+        if self._pieces and not self._is_paused:
+            self._is_paused = True
+            self._transport.pauseProducing()
+
+    async def receive(self) -> bytes:
+        """Return the octets that have arrived, and wait for some if there are none."""
+        if not self._pieces:
+            self._arrival = aio.SharedResult()
+            if self._is_paused:
+                self._is_paused = False
+                self._transport.resumeProducing()
+            await self._arrival.wait()
+        data = b"".join(self._pieces)
+        self._pieces.clear()
+        return data
 
 
 class RequestHandler(Protocol):
