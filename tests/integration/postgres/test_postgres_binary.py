@@ -59,10 +59,9 @@ class BinaryTests(DatabaseTests):
         octets = [None if word is None else word.encode() + b"\0\xff" for word in words]
         expected = [(None if one is None else one.hex(), word) for one, word in zip(octets, words, strict=True)]
         sent = {"octets": make_octet_array(octets), "texts": make_text_array(words)}
-        self.patch(BinaryConnection, "library", None)
         for setting in ("off", "on"):
             await self.store.database.fetch(f"SET standard_conforming_strings = {setting}")
-            rows = await self.store.database.fetch(ECHO, sent)
+            rows = await self.store.database.fetch(ECHO.text, sent)
             self.assertEqual([row[1:3] for row in rows], expected, setting)
 
     async def test_bytea_results_are_returned_unchanged(self) -> None:
