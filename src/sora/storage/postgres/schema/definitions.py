@@ -17,8 +17,6 @@ from sora.core.value import value
 _BEGIN: Final = re.compile(r"^CREATE (?:OR REPLACE )?FUNCTION (\w+)", re.MULTILINE)
 _DECLARED: Final = re.compile(r"\sLANGUAGE\s")
 _COMMENTS: Final = re.compile(r"(?:--[^\n]*|\s)*")
-_REMARKS: Final = re.compile(r"\s*(?:^--[^\n]*\s*)*\Z", re.MULTILINE)
-"""Comments at the end of a text, which belong to the next function."""
 _FIRST_RELEASE: Final = 14
 """The newest delta of the first release, which did not have the table `schema_functions`."""
 _REMOVED: Final = frozenset(
@@ -81,13 +79,21 @@ def parse_functions(sql: str) -> list[SqlFunction]:
     begins = list(_BEGIN.finditer(sql))
     functions = []
     for match, after in zip_longest(begins, begins[1:]):
-        text = _REMARKS.sub("", sql[match.start() : after.start() if after else len(sql)])
+        text = _strip_final_comments(sql[match.start() : after.start() if after else len(sql)])
         declared = _DECLARED.search(text)
         if declared is None:
             raise ValueError(f"{match.group(1)} names no language")
         declaration = " ".join(text[match.end() - match.start() : declared.start()].split())
         functions.append(SqlFunction(match.group(1), declaration, text))
     return functions
+
+
+def _strip_final_comments(text: str) -> str:
+    """Return a text without the comment lines at its end, which belong to the next function."""
+    lines = text.split("\n")
+    while lines[-1].startswith("--") or not lines[-1].strip():
+        lines.pop()
+    return "\n".join(lines).rstrip()
 
 
 def load_functions() -> list[SqlFunction]:
