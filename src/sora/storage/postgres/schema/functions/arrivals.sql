@@ -112,6 +112,7 @@ CREATE OR REPLACE FUNCTION add_messages(
 DECLARE
     seen_flag CONSTANT smallint := 1;
     deleted_flag CONSTANT smallint := 8;
+    present_epoch CONSTANT integer := current_epoch();
     arrival record;
     -- The locked row of the arrival's mailbox. Its counters are changed here, and written after its last arrival.
     target mailboxes;
@@ -172,7 +173,11 @@ BEGIN
 
         -- Do the mailbox and the body exist?
         IF target.id IS DISTINCT FROM arrival.mailbox_id THEN
-            target := lock_mailbox(arrival.mailbox_id);
+            SELECT * INTO target FROM mailboxes AS b WHERE b.id = arrival.mailbox_id FOR NO KEY UPDATE;
+            -- `lock_mailbox` does both, but calling it for each of many recipients costs a tenth more.
+            IF target.epoch < present_epoch THEN
+                target := lock_mailbox(arrival.mailbox_id);
+            END IF;
         END IF;
         box_id := target.id;
         uid_validity := coalesce(target.uid_validity, 0);

@@ -4,14 +4,9 @@ CREATE OR REPLACE FUNCTION flag_change_slot(modseq bigint) RETURNS bigint LANGUA
 $$ SELECT modseq % 256 $$;
 COMMENT ON FUNCTION flag_change_slot IS 'Return the slot of a change in `flag_changes`, which limits the rows of a mailbox.';
 
-CREATE OR REPLACE FUNCTION record_flag_change(
-    box_id bigint, message_count integer, previous bigint, fresh bigint, changed_uids int8multirange
-) RETURNS boolean LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION write_flag_change(box_id bigint, previous bigint, fresh bigint, changed_uids int8multirange)
+RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
-    -- Reading a smaller mailbox costs about as much as recording and finding its changes.
-    IF message_count < 2000 THEN
-        RETURN false;
-    END IF;
     -- No quota counts these rows. More than about 500 runs become one, from the first UID to the last.
     IF pg_column_size(changed_uids) > 10000 THEN
         changed_uids := int8multirange(range_merge(changed_uids));
@@ -20,6 +15,15 @@ BEGIN
         ON CONFLICT (mailbox_id, slot) DO UPDATE SET modseq = fresh, previous_modseq = previous, uids = changed_uids;
     RETURN true;
 END $$;
+COMMENT ON FUNCTION write_flag_change IS 'Write the row of `record_flag_change`, and return true.';
+
+-- Reading a smaller mailbox costs about as much as recording and finding its changes. PostgreSQL puts the text of an SQL
+-- function into the calling statement, so such a mailbox costs no call, which is 5 % of a single STORE.
+CREATE OR REPLACE FUNCTION record_flag_change(
+    box_id bigint, message_count integer, previous bigint, fresh bigint, changed_uids int8multirange
+) RETURNS boolean LANGUAGE sql AS $$
+    SELECT CASE WHEN message_count < 2000 THEN false ELSE write_flag_change(box_id, previous, fresh, changed_uids) END
+$$;
 COMMENT ON FUNCTION record_flag_change IS
     'Record which messages changed when `changed_modseq` went from `previous` to `fresh`; return whether a row was '
     'written. The caller has locked the mailbox''s row.';
