@@ -13,6 +13,8 @@ from sora.storage.disk.root_access import act_in, find_last_owner
 PORT: Final = 5432
 """The port in the name of the socket that sora uses; servers that run for a conversion use other ports."""
 _PROC: Final = Path("/proc")
+_STAT_MAX: Final = 4_096
+"""Octets that are enough for the status line of a process."""
 _WORKING_TITLES: Final = (b"postgres: startup", b"postgres: checkpointer")
 """The titles of the processes that recover and that write to disk."""
 
@@ -92,16 +94,20 @@ def _find_by_program(name: str) -> list[PostgresProcess]:
 
 def _read_process(pid: int, name: str) -> PostgresProcess | None:
     """Return a process if it runs a program of this name, else None."""
+    # Each start and stop reads this file of all processes several times, and file objects would triple the time.
     try:
-        called, _, rest = Path(f"{_PROC}/{pid}/stat").read_text("utf-8", "replace").partition("(")[2].rpartition(") ")
+        descriptor = os.open(f"{_PROC}/{pid}/stat", os.O_RDONLY)
+        try:
+            line = os.read(descriptor, _STAT_MAX)
+        finally:
+            os.close(descriptor)
     except OSError:
         return None
+    called, _, rest = line.decode("utf-8", "replace").partition("(")[2].rpartition(") ")
+    if called != name:
+        return None
     fields = rest.split()
-    return (
-        PostgresProcess(pid, fields[0], int(fields[11]) + int(fields[12]))
-        if called == name and fields[0] != "Z"
-        else None
-    )
+    return PostgresProcess(pid, fields[0], int(fields[11]) + int(fields[12])) if fields[0] != "Z" else None
 
 
 def _works_in(pid: int, directory: Path) -> bool:
