@@ -1,17 +1,16 @@
-"""A state directory as the server's first start leaves it, created once and copied for each test server.
+"""A state directory as the server's first start leaves it, created once for a test run and copied for each test server.
 
 Creating PostgreSQL's data and all tables takes longer than starting and stopping the server.
 """
 
-import atexit
 import os
 import shutil
 import subprocess
-import tempfile
 from pathlib import Path
 
 from tests.integration import warm
 from tests.integration.clients.programs import free_ports, wait_until_listening
+from tests.integration.once_per_run import make_once
 
 _CONFIGURATION = """
 [process]
@@ -21,12 +20,11 @@ state = "{state}"
 [servers.pop3]
 addr = "127.0.0.1:{port}"
 """
-_made: list[Path] = []
 
 
 def make_state(place: Path) -> None:
     """Create a state directory with an embedded PostgreSQL and no accounts."""
-    home = _state() / "postgres"
+    home = make_once("state", _run_first_start) / "state" / "postgres"
     (place / home.name).mkdir(parents=True, mode=0o700)
     for source in home.iterdir():
         target = place / home.name / source.name
@@ -39,22 +37,16 @@ def make_state(place: Path) -> None:
     os.chown(place / home.name, owner.st_uid, owner.st_gid)
 
 
-def _state() -> Path:
-    if not _made:
-        # Under root, PostgreSQL runs as another user and must be able to reach its directory.
-        directory = Path(tempfile.mkdtemp(prefix="sora-prepared-"))
-        directory.chmod(0o755)
-        atexit.register(shutil.rmtree, directory, ignore_errors=True)
-        [port] = free_ports(1)
-        state, config, log = (directory / name for name in ("state", "sora.toml", "log"))
-        config.write_text(_CONFIGURATION.format(state=state, port=port))
-        with log.open("wb") as output:
-            words = ("--nodaemon", "--pidfile=", "sora", "--config", str(config))
-            server = warm.Program("twistd", *words, stdout=output, stderr=output)
-        try:
-            wait_until_listening(port, server, log)
-        finally:
-            server.terminate()
-            server.wait(warm.LIMIT)
-        _made.append(state)
-    return _made[0]
+def _run_first_start(directory: Path) -> None:
+    """Start and stop a server whose state directory is `state` in a directory."""
+    [port] = free_ports(1)
+    state, config, log = (directory / name for name in ("state", "sora.toml", "log"))
+    config.write_text(_CONFIGURATION.format(state=state, port=port))
+    with log.open("wb") as output:
+        words = ("--nodaemon", "--pidfile=", "sora", "--config", str(config))
+        server = warm.Program("twistd", *words, stdout=output, stderr=output)
+    try:
+        wait_until_listening(port, server, log)
+    finally:
+        server.terminate()
+        server.wait(warm.LIMIT)

@@ -3,6 +3,7 @@
 The clients run in threads; everything else is the server as `twistd sora` builds it from a configuration's text.
 """
 
+import functools
 import imaplib
 import smtplib
 import socket
@@ -12,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import bcrypt
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
@@ -29,6 +31,8 @@ PASSWORD = "a secret"
 PASSWORD_HASH = hash_password(PASSWORD, cost=10)
 HOST = "127.0.0.1"
 TIMEOUT = 60.0
+_CACHED_BCRYPT = {name: functools.cache(getattr(bcrypt, name)) for name in ("checkpw", "hashpw")}
+"""Functions of bcrypt that remember their results, because each new server verifies the same few passwords."""
 
 SERVERS = """
 [process]
@@ -152,6 +156,8 @@ class ServiceTests(DatabaseTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
+        for name, function in _CACHED_BCRYPT.items():
+            self.patch(bcrypt, name, function)
         made = tempfile.TemporaryDirectory(prefix="sora-service-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         self.state = Path(made.name)

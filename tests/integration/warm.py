@@ -1,9 +1,10 @@
 """Starts `twistd` and `sora-admin` with their modules already imported, because imports dominate the test time.
 
-Each program is forked from a template process, which is started on first use.
+Each program is forked from a template process, which is started on first use and serves all workers of a test run.
 """
 
 import contextlib
+import functools
 import json
 import os
 import select
@@ -17,10 +18,12 @@ from pathlib import Path
 from typing import IO, Any
 
 from tests.integration.clients.programs import CHECKOUT, ProgramFailed
+from tests.integration.once_per_run import lock_shared_path
 
 LIMIT = 300.0
 """Timeout in seconds for a program, generous enough for a busy machine."""
-_orders: list[socket.socket] = []
+_ENVIRONMENT = dict(os.environ)
+"""The environment of the template process, without the changes of the test that happens to start it."""
 
 
 class Program:
@@ -44,7 +47,7 @@ class Program:
         told, teller = os.pipe()
         with open(os.devnull, "rb") as nothing:
             streams = [(stdin or nothing).fileno(), stdout.fileno(), stderr.fileno()]
-            socket.send_fds(_process(), [order.encode()], [*streams, teller])
+            socket.send_fds(_connect_to_template(), [order.encode()], [*streams, teller])
         os.close(teller)
         self._status_pipe = os.fdopen(told, "rb", buffering=0)
         self.pid = int(self._status_pipe.readline())
@@ -108,17 +111,42 @@ def run(
     return subprocess.CompletedProcess(program.args, status, *said)
 
 
-def _process() -> socket.socket:
-    """Return the socket of the template process, starting it on first use."""
-    if not _orders:
-        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        with theirs:
+@functools.cache
+def _connect_to_template() -> socket.socket:
+    """Return a connection to the template process, which is started unless it runs.
+
+    The connection stays open until this process ends, so that atexit handlers can stop their programs.
+    """
+    with lock_shared_path("template") as path:
+        if (connection := _try_to_connect(path)) is not None:
+            return connection
+        path.unlink(missing_ok=True)
+        log = path.with_suffix(".log")
+        with socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET) as listener, log.open("wb") as output:
+            listener.bind(str(path))
+            path.chmod(0o600)
+            listener.listen()
             subprocess.Popen(
-                [sys.executable, "-m", "tests.integration.warm_process", str(theirs.fileno())],
+                [sys.executable, "-m", "tests.integration.warm_process", str(listener.fileno())],
                 cwd=CHECKOUT,
-                pass_fds=[theirs.fileno()],
+                env=_ENVIRONMENT,
+                stdin=subprocess.DEVNULL,
+                stdout=output,
+                stderr=output,
+                pass_fds=[listener.fileno()],
                 start_new_session=True,
             )
-        # The template exits with this process; until then, atexit handlers can stop its programs.
-        _orders.append(ours)
-    return _orders[0]
+        if (connection := _try_to_connect(path)) is None:
+            raise ProgramFailed(f"the template process did not start:\n{log.read_text()}")
+        return connection
+
+
+def _try_to_connect(path: Path) -> socket.socket | None:
+    """Return a connection that the template process has greeted; None if it does not run or is ending."""
+    connection = socket.socket(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+    with contextlib.suppress(FileNotFoundError, ConnectionError):
+        connection.connect(str(path))
+        if connection.recv(1):
+            return connection
+    connection.close()
+    return None

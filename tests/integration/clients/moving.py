@@ -51,6 +51,7 @@ class MovingTests(ProxyTests):
             for name in SERVICES
         )
         process = '[process]\nhostname = "localhost"\nshutdown_timeout = "5s"\n[auth]\ninsecure_auth = true\n'
+        process += "bcrypt_cost = 10\n"
         state = f'[embedded]\nstate = "{self.state}/front"\n'
         _, front = await self.start(f"{process}{state}{proxies}[database]{database}")
         self.ports = {name: front.ports[f"{name}_proxy"] for name in SERVICES}

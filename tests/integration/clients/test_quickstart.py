@@ -25,6 +25,7 @@ echo "state $(stat --format '%U:%G %a' /var/lib/sora)"
 "$BIN/twistd" -n --pidfile= sora --config /etc/sora.toml > /var/log/sora.log 2>&1 &
 server=$!
 trap 'tail -n 30 /var/log/sora.log /var/log/mail.log >&2' EXIT
+for _ in $(seq 2400); do grep -q 'listening on' /var/log/sora.log && break; sleep 0.1; done
 for _ in $(seq 240); do "$BIN/sora-admin" health -c /etc/sora.toml 2> /dev/null && break; sleep 0.5; done
 echo secret-number-one | quickstart --yes --password-stdin
 echo --- again

@@ -1,18 +1,15 @@
 """State directories for tests of the embedded PostgreSQL, and servers on them in this process and in others."""
 
-import atexit
 import contextlib
 import os
-import shutil
 import signal
 import subprocess
 import sys
 import tempfile
-import textwrap
 from collections.abc import Callable, Coroutine
 from functools import partial
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import psycopg2
 from twisted.internet import reactor
@@ -26,6 +23,9 @@ from sora.embedded import home as homes
 from sora.embedded import startup as servers
 from sora.embedded import status as cluster
 from sora.embedded.postgres import EmbeddedAddress, EmbeddedPostgres
+from tests.integration import warm
+from tests.integration.embedded import postgres_owner
+from tests.integration.once_per_run import lock_shared_path
 
 try:
     programs.choose_binaries(Path("/nonexistent"), homes.SystemAccount("", -1, -1), None, None)
@@ -35,29 +35,6 @@ except ConfigurationInvalid as error:
 ROOT = os.geteuid() == 0
 NOBODY = 65534
 SOURCE = str(Path(sora.__file__).parents[1])
-
-OWNER = textwrap.dedent(
-    """
-    import pathlib, sys
-    from twisted.internet import reactor
-    from twisted.internet.defer import Deferred
-    from sora.embedded.postgres import EmbeddedPostgres
-
-    async def main():
-        binaries = pathlib.Path(sys.argv[2]) if len(sys.argv) > 2 else None
-        try:
-            at = await EmbeddedPostgres(pathlib.Path(sys.argv[1]), reactor=reactor, binaries=binaries).start()
-            print("started", at["socket_dir"], flush=True)
-        except Exception as error:
-            print("refused", error, flush=True)
-            reactor.stop()
-
-    reactor.callWhenRunning(lambda: Deferred.fromCoroutine(main()))
-    reactor.run()
-    """
-)
-"""A program that starts the server of a state directory and keeps running."""
-_MADE: Final[dict[str, Path]] = {}
 
 
 def run(work: Coroutine[Deferred[Any], Any, Any]) -> "Deferred[Any]":
@@ -92,26 +69,35 @@ class OwnerProcess:
 
     def __init__(self, test: TestCase, state: Path, *arguments: str, nobody: bool = False) -> None:
         """Start it, perhaps as an account without privileges; the test is skipped where that cannot be."""
-        others: dict[str, Any] = {}
-        python = sys.executable
-        if nobody:
-            python = _find_unprivileged_python()
-            others = {"user": NOBODY, "group": NOBODY, "extra_groups": [], "cwd": "/"}
-            others["env"] = {**os.environ, "PYTHONPATH": os.pathsep.join([SOURCE, *filter(None, sys.path)])}
-        self.process = subprocess.Popen(
-            [python, "-c", OWNER, str(state), *arguments], stdout=subprocess.PIPE, start_new_session=True, **others
-        )
+        python = _find_unprivileged_python() if nobody else None
+        reader, writer = os.pipe()
+        self._output = os.fdopen(reader, "rb")
+        test.addCleanup(self._output.close)
+        self.process: warm.Started
+        with os.fdopen(writer, "wb") as output, open(os.devnull, "wb") as nowhere:
+            if python is None:
+                self.process = warm.Program("own-postgres", str(state), *arguments, stdout=output, stderr=nowhere)
+            else:
+                self.process = subprocess.Popen(
+                    [python, "-P", postgres_owner.__file__, str(state), *arguments],
+                    stdout=output,
+                    start_new_session=True,
+                    user=NOBODY,
+                    group=NOBODY,
+                    extra_groups=[],
+                    cwd="/",
+                    env={**os.environ, "PYTHONPATH": os.pathsep.join([SOURCE, *filter(None, sys.path)])},
+                )
         test.addCleanup(self.kill)
 
     def read_status(self) -> str:
         """Wait for the process's status line and return it."""
-        assert self.process.stdout is not None
-        return self.process.stdout.readline().decode().strip()
+        return self._output.readline().decode().strip()
 
     def kill(self) -> None:
         """SIGKILL it; its PostgreSQL lives on."""
-        with self.process:
-            self.process.kill()
+        self.process.kill()
+        self.process.wait()
 
 
 class StateTests(TestCase):
@@ -151,17 +137,15 @@ class StateTests(TestCase):
                     os.kill(one.pid, signal.SIGKILL)
 
     async def create_state_once(self, name: str, make: Callable[[], Coroutine[Deferred[Any], Any, None]]) -> None:
-        """Create a state with `make` for the first test that needs it, and copy it for later tests."""
+        """Create a state with `make` for the first test of a run that needs it, and copy it for later tests."""
         if self.state.exists():
             await make()
             return
-        if name not in _MADE:
-            await make()
-            kept = tempfile.mkdtemp(prefix="sora-embedded-")
-            atexit.register(shutil.rmtree, kept, ignore_errors=True)
-            _MADE[name] = Path(kept, "var")
-            self.state.rename(_MADE[name])
-        subprocess.run(["cp", "-a", _MADE[name], self.state], check=True)
+        with lock_shared_path(f"embedded {name}") as kept:
+            if not kept.exists():
+                await make()
+                self.state.rename(kept)
+        subprocess.run(["cp", "-a", kept, self.state], check=True)
 
     async def prepare_state(self, table: str = "kept") -> None:
         """Provide a cleanly stopped state with a table that contains 7."""

@@ -48,6 +48,7 @@ class EmbeddedTests(StateTests):
         return run(self._changed_settings())
 
     async def _changed_settings(self) -> None:
+        await self.prepare_state()
         first = self.server()
         at = {**await first.start(), "user": "postgres"}
         await deferToThread(ask, at, "ALTER SYSTEM SET shared_buffers = '20MB'")
@@ -109,6 +110,7 @@ class EmbeddedTests(StateTests):
         return run(self._two_servers())
 
     async def _two_servers(self) -> None:
+        await self.prepare_state()
         first = self.server()
         at = await first.start()
         with self.assertRaises(ConfigurationInvalid) as caught:
@@ -135,6 +137,7 @@ class EmbeddedTests(StateTests):
         return run(self._unexpected_end())
 
     async def _unexpected_end(self) -> None:
+        await self.prepare_state()
         server = self.server()
         at = await server.start()
         first = server._pid
@@ -152,6 +155,9 @@ class EmbeddedTests(StateTests):
 
     async def _long_path(self) -> None:
         state = self.base / ("d" * 60) / ("e" * 60)
+        await self.prepare_state()
+        state.parent.mkdir(mode=0o755)
+        self.state.rename(state)
         server = self.server(state)
         at = await server.start()
         self.assertLess(len(at["socket_dir"]), 90)

@@ -144,7 +144,7 @@ class ProgramsTests(StateTests):
 
     async def _check_missing_binaries(self) -> None:
         package = self.package(self.base / "site")
-        await self.serve_once(binaries=package)
+        await self.prepare_state()
         (made_by,) = {one.major for one in programs._identify_binaries([package])}
         home = self.data().parent
         for copy in home.glob("binaries-*"):
@@ -168,7 +168,7 @@ class ProgramsTests(StateTests):
 
     async def _check_damaged_copy(self) -> None:
         package = self.package(self.base / "site")
-        await self.serve_once(binaries=package)
+        await self.prepare_state()
         (copy,) = self.data().parent.glob("binaries-*/*/pginstall/bin/postgres")
         copy.write_bytes(b"")
         await self.start_and_check(binaries=package)

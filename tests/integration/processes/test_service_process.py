@@ -27,6 +27,7 @@ from tests.integration.clients.programs import (
     run,
     wait_until_listening,
 )
+from tests.integration.prepared import make_state
 from tests.integration.warm import Program, Started
 
 START = ("twistd", "--nodaemon", "--pidfile=", "--logger", "sora.observe.log.observer")
@@ -64,14 +65,15 @@ class ProcessTests(unittest.SynchronousTestCase):
         name: str = "sora",
         *options: str,
         ports: tuple[int, ...] | None = None,
-        start: tuple[str, ...] = (),
+        start: tuple[str, ...] = START,
+        is_warm: bool = True,
         folder: Path = CHECKOUT,
     ) -> Started:
-        """Start the server and wait until its ports answer; with `start` by that command, which imports everything."""
+        """Start the server and wait until its ports answer. Unless it `is_warm`, it imports everything itself."""
         words = (name, "--try", "--config", str(self.config), *options)
         with self.output.open("ab") as output, self.log.open("ab") as log:
             process: Started
-            if start:
+            if not is_warm:
                 process = subprocess.Popen(
                     [str(BIN / start[0]), *start[1:], *words],
                     cwd=folder,
@@ -82,7 +84,7 @@ class ProcessTests(unittest.SynchronousTestCase):
                     preexec_fn=die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
                 )
             else:
-                process = Program(*START, *words, stdout=output, stderr=log, cwd=folder)
+                process = Program(*start, *words, stdout=output, stderr=log, cwd=folder)
         self.addCleanup(_end, process)
         for port in ports if ports is not None else (self.imap, self.lmtp):
             wait_until_listening(port, process, self.log)
@@ -172,6 +174,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertNotIn("Traceback", self.log.read_text())
 
     def test_killed_server_restarts_with_all_acknowledged_mail(self) -> None:
+        make_state(self.state)
         process = self.twistd()
         deliver = next(line for line in self.wait_for_output("ls '").splitlines() if line[:1] not in "#")
         run("/bin/sh", "-c", deliver.replace("python3", sys.executable, 1))
@@ -189,6 +192,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertNotIn("Traceback", former + self.log.read_text())
 
     def test_admin_commands_work_while_the_server_runs(self) -> None:
+        make_state(self.state)
         process = self.twistd()
         self.wait_for_output("ls '")
 
@@ -221,6 +225,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertIsNone(find_running_server(self.state))
 
     def test_server_recovers_after_embedded_postgresql_is_killed(self) -> None:
+        make_state(self.state)
         process = self.twistd()
         self.wait_for_output("ls '")
         os.kill(_postmaster(self.state), signal.SIGKILL)
@@ -245,6 +250,7 @@ class EmbeddedDefaultsTests(ProcessTests):
             self.assertEqual(_find_processes(self.state), [])
 
     def test_configured_log_format_applies_without_twistd_options(self) -> None:
+        make_state(self.state)
         self.configure('[logging]\nformat = "json"\n')
         start = START[: START.index("--logger")]
         process = self.twistd(start=start)
@@ -264,6 +270,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         self.assertEqual(self.log.read_text(), "")
 
     def test_twistd_plugin_for_one_protocol_listens_only_for_that_protocol(self) -> None:
+        make_state(self.state)
         process = self.twistd("sora-lmtp", ports=(self.lmtp,))
         self.assertRaises(OSError, socket.create_connection, ("127.0.0.1", self.imap), 2)
         _end(process)
@@ -292,6 +299,7 @@ class ProductionModeTests(ProcessTests):
     """A server that is started without --try."""
 
     def test_production_server_creates_no_demo_account(self) -> None:
+        make_state(self.state)
         other, free = free_ports(2)
         with self.output.open("wb") as output, self.log.open("ab") as log:
             ports = ("--ports", f"imap={other} lmtp={free}")
@@ -319,6 +327,7 @@ class FailureTests(ProcessTests):
         return said
 
     def test_server_fails_to_start_if_its_port_is_in_use_and_suggests_another(self) -> None:
+        make_state(self.state)
         with socket.socket() as taken:
             taken.bind(("127.0.0.1", self.imap))
             taken.listen()
@@ -357,6 +366,7 @@ class FailureTests(ProcessTests):
         self.assertIn("there is no server of type lmtp to start", self.complaint("sora-lmtp"))
 
     def test_server_fails_to_start_if_another_one_uses_its_state_directory(self) -> None:
+        make_state(self.state)
         process = self.twistd()
         self.imap, self.lmtp = free_ports(2)
         self.configure("")

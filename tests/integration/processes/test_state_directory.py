@@ -6,6 +6,7 @@ from pathlib import Path
 
 from tests.integration import warm
 from tests.integration.clients.programs import environment, wait_until_listening
+from tests.integration.prepared import make_state
 from tests.integration.processes.test_service_process import DEMO, SERVERS, START, ProcessTests
 from tests.integration.warm import Program
 
@@ -52,6 +53,7 @@ class StateDirectoryTests(ProcessTests):
 
     def test_server_warns_if_it_falls_back_to_a_state_directory_in_the_working_directory(self) -> None:
         kept = self.work / "var"
+        make_state(kept)
         self.stop(self.serve(self.directory, "--state", str(kept)))
         made = (kept / "demo-password").read_text()
         self.stop(self.serve(self.work))

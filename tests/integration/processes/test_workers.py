@@ -24,7 +24,7 @@ from sora.servers.admin_api.accounts import get_account
 from tests.integration.clients.programs import free_ports
 from tests.integration.database import server
 from tests.integration.prepared import make_state
-from tests.integration.processes.test_service_process import DEMO, LIMIT, START, ProcessTests
+from tests.integration.processes.test_service_process import DEMO, LIMIT, ProcessTests
 from tests.integration.processes.worker_processes import (
     HOST,
     Senders,
@@ -127,7 +127,7 @@ class ServingTests(WorkerTests):
         (folder / "sora").mkdir(parents=True)
         for module in ("calendar.py", "sora/__init__.py"):
             (folder / module).write_text("raise SystemExit('not this one')\n")
-        process = self.twistd(folder=folder, start=START)
+        process = self.twistd(folder=folder, is_warm=False)
         self.wait_for_output("ls '")
         self.assertEqual(set(children(process.pid)), {"0", "1", "jobs"})
         self.assertNotIn("not this one", self.log.read_text())
