@@ -4,6 +4,7 @@ from array import array
 
 import attrs
 
+from sora.aio import get_reactor, sleep
 from sora.core import criteria as keys
 from sora.core.events import DESCRIPTIONS_CHANGED, FeedLost, MailboxChanged
 from sora.core.flags import FLAGGED, FlagChangeMode
@@ -183,7 +184,7 @@ class DescriptionsContract(StoreContract):
         # The searchable text is the same, but FETCH results differ.
         await self.renew(make_test_description(other, preview="new"))
         while len(heard) < 3:
-            await self.store.mailboxes.read_listing(self.account)
+            await sleep(get_reactor(), 0.005)
         self.assertEqual(
             heard, [(self.inbox, DESCRIPTIONS_CHANGED), (self.work, None), (self.work, DESCRIPTIONS_CHANGED)]
         )

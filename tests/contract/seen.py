@@ -6,6 +6,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from sora.aio import get_reactor, sleep
 from sora.config.sharing import SharedMailboxesSection
 from sora.core import criteria as keys
 from sora.core.errors import LimitReached, NoSuchMailbox
@@ -233,7 +234,7 @@ class SeenContract(StoreContract):
         await doing
         await self.fill(1)
         while not any(isinstance(event, MailboxChanged) and event.mailbox == self.inbox for event in heard):
-            await self.store.mailboxes.find(self.account, "INBOX")
+            await sleep(get_reactor(), 0.005)
         for cancel in stop:
             cancel()
         return [event for event in heard if isinstance(event, MailboxChanged) and event.mailbox == self.work]

@@ -60,6 +60,7 @@ class PostgresStoreSetup(StoreContract):
     """Creates stores with a new database."""
 
     async def make_store(self) -> MailStore:
+        server().reuse_connections(self)
         settings = await migrated()
         self.database_name = settings.name
         self.addCleanup(server().recycle, settings.name)

@@ -108,6 +108,8 @@ class MemoryClient:
 
     def _turn(self) -> None:
         for _ in range(_TURNS):
+            if not any(call.getTime() <= self._clock.seconds() for call in self._clock.calls):
+                break
             self._clock.advance(0)
         came = self.coding.into(self._transport.value())
         self.heard += came

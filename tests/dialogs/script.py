@@ -189,7 +189,13 @@ class Bindings:
 
     def matches(self, pattern: str, line: bytes) -> bool:
         """Tell whether a line is what a step expects; binds names if it is."""
-        found = re.fullmatch(self._expression(pattern), line.decode("utf-8", "backslashreplace"))
+        text = line.decode("utf-8", "backslashreplace")
+        # Compiling an expression takes much longer than the server needs for a line.
+        if "$" not in pattern:
+            return text == pattern
+        if pattern.endswith("$*") and pattern.count("$") == 1 and "\n" not in text:
+            return text.startswith(pattern.removesuffix("$*"))
+        found = re.fullmatch(self._expression(pattern), text)
         if found is not None:
             self.values.update(found.groupdict())
         return found is not None

@@ -28,6 +28,8 @@ class ImapOctetByOctetTests(ImapInMemoryTests):
 class ImapOverPostgresTests(DatabaseTests):
     """IMAP over PostgreSQL and TCP."""
 
+    reuses_connections = True
+
     async def run_dialog(self, dialog: Dialog) -> None:
         """Run one dialog."""
         await run_over_tcp("imap", dialog, self.store)

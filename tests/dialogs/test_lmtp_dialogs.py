@@ -28,6 +28,8 @@ class LmtpOctetByOctetTests(LmtpInMemoryTests):
 class LmtpOverPostgresTests(DatabaseTests):
     """LMTP over PostgreSQL and TCP."""
 
+    reuses_connections = True
+
     async def run_dialog(self, dialog: Dialog) -> None:
         """Run one dialog."""
         await run_over_tcp("lmtp", dialog, self.store)

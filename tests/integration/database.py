@@ -1,4 +1,4 @@
-"""The PostgreSQL that tests run on: one server per trial process, one migrated template, databases made from it.
+"""The PostgreSQL that tests run on: one server per trial process, and databases made from one migrated template.
 
 The server is started by the first test that needs it and stopped with the process. Nothing outside the
 temporary directory made here is touched; as root the server runs as an account without privileges.
@@ -25,8 +25,9 @@ from twisted.trial import unittest
 
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
+from tests.integration.kept_connections import KeptConnections
+from tests.integration.once_per_run import make_once
 
 UNPRIVILEGED = 65534
 _PR_SET_PDEATHSIG = 1
@@ -43,10 +44,26 @@ SETTINGS = {
     "autovacuum": "off",
     "max_wal_size": "256MB",
     "log_min_messages": "fatal",
+    "shared_preload_libraries": "plpgsql",
 }
-TERMINATE_OTHERS = """
-SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()
+# A new server process needs a sixth less time if its symbols are resolved already and its memory comes in large pages.
+ENVIRONMENT = {
+    "LD_BIND_NOW": "1",
+    "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=0x1000000:glibc.malloc.trim_threshold=0x8000000",
+}
+MIGRATE = """
+import sys
+from twisted.internet.task import react
+from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.schema.migrate import migrate_database
+settings = DatabaseSettings(socket_dir=sys.argv[1], port=int(sys.argv[2]), name=sys.argv[3], connect_timeout=60.0)
+react(lambda reactor: migrate_database(settings, reactor))
 """
+TERMINATE_OTHERS = """
+SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+ WHERE datname = current_database() AND pid <> pg_backend_pid() AND pid <> ALL (%s)
+"""
+WAIT_FOR_END = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid = ANY (%s)"
 EMPTY = r"""
 SET session_replication_role = replica;
 DO $$
@@ -55,7 +72,7 @@ DECLARE
 BEGIN
     FOR one IN SELECT oid::regclass AS name FROM pg_class
                 WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname NOT LIKE 'schema\_%'
-                  AND relname <> 'keys' LOOP
+                  AND relname <> 'keys' AND pg_relation_size(oid) > 0 LOOP
         EXECUTE 'DELETE FROM ' || one.name;
     END LOOP;
     PERFORM setval(oid::regclass, 1, false) FROM pg_class
@@ -85,10 +102,6 @@ def _die_with_parent() -> None:
         ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, signal.SIGQUIT)
 
 
-_initialised: list[Path] = []
-"""What initdb made, which is copied for each server."""
-
-
 class Server:
     """A PostgreSQL of our own on a unix socket in a temporary directory."""
 
@@ -100,6 +113,7 @@ class Server:
         self.clean: list[str] = []
         self._cleaners: dict[str, Any] = {}
         """A connection to each emptied database, reused because its catalog cache is warm."""
+        self.kept = KeptConnections(str(self.directory))
         self._numbers = itertools.count()
         self._root = os.getuid() == 0
         self._bin = binaries()
@@ -118,23 +132,8 @@ class Server:
         return {"user": UNPRIVILEGED, "group": UNPRIVILEGED, "extra_groups": []} if self._root else {}
 
     def _initialise(self) -> None:
-        if not _initialised:
-            made = Path(tempfile.mkdtemp(prefix="sora-test-initdb-"))
-            atexit.register(shutil.rmtree, made, ignore_errors=True)
-            if self._root:
-                os.chown(made, UNPRIVILEGED, UNPRIVILEGED)
-            subprocess.run(
-                [
-                    *(str(self._bin / "initdb"), "-D", str(made / "data"), "-U", "sora", "-A", "trust"),
-                    *("-E", "UTF8", "--locale=C.UTF-8", "--no-sync", "--no-instructions"),
-                ],
-                check=True,
-                stdout=subprocess.DEVNULL,
-                cwd="/",
-                **self._as(),
-            )
-            _initialised.append(made / "data")
-        subprocess.run(["cp", "-a", _initialised[0], self.directory / "data"], check=True)
+        name = "postgres" + str(self._bin).replace("/", "-")[-200:]
+        subprocess.run(["cp", "-a", make_once(name, _make_data) / "data", self.directory / "data"], check=True)
 
     def start(self) -> None:
         """Start the server and wait until it answers."""
@@ -148,6 +147,7 @@ class Server:
             stdout=subprocess.DEVNULL,
             stderr=(self.directory / "log").open("wb"),
             cwd="/",
+            env={**os.environ, **ENVIRONMENT},
             # A Ctrl-C at the terminal is for trial; the server is stopped by us, after the tests.
             start_new_session=True,
             preexec_fn=_die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
@@ -184,13 +184,27 @@ class Server:
 
     def execute(self, name: str, sql: str, params: Any = None) -> list[tuple[Any, ...]]:
         """Run one statement beside the program, blocking."""
-        connection = self.connect(name)
+        kept = self.kept.take(name)
+        connection = self.connect(name) if kept is None else kept.connection
         try:
             with connection.cursor() as cursor:
                 cursor.execute(sql, params)
                 return list(cursor.fetchall()) if cursor.description is not None else []
         finally:
-            connection.close()
+            self.kept.keep(name, connection)
+
+    def reuse_connections(self, test: unittest.TestCase) -> None:
+        """Let a test use the server processes of the earlier tests of its module (`kept_connections.py`)."""
+        if self.kept.module != type(test).__module__:
+            self.close_kept_connections()
+        self.kept.start_reusing(test)
+
+    def close_kept_connections(self) -> None:
+        """Close the kept connections and wait until their processes have ended. The running test keeps no more."""
+        pids, self.kept.is_reusing = self.kept.list_pids(), False
+        self.kept.close()
+        if pids:
+            self.execute("postgres", WAIT_FOR_END, (pids,))
 
     def create(self, template: str = "template1") -> str:
         """Create a database and return its name."""
@@ -214,7 +228,7 @@ class Server:
         try:
             connection = kept or self.connect(name)
             with connection.cursor() as cursor:
-                cursor.execute(TERMINATE_OTHERS)
+                cursor.execute(TERMINATE_OTHERS, (self.kept.list_pids(),))
                 cursor.execute(EMPTY)
         except (psycopg2.OperationalError, psycopg2.InterfaceError):
             if kept is None:
@@ -243,8 +257,36 @@ class Server:
         return DatabaseSettings(**chosen)
 
 
+class _NewServer(Server):
+    """A server whose data is made by initdb."""
+
+    def _initialise(self) -> None:
+        subprocess.run(
+            [
+                *(str(self._bin / "initdb"), "-D", str(self.directory / "data"), "-U", "sora", "-A", "trust"),
+                *("-E", "UTF8", "--locale=C.UTF-8", "--no-sync", "--no-instructions"),
+            ],
+            check=True,
+            stdout=subprocess.DEVNULL,
+            cwd="/",
+            **self._as(),
+        )
+
+
+def _make_data(folder: Path) -> None:
+    """Make the data directory that all servers of a run start with. It has the migrated database `TEMPLATE`."""
+    first = _NewServer()
+    try:
+        first.execute("postgres", f"CREATE DATABASE {TEMPLATE}")
+        # In a process of its own, because this one's reactor is blocked, and the running test may have patched things.
+        subprocess.run([sys.executable, "-c", MIGRATE, first.directory, str(first.port), TEMPLATE], check=True)
+        first.halt()
+        subprocess.run(["cp", "-a", first.directory / "data", folder / "data"], check=True)
+    finally:
+        first.stop()
+
+
 _server: Server | None = None
-_template_made = False
 
 
 def server() -> Server:
@@ -261,15 +303,11 @@ def server() -> Server:
 
 async def migrated(**changed: Any) -> DatabaseSettings:
     """Return the settings of a migrated, empty database; the caller recycles or drops it afterwards."""
-    global _template_made
     running = server()
+    if not running.kept.is_reusing:
+        running.close_kept_connections()
     if running.clean:
         return running.settings(running.clean.pop(), **changed)
-    if not _template_made:
-        running.drop(TEMPLATE)
-        running.execute("postgres", f"CREATE DATABASE {TEMPLATE}")
-        await migrate_database(running.settings(TEMPLATE), installed_reactor)
-        _template_made = True
     return running.settings(running.create(TEMPLATE), **changed)
 
 
@@ -280,12 +318,16 @@ class DatabaseTests(unittest.TestCase):
     store: PostgresStore
     board: ChangePage
     pool_max = 4
+    reuses_connections = False
+    """Whether the tests of a module share server processes, which is much quicker (`kept_connections.py`)."""
 
     def setUp(self) -> "Deferred[None]":
         """Create the database and start a store on it."""
         return Deferred.fromCoroutine(self._set_up())
 
     async def _set_up(self) -> None:
+        if self.reuses_connections:
+            server().reuse_connections(self)
         self.settings = await migrated(max_connections=self.pool_max)
         self.addCleanup(server().recycle, self.settings.name)
         self.board = ChangePage()

@@ -44,6 +44,7 @@ class CellTests(unittest.TestCase):
 
     async def _set_up(self) -> None:
         server = database.server()
+        server.reuse_connections(self)
         self.home = Path(tempfile.mkdtemp(prefix="sora-test-cells-"))
         self.addCleanup(rmtree, self.home, ignore_errors=True)
         self.databases = {"directory": server.create()}

@@ -17,6 +17,7 @@ from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.accounts.administration import PostgresAccounts
 from sora.storage.postgres.cells.directory import PostgresCellDirectory
 from sora.storage.postgres.feed.database_feed import PostgresFeed
+from tests.integration import database
 from tests.integration.cells.cells import CellTests
 from tests.integration.serving import RunningServer, in_thread
 
@@ -109,6 +110,8 @@ class MoveSurroundingTests(CellTests):
     async def test_account_can_move_to_a_database_with_another_datestyle_timezone_and_bytea_output(self) -> None:
         account = await self.create_account(ANN)
         self.sql("one", f"INSERT INTO annotations VALUES (NULL, {account}, '/private/a', '\\x00ff41')")  # noqa: S608  an id
+        # Only new connections get the defaults of a database.
+        database.server().close_kept_connections()
         target = f"ALTER DATABASE {self.databases['two']}"
         self.addCleanup(self.sql, "two", f"{target} RESET ALL")
         for default in ("bytea_output = escape", "datestyle = German", "timezone = 'Asia/Kolkata'"):

@@ -47,12 +47,12 @@ class ChangePage:
         `shared_size` further octets.
         """
         self._slot = slot
-        memory: bytearray | mmap.mmap
         self.shared_size: bytearray | mmap.mmap
         """Further memory that all processes of the node share for other purposes."""
         self._lock = descriptor
         if descriptor is None:
-            memory, self.shared_size = bytearray(_SIZE), bytearray(shared_size)
+            # Unlike a bytearray, a mapping needs memory only for the cells that are used.
+            memory, self.shared_size = mmap.mmap(-1, _SIZE, mmap.MAP_PRIVATE), bytearray(shared_size)
         else:
             (watchers,) = _NUMBER.unpack(os.pread(descriptor, _NUMBER.size, _NUMBER.size * _WATCHERS))
             memory = mmap.mmap(descriptor, _SIZE + watchers * CELLS)

@@ -8,6 +8,7 @@ call it.
 import hashlib
 import re
 from collections.abc import Iterable, Sequence
+from functools import cache
 from importlib import resources
 from itertools import zip_longest
 from typing import Any, Final
@@ -96,7 +97,8 @@ def _strip_final_comments(text: str) -> str:
     return "\n".join(lines).rstrip()
 
 
-def load_functions() -> list[SqlFunction]:
+@cache
+def load_functions() -> Sequence[SqlFunction]:
     """Return the program's functions."""
     functions: dict[str, SqlFunction] = {}
     for file in resources.files("sora.storage.postgres.schema.functions").iterdir():

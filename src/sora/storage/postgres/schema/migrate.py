@@ -8,6 +8,8 @@ newer program has installed its functions, which stay.
 """
 
 import re
+from collections.abc import Sequence
+from functools import cache
 from importlib import resources
 from typing import TYPE_CHECKING, Any, Final
 
@@ -69,7 +71,8 @@ class SchemaDelta:
     sql: str
 
 
-def load_deltas() -> list[SchemaDelta]:
+@cache
+def load_deltas() -> Sequence[SchemaDelta]:
     """Return the program's deltas, ascending."""
     deltas = []
     for file in resources.files("sora.storage.postgres.schema.deltas").iterdir():
@@ -128,8 +131,8 @@ async def migrate_database(
 
 async def _migrate_connection(
     connection: DatabaseConnection,
-    steps: list[SchemaDelta],
-    functions: list[definitions.SqlFunction],
+    steps: Sequence[SchemaDelta],
+    functions: Sequence[definitions.SqlFunction],
     wait_max: float,
     *,
     packs: bool,
@@ -169,7 +172,10 @@ async def _migrate_connection(
 
 
 async def _update_functions(
-    connection: DatabaseConnection, steps: list[SchemaDelta], functions: list[definitions.SqlFunction], needed: int
+    connection: DatabaseConnection,
+    steps: Sequence[SchemaDelta],
+    functions: Sequence[definitions.SqlFunction],
+    needed: int,
 ) -> None:
     applied = await connection.query(definitions.APPLIED)
     installed_functions = definitions.read_applied(functions, applied, await connection.query(definitions.EXISTING))
