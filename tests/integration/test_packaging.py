@@ -6,6 +6,7 @@ import os
 import shutil
 import subprocess
 import sys
+import sysconfig
 import tempfile
 import zipfile
 from pathlib import Path
@@ -38,13 +39,13 @@ def _missing() -> str:
     return f"{' and '.join(absent)} not installed" if absent else ""
 
 
-def run_python(*arguments: str, cwd: Path, path: str = "") -> str:
-    """Run Python and return its stdout and stderr."""
+def run_python(*arguments: str, cwd: Path, path: str = "", **variables: str) -> str:
+    """Run Python with further environment variables, and return its stdout and stderr."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     done = subprocess.run(
         [sys.executable, *arguments],
         cwd=cwd,
-        env={**environment, "PYTHONPATH": path, "SOURCE_DATE_EPOCH": BUILD_TIMESTAMP},
+        env={**environment, "PYTHONPATH": path, "SOURCE_DATE_EPOCH": BUILD_TIMESTAMP, **variables},
         stdout=subprocess.PIPE,
         stderr=subprocess.STDOUT,
         text=True,
@@ -54,6 +55,18 @@ def run_python(*arguments: str, cwd: Path, path: str = "") -> str:
     if done.returncode:
         raise AssertionError(done.stdout)
     return done.stdout
+
+
+def _disable_optimizer(directory: Path) -> dict[str, str]:
+    """Return the environment for a C compiler that does not optimize, which saves a quarter of the time of a build."""
+    compiler = os.environ.get("CC") or sysconfig.get_config_var("CC") or "cc"
+    if not shutil.which(compiler.split()[0]):
+        return {}
+    script = directory / "cc"
+    # The last option counts, and CFLAGS come before those of setup.py.
+    script.write_text(f'#!/bin/sh\nexec {compiler} "$@" -O0\n')
+    script.chmod(0o755)
+    return {"CC": str(script)}
 
 
 _packed: list[Path] = []
@@ -71,8 +84,8 @@ def _pack() -> Path:
             shutil.copytree(ROOT / name, copy / name, ignore=unwanted)
         else:
             shutil.copy(ROOT / name, copy / name)
-    # Packs the sources, and builds the wheel from what was packed.
-    run_python(*BUILD, "--outdir", "dist", cwd=copy)
+    # Only the long test depends on the compiler's output.
+    run_python(*BUILD, "--outdir", "dist", cwd=copy, **(_disable_optimizer(made) if SKIP_LONG else {}))
     return copy
 
 

@@ -5,12 +5,13 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from datetime import UTC, datetime, timedelta
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from sora.core.listening import TcpAddress
+from tests.integration import warm
 from tests.integration.servers.test_user_api import TABLE as USER_API
 from tests.integration.servers.test_user_api import Browser, Listener
 from tests.integration.serving import ANNA, HOST, ServiceTests, in_thread, message
@@ -56,10 +57,9 @@ class ApiTests(ServiceTests):
         self.assertEqual(done.returncode, 0, f"{line}\n{done.stdout.decode()}{done.stderr.decode()}")
         return json.loads(done.stdout)
 
-    async def admin(self, *arguments: str) -> "subprocess.CompletedProcess[str]":
+    async def admin(self, *arguments: str, code: int = 0) -> "subprocess.CompletedProcess[str]":
         """Call `sora-admin`, which has a reactor of its own."""
-        command = [sys.executable, "-m", "sora.admin.cli", "--state", str(self.state), *arguments]
-        return await in_thread(lambda: subprocess.run(command, capture_output=True, text=True, check=False))
+        return await in_thread(partial(warm.run, "sora-admin", "--state", str(self.state), *arguments, expect=code))
 
     async def test_every_curl_example_in_the_admin_api_documentation_works(self) -> None:
         if shutil.which("curl") is None:
@@ -90,7 +90,7 @@ class ApiTests(ServiceTests):
         self.assertEqual((listed["total"], listed["connections"][0]["email"]), (1, ANNA))
         printed = await self.admin("connections")
         self.assertRegex(printed.stdout, rf"\A{ANNA} +imap +127.0.0.1 +[0-9a-f]+\n\Z")
-        nobody = await self.admin("connections", "list", "--user", "x@example.org")
+        nobody = await self.admin("connections", "list", "--user", "x@example.org", code=1)
         self.assertEqual(nobody.stdout, "")
         self.assertEqual(await self.curl(kick, place), {"email": ANNA, "connections": 1})
         rest = await in_thread(idler.rest)

@@ -1,6 +1,5 @@
 """Tests of backups made while mail arrives, and of restoring them."""
 
-import secrets
 import shutil
 import tempfile
 import time
@@ -9,6 +8,7 @@ from contextlib import closing
 from datetime import timedelta
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import attrs
 from twisted.internet import reactor
@@ -18,6 +18,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.admin.backup import create
 from sora.admin.backup import repository as repository_module
+from sora.admin.backup import restore as restore_module
 from sora.admin.backup.backup_location import open_place
 from sora.admin.backup.create import BackupRun, BackupSource
 from sora.admin.backup.database_dump import DumpReader, connect_to_database
@@ -41,7 +42,7 @@ from tests.contract.mail import message, new_message
 from tests.integration import warm
 from tests.integration.database import DatabaseTests, server
 from tests.integration.prepared import make_state
-from tests.integration.s3 import s3_server
+from tests.integration.s3 import fake_s3
 
 ANN = "ann@example.org"
 KEY = "07" * 32
@@ -69,8 +70,9 @@ BUCKET = """
 endpoint = "{endpoint}"
 disable_tls = true
 path_style = true
-access_key = "test"
-secret_key = "test"
+region = "{s3.REGION}"
+access_key = "{s3.ACCESS}"
+secret_key = "{s3.SECRET}"
 """
 
 
@@ -134,6 +136,13 @@ class BackupCase(DatabaseTests):
         self.addCleanup(server().drop, name)
         return name
 
+    async def copy_database(self) -> str:
+        """Stop the store and copy its database, for a restore to replace. That is much quicker than a first restore."""
+        await self.store.stop()
+        name = server().create(self.settings.name)
+        self.addCleanup(server().drop, name)
+        return name
+
     async def run_restore(
         self, chosen: ChosenBackup, name: str, *, replace: bool = False
     ) -> tuple[BackupRestoreResult, RestoreRun]:
@@ -153,10 +162,14 @@ class BackupCase(DatabaseTests):
         chosen = attrs.evolve(chosen, source=attrs.evolve(chosen.source, backup=backup))
         result, run = await self.run_restore(chosen, name, replace=replace)
         self.assertEqual(result.losses, [])
+        return await self.open_store(name), run
+
+    async def open_store(self, name: str) -> PostgresStore:
+        """Return a store on another database."""
         store = PostgresStore(attrs.evolve(self.settings, name=name), reactor)
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         await store.start()
-        return store, run
+        return store
 
     async def read(self, store: PostgresStore) -> dict[int, Any]:
         """Return what clients see of the messages in INBOX, by UID."""
@@ -183,12 +196,18 @@ class BackupTests(BackupCase):
         ended = False
 
         async def deliver() -> None:
-            while not ended:
-                mails = [message(f"number {len(acknowledged)}.{part}", text="x" * 900 * part) for part in range(7)]
-                for stored in await self.store.messages.insert([new_message(self.inbox, raw) for raw in mails]):
-                    acknowledged[stored.uid] = time.time()  # type: ignore[union-attr]
+            mails = [message(f"number {len(acknowledged)}.{part}", text="x" * 900 * part) for part in range(7)]
+            for stored in await self.store.messages.insert([new_message(self.inbox, raw) for raw in mails]):
+                acknowledged[stored.uid] = time.time()  # type: ignore[union-attr]
 
-        delivering = aio.start(deliver())
+        async def keep_delivering() -> None:
+            while not ended:
+                await deliver()
+                await aio.sleep(reactor, 0.05)  # type: ignore[arg-type]
+
+        await deliver()
+        await deliver()
+        delivering = aio.start(keep_delivering())
         repository = await self.open_repository()
         await self.back_up(repository)
         await self.store.messages.store_flags(self.inbox, [FlagChange((2, 5), FlagChangeMode.ADD, SEEN, ("kept",))])
@@ -209,10 +228,9 @@ class BackupTests(BackupCase):
         self.assertGreater(later.uid, max(acknowledged))  # type: ignore[union-attr]
 
     async def test_restore_keeps_privileges_granted_to_other_postgresql_roles(self) -> None:
-        repository, name = await self.open_repository(), self.create_database()
+        repository = await self.open_repository()
         await self.back_up(repository)
-        chosen = await choose_backup(repository, None)
-        await self.run_restore(chosen, name)
+        chosen, name = await choose_backup(repository, None), await self.copy_database()
         server().execute(name, "GRANT SELECT ON messages, bodies TO pg_monitor")
         server().execute(name, "GRANT USAGE ON uid_validities TO PUBLIC")
         rights = (
@@ -244,11 +262,10 @@ class BackupTests(BackupCase):
             "INSERT INTO sessions SELECT 's', account_id, id, '', '', now(), now() + '1 day' FROM secrets;"
             "INSERT INTO api_keys (name, hash, access) VALUES ('panel', 'x', 'read')",
         )
-        repository, name = await self.open_repository(), self.create_database()
+        repository = await self.open_repository()
         await self.back_up(repository)
-        chosen = await choose_backup(repository, None)
-        for _ in range(2):
-            self.assertEqual((await self.run_restore(chosen, name, replace=True))[0].warnings, [])
+        chosen, name = await choose_backup(repository, None), await self.copy_database()
+        self.assertEqual((await self.run_restore(chosen, name, replace=True))[0].warnings, [])
         self.assertEqual(server().execute(name, "SELECT id FROM sessions"), [])
         server().execute(
             name,
@@ -266,10 +283,9 @@ class BackupTests(BackupCase):
         )
 
     async def test_database_restore_keeps_tables_in_other_schemas_and_warns_if_it_drops_a_view(self) -> None:
-        repository, name = await self.open_repository(), self.create_database()
+        repository = await self.open_repository()
         await self.back_up(repository)
-        chosen = await choose_backup(repository, None)
-        await self.run_restore(chosen, name)
+        chosen, name = await choose_backup(repository, None), await self.copy_database()
         server().execute(name, "CREATE TABLE notes AS SELECT 1 AS id; ALTER TABLE notes OWNER TO sora")
         with self.assertRaisesRegex(BackupFailed, "move notes to another schema"):
             await self.run_restore(chosen, name, replace=True)
@@ -318,10 +334,13 @@ class BackupTests(BackupCase):
     async def test_restore_needs_the_replace_option_to_overwrite_a_database_that_has_accounts(self) -> None:
         repository = await self.open_repository()
         backup = await self.back_up(repository)
-        name = self.create_database()
-        restored, _ = await self.restore(repository, backup, name)
+        name = await self.copy_database()
+        restored = await self.open_store(name)
         await restored.messages.insert([new_message(self.inbox)])
-        with self.assertRaisesRegex(BackupFailed, "stop every sora server"):
+        with (
+            mock.patch.object(restore_module, "_UNUSED_CHECKS", 2),
+            self.assertRaisesRegex(BackupFailed, "stop every sora server"),
+        ):
             await self.restore(repository, backup, name, replace=True)
         await restored.stop()
         with self.assertRaisesRegex(BackupFailed, "has 1 accounts: --replace"):
@@ -385,12 +404,12 @@ class BucketTests(BackupCase):
     """Backups in a bucket."""
 
     async def open_repository(self) -> BackupRepository:
-        settings = s3_server.server().settings(f"mail-{secrets.token_hex(4)}")
-        await s3_server.make_bucket(settings)
-        configuration = parse_configuration(BUCKET.format(endpoint=settings.endpoint))
+        s3_server = fake_s3.Server(reactor)
+        self.addCleanup(s3_server.stop)
+        configuration = parse_configuration(BUCKET.format(endpoint=s3_server.endpoint, s3=fake_s3))
         closers: Closers = []
         self.addCleanup(close_all, closers)
-        repository = open_place(configuration, f"s3://{settings.bucket}/mx", reactor, closers)
+        repository = open_place(configuration, "s3://mail/mx", reactor, closers)
         await repository.open(create=True)
         return repository
 

@@ -110,10 +110,12 @@ class CommandLineTests(ServiceTests):
         self.addCleanup(holder.close)
         holder.cursor().execute("LOCK TABLE accounts IN ACCESS EXCLUSIVE MODE")
         waits = "SELECT count(*) FROM pg_stat_activity WHERE application_name LIKE 'sora%' AND wait_event_type = 'Lock'"
-        words = [str(self.folder / "sora-admin"), "accounts", "list", "-c", str(self.config)]
-        process = subprocess.Popen(words, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True)
+        out, err = self.folder / "out", self.folder / "err"
+        with out.open("wb") as stdout, err.open("wb") as stderr:
+            words = ("sora-admin", "accounts", "list", "-c", str(self.config))
+            process = warm.Program(*words, stdout=stdout, stderr=stderr)
         self.addCleanup(process.kill)
         await self.until(lambda: self.sql(waits) == [(1,)], limit=60.0)
         process.send_signal(signal.SIGINT)
-        out, err = await in_thread(process.communicate)
-        self.assertEqual((process.returncode, out, err), (130, "", "\n"))
+        status = await in_thread(process.wait, warm.LIMIT)
+        self.assertEqual((status, out.read_text(), err.read_text()), (130, "", "\n"))

@@ -6,6 +6,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
 
 from sora import aio
+from sora.admin.migration import batches
 from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
 from sora.admin.migration.pull.pull_account import PullOptions, pull_accounts
 from sora.admin.migration.pull.remote import RemoteAccount
@@ -25,14 +26,16 @@ BOB = "bob@example.org"
 class PullCase(ServiceTests):
     """A second account, Bob's, into which mail is pulled by IMAP."""
 
+    port: int
+    """The port of the server that has the mail."""
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.bob = await self.store.accounts.create(BOB, "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
-        _, self.answers = await self.serve()
 
     async def run_pull(self, **chosen: Any) -> AccountReport:
         """Pull Anna's mail into Bob's account, and return the report."""
-        given = {"port": self.answers.ports["imap"], "tls": "none", "secret": Secret(PASSWORD)}
+        given = {"port": self.port, "tls": "none", "secret": Secret(PASSWORD)}
         given |= {name: chosen.pop(name) for name in ("port", "tls", "secret", "oauth", "master") if name in chosen}
         server, options = RemoteAccount(host=HOST, **given), PullOptions(**{"size_max": 100_000} | chosen)
         objects = DirectoryObjectStore(self.state / "other", reactor=reactor)
@@ -49,12 +52,19 @@ class PullCase(ServiceTests):
 class PullTests(PullCase):
     """Mail comes from a sora."""
 
+    async def _set_up(self) -> None:
+        await super()._set_up()
+        # So that a few messages need several batches.
+        self.patch(batches, "BATCH_SIZE", 3)
+        _, self.answers = await self.serve()
+        self.port = self.answers.ports["imap"]
+
     def fill(self) -> None:
         """Give Anna mail."""
         with self.answers.connect() as client:
             client.create('"Entw&APw-rfe/2026"')
             client.subscribe('"Entw&APw-rfe/2026"')
-            for number in range(70):
+            for number in range(16):
                 client.append("INBOX", r"(\Seen Work)", '"01-Jan-2024 10:00:00 +0000"', message(f"Number {number}"))
             client.append('"Entw&APw-rfe/2026"', r"(\Draft)", None, message("Plan"))
             client.select("INBOX")
@@ -70,9 +80,9 @@ class PullTests(PullCase):
 
     async def test_import_from_an_imap_server_preserves_uids_and_fetches_only_new_mail_when_repeated(self) -> None:
         await in_thread(self.fill)
-        self.assertEqual((await self.run_pull(dry_run=True)).messages, 63)
+        self.assertEqual((await self.run_pull(dry_run=True)).messages, 9)
         report = await self.run_pull(preserve_uids=True)
-        self.assertEqual((report.messages, report.problems), (63, []))
+        self.assertEqual((report.messages, report.problems), (9, []))
         for name in ("INBOX", "Entwürfe/2026"):
             self.assertEqual(await self.read_mailbox(BOB, name), await self.read_mailbox(ANNA, name))
         self.assertIn("Entwürfe/2026", (await self.store.mailboxes.read_listing(self.bob)).subscriptions)
@@ -116,11 +126,11 @@ class PullTests(PullCase):
         report = await self.run_pull()
         self.assertEqual((report.messages, report.flagged, report.deleted, report.problems), (0, 2, 0, []))
         _, _, uids, flags, keywords, _ = await self.read_mailbox(BOB, "INBOX")
-        self.assertEqual((len(uids), flags[:5]), (62, [SEEN, SEEN, FLAGGED, 0, SEEN]))
+        self.assertEqual((len(uids), flags[:5]), (8, [SEEN, SEEN, FLAGGED, 0, SEEN]))
         self.assertEqual((keywords[3], keywords[4]), (("Work", "Mine"), ("Work", "Urgent")))
         report = await self.run_pull(delete=True)
         self.assertEqual((report.messages, report.flagged, report.deleted), (0, 0, 2))
-        self.assertEqual((await self.read_mailbox(BOB, "INBOX"))[2], [1, 2, 3, 4, *range(6, 63)])
+        self.assertEqual((await self.read_mailbox(BOB, "INBOX"))[2], [1, 2, 3, 4, 6, 7, 8])
         self.assertNotIn(
             "Entwürfe/2026", [row.name for row in (await self.store.mailboxes.read_listing(self.bob)).mailboxes]
         )
@@ -130,11 +140,11 @@ class PullTests(PullCase):
         await self.run_pull()
         self.sql("DELETE FROM annotations")
         report = await self.run_pull()
-        self.assertEqual((report.messages, report.known), (0, 63))
+        self.assertEqual((report.messages, report.known), (0, 9))
 
     async def test_continuous_imap_import_prints_a_report_only_when_there_is_new_mail(self) -> None:
         await in_thread(self.fill)
-        server = RemoteAccount(host=HOST, port=self.answers.ports["imap"], tls="none", secret=Secret(PASSWORD))
+        server = RemoteAccount(host=HOST, port=self.port, tls="none", secret=Secret(PASSWORD))
         objects = DirectoryObjectStore(self.state / "other", reactor=reactor)
         self.addCleanup(objects.close)
         reports: list[AccountReport] = []
@@ -153,7 +163,7 @@ class PullTests(PullCase):
 
         await in_thread(more)
         await self.until(lambda: len(reports) == 2)
-        self.assertEqual([report.messages for report in reports], [63, 1])
+        self.assertEqual([report.messages for report in reports], [9, 1])
         going.cancel()
         with self.assertRaises(CancelledError):
             await going
@@ -173,13 +183,11 @@ class GmailPullTests(PullCase):
         self.gmail = Gmail(("Caf&AOk-", "Work/To do"))
         self.gmail.__enter__()
         self.addCleanup(self.gmail.__exit__)
+        self.port = self.gmail.port
 
     async def pull(self, **chosen: Any) -> AccountReport:
         """Take over what the labels show."""
-        secret = Secret(TOKEN)
-        return await self.run_pull(
-            **{"port": self.gmail.port, "oauth": True, "secret": secret, "delete": True} | chosen
-        )
+        return await self.run_pull(**{"oauth": True, "secret": Secret(TOKEN), "delete": True} | chosen)
 
     async def subjects(self) -> dict[str, set[str]]:
         """Return what is in Bob's mailboxes."""

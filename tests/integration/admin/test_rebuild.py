@@ -59,6 +59,8 @@ class RebuildCase(DatabaseTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
+        # So that a few objects need several rounds of requests.
+        self.patch(survey, "REQUESTS_AT_ONCE", 4)
         self.objects: Any = await self.make_objects()
         self.account = await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES, aliases=["a@example.org"])
         self.bob = await self.store.accounts.create(BOB, HASH, DEFAULT_MAILBOXES)
@@ -112,7 +114,7 @@ class RebuildCase(DatabaseTests):
         )  # type: ignore[arg-type]
         uploader.startService()
         while (await self.store.bodies.read_upload_backlog())[0]:
-            await aio.sleep(reactor, 0.01)  # type: ignore[arg-type]
+            await aio.sleep(reactor, 0.05)  # type: ignore[arg-type]
         await uploader.stopService()
 
     async def catalogue(self) -> None:
@@ -158,10 +160,10 @@ class RebuildCase(DatabaseTests):
         return found
 
     async def fill(self) -> None:
-        """Fill the accounts with mailboxes, mail and a script."""
+        """Fill the accounts with mailboxes, a script and 11 messages: 8 in Anna's INBOX, and 2 in Bob's."""
         store, anna = self.store, self.account
         await store.mailboxes.create(anna, NewMailbox("Entwürfe  und/Mehr", subscribed=True))
-        for number in range(30):
+        for number in range(6):
             await self.append("INBOX", make_message(f"Number {number}"), flags=SEEN, internal_date=DATE)
         await self.append(
             "Entwürfe  und/Mehr", make_message("Plan"), keywords=("Work", "$Forwarded"), internal_date=DATE
@@ -228,8 +230,8 @@ class CommonRebuildTests(RebuildCase):
         total, _ = await self.rebuild()
         self.assertEqual(total.problems, [])
         subjects = [raw for raw, _ in (await self.read_account_contents(ANNA))["INBOX"][-1]]
-        self.assertEqual(len(subjects), 33)
-        self.assertEqual(len(set(subjects)), 33)
+        self.assertEqual(len(subjects), 9)
+        self.assertEqual(len(set(subjects)), 9)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
     async def test_database_rebuild_from_s3_restores_the_public_mailboxes_of_a_domain(self) -> None:
@@ -256,13 +258,13 @@ class CommonRebuildTests(RebuildCase):
         self.lose_database()
         await self.rebuild()
         expected = (await self.read_account_contents(ANNA))["INBOX"][-1]
-        # As if the dump were from before the last ten messages; numbers are new, as after every restore.
+        # As if the dump were from before the last four messages; numbers are new, as after every restore.
         inbox = (await self.store.mailboxes.find((await self.store.accounts.read_account(ANNA)).id, "INBOX")).id
-        self.sql("DELETE FROM messages WHERE mailbox_id = %s AND uid > 22", (inbox,))
+        self.sql("DELETE FROM messages WHERE mailbox_id = %s AND uid > 4", (inbox,))
         self.sql("DELETE FROM bodies AS b WHERE NOT EXISTS (SELECT FROM messages AS m WHERE m.body_id = b.id)")
         self.sql("UPDATE mailboxes SET uid_validity = nextval('uid_validities')")
         total, reports = await self.rebuild()
-        self.assertEqual((total.messages, reports[ANNA].known, total.problems), (10, 23, []))
+        self.assertEqual((total.messages, reports[ANNA].known, total.problems), (4, 5, []))
         self.assertEqual((await self.read_account_contents(ANNA))["INBOX"][-1], expected)
 
     async def test_database_rebuild_from_s3_keeps_uidvalidity_and_gives_clients_a_full_resync(self) -> None:
@@ -278,7 +280,7 @@ class CommonRebuildTests(RebuildCase):
         self.assertGreater(found.uid_next, row.uid_next + 1_000)
         changes = await self.store.mailboxes.read_changes(found.id, row.highest_modseq)
         self.assertTrue(changes.is_complete)
-        self.assertEqual(len(changes.columns.uids), 32)
+        self.assertEqual(len(changes.columns.uids), 8)
 
 
 class RebuildTests(RebuildCase):
@@ -293,10 +295,10 @@ class RebuildTests(RebuildCase):
         before = {address: await self.read_account_contents(address) for address in (ANNA, BOB)}
         self.lose_database()
         total, reports = await self.rebuild(dry_run=True)
-        self.assertEqual((total.messages, total.deleted, total.lost), (33, 2, 0))
+        self.assertEqual((total.messages, total.deleted, total.lost), (9, 2, 0))
         self.assertEqual(await self.store.accounts.list_accounts(), [])
         total, reports = await self.rebuild()
-        self.assertEqual((total.accounts, total.messages, total.deleted, total.recovered), (2, 33, 2, 0))
+        self.assertEqual((total.accounts, total.messages, total.deleted, total.recovered), (2, 9, 2, 0))
         self.assertEqual((total.problems, total.unclaimed, total.lost), ([], 0, 0))
         for address, expected in before.items():
             self.assertEqual(await self.read_account_contents(address), expected)
@@ -312,7 +314,7 @@ class RebuildTests(RebuildCase):
         before = {address: await self.read_account_contents(address) for address in (ANNA, BOB)}
         self.lose_database()
         total, _ = await self.rebuild()
-        self.assertEqual((total.messages, total.recovered, total.problems), (33, 2, []))
+        self.assertEqual((total.messages, total.recovered, total.problems), (9, 2, []))
         for address, expected in before.items():
             found = await self.read_account_contents(address)
             # A large message's mailbox is not known yet when its body is stored.
@@ -338,7 +340,7 @@ class RebuildTests(RebuildCase):
         await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES)
         await self.catalogue()
         total, _ = await self.rebuild()
-        self.assertEqual((total.messages, total.recovered, total.problems), (35, 0, []))
+        self.assertEqual((total.messages, total.recovered, total.problems), (11, 0, []))
         found = await self.read_account_contents(ANNA)
         self.assertEqual(found.pop("aliases"), ())
         before.pop("aliases")
@@ -393,7 +395,7 @@ class RebuildTests(RebuildCase):
         self.lose_database()
         total, reports = await self.rebuild()
         self.assertEqual((list(reports), total.lost), ([ANNA], 1))
-        self.assertRegex(total.problems[0], f"^{ANNA}: INBOX, UID 33: its octets are lost")
+        self.assertRegex(total.problems[0], f"^{ANNA}: INBOX, UID 9: its octets are lost")
 
 
 async def _break() -> None:
@@ -445,7 +447,7 @@ class PackedRebuildTests(SealedRebuildTests):
         before = {address: await self.read_account_contents(address) for address in (ANNA, BOB)}
         self.lose_database()
         total, _ = await self.rebuild()
-        self.assertEqual((moved, total.messages, total.lost, total.recovered), (32, 35, 0, 0))
+        self.assertEqual((moved, total.messages, total.lost, total.recovered), (8, 11, 0, 0))
         for address, expected in before.items():
             self.assertEqual(await self.read_account_contents(address), expected)
 

@@ -282,6 +282,8 @@ class Server:
         self.s3 = FakeS3() if resource is None else resource
         self._channels: set[Any] = set()
         site = Site(self.s3)
+        # No access log: it takes time, and `FakeS3.requests` has the same.
+        site.log = lambda request: None
         build = site.buildProtocol
 
         def counted(address: Any) -> Any:
