@@ -14,27 +14,37 @@ from pathlib import Path
 from typing import Any, Final
 
 PROGRAMS: Final = ("chromium", "chromium-browser", "google-chrome", "chrome")
+HEADLESS_SHELLS: Final = ("chromium-headless-shell", "chrome-headless-shell")
+"""Chromium's engine without the browser around it. It needs a third less processor time."""
 LIMIT: Final = 90.0
 """Timeout in seconds for each operation."""
 UNUSED_FEATURES: Final = (
     *("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "WebUIOmniboxFullPopup", "InitialWebUI", "WebUIReloadButton"),
-    *("PreloadTopChromeWebUI", "SpareRendererForSitePerProcess"),
+    *("PreloadTopChromeWebUI", "SpareRendererForSitePerProcess", "BackForwardCache"),
 )
-"""Parts of Chromium's own window, which it would prepare for each test in a second of processor time."""
+"""Parts of Chromium's own window, which take a second of processor time, and its cache of pages that were left."""
+STORED_DATA: Final = "indexeddb,service_workers,cache_storage"
 KEYS: Final = {"Tab": 9, "Enter": 13, "Escape": 27, " ": 32, "ArrowRight": 39, "ArrowDown": 40}
 
 
 def program() -> str | None:
     """Return the path of Chromium, or None if it is not installed."""
-    return next((found for name in PROGRAMS if (found := shutil.which(name)) is not None), None)
+    return _find_program(PROGRAMS)
+
+
+def _find_program(names: tuple[str, ...]) -> str | None:
+    return next((found for name in names if (found := shutil.which(name)) is not None), None)
 
 
 class Browser:
     """One page of a browser that can resolve no other host; all methods block."""
 
-    def __init__(self, profile: Path) -> None:
-        """Start the browser with `profile` as its profile directory."""
-        found = program()
+    def __init__(self, profile: Path, *, is_complete: bool = False) -> None:
+        """Start the browser with `profile` as its profile directory.
+
+        A headless shell is preferred unless `is_complete`. It has no notifications, and cannot install pages.
+        """
+        found = program() if is_complete else _find_program((*HEADLESS_SHELLS, *PROGRAMS))
         if found is None:
             raise FileNotFoundError("there is no Chromium")
         theirs, self._to = os.pipe()
@@ -78,27 +88,47 @@ class Browser:
         """The errors that the page has logged."""
         self._registrations: dict[str, str] = {}
         """The ids of service workers by their scopes."""
-        self._context = ""
-        self.open_page()
-
-    def open_page(self) -> None:
-        """Replace the page with a new one that has no cookies or other stored data."""
-        self._session = ""
-        self._registrations.clear()
-        if self._context:
-            self.ask("Target.disposeBrowserContext", browserContextId=self._context)
+        self._is_between_visits = False
         self._context = self.ask("Target.createBrowserContext")["browserContextId"]
         self.open_tab()
 
     def open_tab(self) -> str:
         """Open another tab with the same cookies and use it from now on. Return the former one, for `use_tab`."""
-        former, self._session = self._session, ""
-        target = self.ask("Target.createTarget", url="about:blank", browserContextId=self._context)["targetId"]
-        self._session = self.ask("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
+        former = self._session
+        target = self._ask_browser("Target.createTarget", url="about:blank", browserContextId=self._context)
+        self._attach(target["targetId"])
+        return former
+
+    def _attach(self, target: str) -> None:
+        self._session = self._ask_browser("Target.attachToTarget", targetId=target, flatten=True)["sessionId"]
         self.errors.clear()
         for part in ("Page", "Runtime", "Log"):
             self.ask(f"{part}.enable")
-        return former
+
+    def end_visit(self, resting_url: str) -> None:
+        """Close the other tabs, undo all emulations, and go to a document without scripts of the visited origin.
+
+        The tab's process then keeps the compiled scripts of that origin for the next visit.
+        """
+        own = self.ask("Target.getTargetInfo")["targetInfo"]["targetId"]
+        for target in self._ask_browser("Target.getTargets")["targetInfos"]:
+            if (target["type"], target["browserContextId"]) == ("page", self._context) and target["targetId"] != own:
+                self._ask_browser("Target.closeTarget", targetId=target["targetId"])
+        self.ask("Page.navigate", url=resting_url)
+        self._ask_browser("Target.detachFromTarget", sessionId=self._session)
+        self._attach(own)
+
+    def begin_visit(self, resting_url: str) -> None:
+        """Remove all that earlier visits have left of an origin, except for cached files."""
+        if self.run("location.href") != resting_url:
+            self.go(resting_url)
+        self.run("localStorage.clear(), sessionStorage.clear()")
+        self.ask("Storage.clearDataForOrigin", origin=self.run("location.origin"), storageTypes=STORED_DATA)
+        self._ask_browser("Storage.clearCookies", browserContextId=self._context)
+        self.ask("Page.resetNavigationHistory")
+        self.ask("Page.bringToFront")
+        self.ask("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
+        self._is_between_visits = True
 
     def use_tab(self, tab: str) -> None:
         """Return to a tab that `open_tab` has left."""
@@ -127,11 +157,21 @@ class Browser:
 
     def ask(self, method: str, **parameters: Any) -> Any:
         """Send a DevTools command and return its result."""
+        return self._wait_for_result(method, self._send(self._session, method, parameters))
+
+    def _ask_browser(self, method: str, **parameters: Any) -> Any:
+        """Send a DevTools command that concerns no single tab, and return its result."""
+        return self._wait_for_result(method, self._send("", method, parameters))
+
+    def _send(self, session: str, method: str, parameters: dict[str, Any]) -> int:
         number = next(self._numbers)
         asked = {"id": number, "method": method, "params": parameters}
-        if self._session:
-            asked["sessionId"] = self._session
+        if session:
+            asked["sessionId"] = session
         os.write(self._to, json.dumps(asked).encode() + b"\0")
+        return number
+
+    def _wait_for_result(self, method: str, number: int) -> Any:
         while True:
             message = self._read_message()
             if message.get("id") == number:
@@ -160,6 +200,12 @@ class Browser:
             self.errors.append(str(details.get("exception", {}).get("description", details["text"])))
         elif message.get("method") == "ServiceWorker.workerRegistrationUpdated":
             self._registrations |= {one["scopeURL"]: one["registrationId"] for one in what["registrations"]}
+        elif message.get("method") == "Page.javascriptDialogOpening" and what["type"] == "beforeunload":
+            self._send(message["sessionId"], "Page.handleJavaScriptDialog", {"accept": True})
+        elif message.get("method") == "Page.frameNavigated" and self._is_between_visits:
+            # The errors so far are those of the resting document, such as its missing icon.
+            self._is_between_visits = False
+            self.errors.clear()
         elif message.get("method") == "Log.entryAdded" and what["entry"]["level"] == "error":
             self.errors.append(f"{what['entry']['text']} {what['entry'].get('url', '')}")
 
@@ -200,9 +246,7 @@ class Browser:
 
     def allow(self, permission: str) -> None:
         """Grant a permission, such as "notifications", as the user would."""
-        session, self._session = self._session, ""
-        self.ask("Browser.grantPermissions", permissions=[permission], browserContextId=self._context)
-        self._session = session
+        self._ask_browser("Browser.grantPermissions", permissions=[permission], browserContextId=self._context)
 
     def deliver_push(self, origin: str, data: str) -> None:
         """Give a message to the service worker of an origin, as a push service would."""

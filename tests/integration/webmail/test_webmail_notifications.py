@@ -45,6 +45,7 @@ LIST_SUBSCRIPTIONS = f"""{write_import("jmap/connection.js")}
 
 
 class WebPushPageTests(WebmailTests):
+    needs_complete_browser = True
     tables = f'{TABLE}\n[web_push]\nallowed_hosts = ["{PUSH_HOST}"]\n'
 
     async def test_browser_shows_a_push_notification_for_new_mail_while_the_webmail_is_closed(self) -> None:

@@ -1,10 +1,18 @@
-"""A simulated webmail user in a browser. All tests of a process share one browser, but no cookies."""
+"""A simulated webmail user in a browser.
+
+Loading the page's scripts takes more time than most tests. So all tests of a process use one tab and one port, and
+share the browser's cached files, but no cookies or other stored data.
+"""
 
 import atexit
+import itertools
 import json
 import shutil
+import socket
 import tempfile
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from functools import cache
 from pathlib import Path
 from typing import Any
 
@@ -53,7 +61,10 @@ _HOLD = """(() => {
     return answer;
   };
 })()"""
-_browsers: list[Browser] = []
+_RESTING_PATH = "webmail/app.webmanifest"
+_EMAIL_IDS_PER_TEST = 1_000_000
+_test_numbers = itertools.count()
+_idle_browsers: list[Browser] = []
 
 
 def write_import(path: str) -> str:
@@ -61,23 +72,48 @@ def write_import(path: str) -> str:
     return f"import(document.querySelector('script[type=module]').src.replace('main.js', {json.dumps(path)}))"
 
 
-def _open_browser() -> Browser:
-    if not _browsers:
-        profile = Path(tempfile.mkdtemp(prefix="sora-browser-"))
-        atexit.register(shutil.rmtree, profile, ignore_errors=True)
-        _browsers.append(Browser(profile))
-        atexit.register(_browsers[0].close)
-    else:
-        _browsers[0].open_page()
-    return _browsers[0]
+@cache
+def _reserve_port() -> int:
+    """Return a port that the system gives to nobody else while this process runs, and on which a server can listen."""
+    holder = socket.socket()
+    atexit.register(holder.close)
+    holder.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+    holder.bind((HOST, 0))
+    return int(holder.getsockname()[1])
+
+
+def _start_browser(*, is_complete: bool = False) -> Browser:
+    profile = Path(tempfile.mkdtemp(prefix="sora-browser-"))
+    atexit.register(shutil.rmtree, profile, ignore_errors=True)
+    return Browser(profile, is_complete=is_complete)
+
+
+@contextmanager
+def _borrow_browser(url: str) -> Iterator[Browser]:
+    """Yield the browser of this process. After a failure, the next test gets a new one."""
+    browser = _idle_browsers.pop() if _idle_browsers else _start_browser()
+    try:
+        browser.begin_visit(url + _RESTING_PATH)
+        yield browser
+        browser.end_visit(url + _RESTING_PATH)
+    except BaseException:
+        browser.close()
+        raise
+    _idle_browsers.append(browser)
+
+
+@atexit.register
+def _close_idle_browsers() -> None:
+    while _idle_browsers:
+        _idle_browsers.pop().close()
 
 
 class WebmailUser:
     """What a user does. Everything here blocks."""
 
-    def __init__(self, url: str) -> None:
+    def __init__(self, browser: Browser, url: str) -> None:
         self.url = url
-        self.browser = _open_browser()
+        self.browser = browser
         self.browser.set_screen(1_280, 800)
         self.browser.go(url)
 
@@ -162,23 +198,31 @@ class WebmailTests(ServiceTests):
     answers: RunningServer
     tables = TABLE
     """The configuration of the server, beside what all integration tests have."""
+    needs_complete_browser = False
+    """Whether each test gets a browser of its own, which has permissions and notifications and can install pages."""
 
     async def _set_up(self) -> None:
         if program() is None:
             self.skipTest("there is no Chromium")
         await super()._set_up()
+        # The browser caches downloads by the ids of their Emails.
+        self.sql("SELECT setval('email_ids', %s)", [1 + next(_test_numbers) * _EMAIL_IDS_PER_TEST])
 
     async def visit(self, visitor: Callable[[WebmailUser], Any]) -> None:
         """Start a server, run the visitor in a thread, and assert that the page logged no errors."""
-        self._sora, self.answers = await self.serve(self.tables)
-        port = self.answers.ports["http_user_api"]
+        await self._serve_webmail()
+        url = f"http://{HOST}:{_reserve_port()}/"
 
         def use() -> None:
-            user = WebmailUser(f"http://{HOST}:{port}/")
-            visitor(user)
-            self.assertEqual(user.browser.errors, [])
+            opened = closing(_start_browser(is_complete=True)) if self.needs_complete_browser else _borrow_browser(url)
+            with opened as browser:
+                visitor(WebmailUser(browser, url))
+                self.assertEqual(browser.errors, [])
 
         await in_thread(use)
+
+    async def _serve_webmail(self) -> None:
+        self._sora, self.answers = await self.serve(self.tables.replace(f"{HOST}:0", f"{HOST}:{_reserve_port()}"))
 
     def stop_server(self) -> None:
         """Stop the server while its page is in use; call this from the visitor's thread."""
@@ -186,5 +230,4 @@ class WebmailTests(ServiceTests):
 
     def start_server(self) -> None:
         """Start it again at the same address."""
-        tables = self.tables.replace(f"{HOST}:0", f"{HOST}:{self.answers.ports['http_user_api']}")
-        self._sora, self.answers = blockingCallFromThread(reactor, lambda: ensureDeferred(self.serve(tables)))
+        blockingCallFromThread(reactor, lambda: ensureDeferred(self._serve_webmail()))
