@@ -20,7 +20,7 @@ from sora.config.storage import DatabaseSection, S3Section, is_local_host
 from sora.core import rights
 from sora.core.address import parse_account_address
 from sora.core.errors import AddressInvalid
-from sora.core.listening import TcpAddress, do_addresses_overlap
+from sora.core.listening import Address, TcpAddress, do_addresses_overlap
 from sora.core.mail_service import IMAP, POP3, SUBMISSION
 
 DISPLAY_NAME_MAX: Final = 60
@@ -57,7 +57,7 @@ def find_contradictions(configuration: Configuration) -> Iterator[Complaint]:
 
 
 def _check_servers(configuration: Configuration) -> Iterator[Complaint]:
-    listening: list[ServerSection] = []
+    listening: list[tuple[ServerSection, Address]] = []
     for server in configuration.servers.values():
         key: TomlKey = ("servers", server.name)
         yield from _check_pair(key, server, "tls_cert_file", "tls_key_file")
@@ -77,16 +77,17 @@ def _check_servers(configuration: Configuration) -> Iterator[Complaint]:
         if configuration.cells is not None and configuration.pool and not completed.remote_addrs:
             completed = configuration.pool[0].apply_to_proxy(server)
         yield from _check_server(completed, key)
-        on_tcp = isinstance(server.listen_address, TcpAddress)
+        address = server.listen_address
+        on_tcp = isinstance(address, TcpAddress)
         if server.proxy_protocol != "off" and on_tcp and not configuration.trusted_networks(server):
             yield (
                 (*key, "proxy_protocol"),
                 "needs the addresses of the proxies in trusted_networks, here or in [server]",
             )
-        for other in listening:
-            if do_addresses_overlap(server.listen_address, other.listen_address):
+        for other, other_address in listening:
+            if do_addresses_overlap(address, other_address):
                 yield (*key, "addr"), f"{server.addr} is taken by servers.{other.name} ({other.addr})"
-        listening.append(server)
+        listening.append((server, address))
 
 
 def _check_server(server: ServerSection, key: TomlKey) -> Iterator[Complaint]:

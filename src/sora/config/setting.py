@@ -1,6 +1,7 @@
 """Declares the settings of a section. The declarations are used for parsing, writing and documentation."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
+from functools import cache
 from typing import Any, Final
 
 import attrs
@@ -50,8 +51,13 @@ def tables(section: type, *, types: Iterable[str] = ()) -> Any:
     return attrs.field(default=(), metadata={_KEY: NestedTable(section, many=True, types=frozenset(types))})
 
 
-def list_settings(section: type) -> dict[str, tuple[Setting | NestedTable, Any]]:
+def list_settings(section: type) -> Mapping[str, tuple[Setting | NestedTable, Any]]:
     """Return the descriptions and defaults of all settings of a section, by name."""
+    return _read_settings(section)
+
+
+@cache
+def _read_settings(section: type) -> dict[str, tuple[Setting | NestedTable, Any]]:
     settings = {}
     for field in attrs.fields(section):
         description = field.metadata.get(_KEY)
