@@ -1,8 +1,10 @@
 """Makes `docs/reference/events.md` from the calls of loggers in the source, and the explanations in `events.toml`."""
 
 import ast
+import re
 import tomllib
 from collections.abc import Iterator
+from functools import cache
 from pathlib import Path
 from typing import Final
 
@@ -18,6 +20,8 @@ _LEVELS: Final = {
     "emit": "varies",
 }
 """The level of an event, by the method of the logger."""
+_LOGGER_CALL: Final = re.compile(rf"log\s*\.(?:{'|'.join(_LEVELS)})\(")
+"""Finds the files that are worth parsing."""
 _BUG: Final = "A bug in sora, logged with a traceback. Please report it."
 _HEAD: Final = """\
 # Events
@@ -42,11 +46,19 @@ class LoggedEvent:
     has_traceback: bool = False
 
 
-def find_logged_events() -> Iterator[LoggedEvent]:
-    """Yield an event for each call of a logger. Raises `ValueError` if its name or text is no literal."""
+@cache
+def find_logged_events() -> tuple[LoggedEvent, ...]:
+    """Return an event for each call of a logger. Raises `ValueError` if its name or text is no literal."""
+    return tuple(_read_logged_events())
+
+
+def _read_logged_events() -> Iterator[LoggedEvent]:
     yield LoggedEvent("log-dropped", "warn", DROPPED)
     for path in sorted(Path(sora.__file__).parent.rglob("*.py")):
-        for node in ast.walk(ast.parse(path.read_text("utf-8"))):
+        source = path.read_text("utf-8")
+        if not _LOGGER_CALL.search(source):
+            continue
+        for node in ast.walk(ast.parse(source)):
             if not (isinstance(node, ast.Call) and isinstance(node.func, ast.Attribute) and node.func.attr in _LEVELS):
                 continue
             if ast.unparse(node.func.value).rpartition(".")[2] not in ("log", "_log"):

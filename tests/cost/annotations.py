@@ -38,8 +38,10 @@ def read_annotations(function: Callable[..., Any]) -> dict[str, Any]:
 
 def _find_definition(name: str) -> Any:
     """Return what an imported module of sora defines with this name, or None."""
-    for module in list(sys.modules.values()):
+    for module_name, module in list(sys.modules.items()):
+        if not module_name.startswith("sora."):
+            continue
         value = vars(module).get(name)
-        if module.__name__.startswith("sora.") and getattr(value, "__module__", "") == module.__name__:
+        if value is not None and getattr(value, "__module__", "") == module_name:
             return value
     return None

@@ -8,6 +8,7 @@ import types
 import typing
 from array import array
 from collections.abc import Callable
+from functools import cache
 from typing import Any, Final
 
 import attrs
@@ -65,8 +66,18 @@ class ObjectFactories:
             return [kind] if kind.__module__.startswith("sora.") else []
         members = {name for name in vars(kind) if not name.startswith("_")}
         return [
-            other for other in self.classes if other is not kind and members <= set(dir(other)) and self.find(other)
+            other for other in self.classes if other is not kind and members <= _list_names(other) and self.find(other)
         ]
+
+
+@cache
+def _list_names(kind: type) -> frozenset[str]:
+    return frozenset(dir(kind))
+
+
+@cache
+def _list_parameters(function: Callable[..., Any]) -> tuple[inspect.Parameter, ...]:
+    return tuple(inspect.signature(function).parameters.values())
 
 
 @attrs.define
@@ -90,8 +101,7 @@ class ArgumentMaker:
         types_by_name = read_annotations(function)
         positional: list[Any] = []
         keywords: dict[str, Any] = {}
-        parameters = list(inspect.signature(function).parameters.values())[is_method:]
-        for parameter in parameters:
+        for parameter in _list_parameters(function)[is_method:]:
             if parameter.kind is parameter.VAR_KEYWORD:
                 continue
             has_default = parameter.default is not parameter.empty

@@ -14,7 +14,7 @@ from tests.cost.grammar import Grammar, collect_grammar, draw_samples, find_patt
 from tests.cost.growth import PreparedCall
 from tests.cost.hostile_text import draw_text
 
-_METHOD_CALL: Final = re.compile(r"([\w\])]+)\.(match|fullmatch|search|finditer|findall|sub|subn|split)\b")
+_METHOD_CALL: Final = re.compile(r"(?<![\w\])])([\w\])]++)\.(match|fullmatch|search|finditer|findall|sub|subn|split)\b")
 _DEFAULT_METHOD: Final = "finditer"
 """The method for expressions that their module does not use."""
 

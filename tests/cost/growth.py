@@ -85,12 +85,13 @@ def measure_seconds(prepare: PrepareCall, numbers: list[float], size: int, secon
     return time.thread_time() - start
 
 
-def find_growth(prepare: PrepareCall, numbers: list[float]) -> Growth | None:
+def find_growth(prepare: PrepareCall, numbers: list[float], seconds: float | None = None) -> Growth | None:
     """Return the costs of a case if they grow faster than the input, at each step and in each repetition.
 
-    A limit in the function may end the growth. So cheap cases are also measured at a larger size.
+    A limit in the function may end the growth. So cheap cases are also measured at a larger size. `seconds` is as in
+    `seems_superlinear`.
     """
-    if not seems_superlinear(prepare, numbers):
+    if not seems_superlinear(prepare, numbers, seconds):
         return None
     sizes: tuple[int, ...] = (SIZE, SIZE * FACTOR, SIZE * FACTOR**2)
     costs = [float("inf")] * len(sizes)
@@ -121,10 +122,14 @@ def measure_growth(function: Callable[[str], Any], text: HostileText) -> Growth 
     return find_growth(prepare, [])
 
 
-def seems_superlinear(prepare: PrepareCall, numbers: list[float]) -> bool:
-    """Return whether the costs at two sizes suggest that they grow faster than the input."""
-    seconds = measure_seconds(prepare, numbers, SIZE * FACTOR)
-    return seconds > max(_NEGLIGIBLE_SECONDS, _SUSPICIOUS_GROWTH * measure_seconds(prepare, numbers, SIZE))
+def seems_superlinear(prepare: PrepareCall, numbers: list[float], seconds: float | None = None) -> bool:
+    """Return whether the costs at two sizes suggest that they grow faster than the input.
+
+    `seconds` is the cost at the second size, if it was measured already.
+    """
+    if seconds is None:
+        seconds = measure_seconds(prepare, numbers, SIZE * FACTOR)
+    return seconds > _NEGLIGIBLE_SECONDS and seconds > _SUSPICIOUS_GROWTH * measure_seconds(prepare, numbers, SIZE)
 
 
 @functools.cache

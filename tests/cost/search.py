@@ -98,7 +98,7 @@ class CostSearch:
             cases.append((seconds, numbers))
             cases.sort(key=lambda case: case[0], reverse=True)
             del cases[_KEPT_CASES:]
-        growth = find_growth(subject.prepare, numbers)
+        growth = find_growth(subject.prepare, numbers, seconds)
         return None if growth is None else self._simplify(CostFinding(subject, numbers, growth), random)
 
     def _simplify(self, finding: CostFinding, random: Random) -> CostFinding:

@@ -1,6 +1,5 @@
 """Tests of source conventions: file names, class names, docstrings, log events and schema deltas."""
 
-import ast
 import re
 from pathlib import Path
 
@@ -9,6 +8,7 @@ from twisted.trial import unittest
 
 ROOT = Path(__file__).resolve().parents[2]
 VAGUE = re.compile(r"(^|/)(utils?|helpers?|manager|common|misc|handler|info|data)(\.py|/)")
+CLASS_STATEMENT = re.compile(r"\n *class (\w+)[(:\[]")
 
 
 def python_files() -> list[Path]:
@@ -25,9 +25,8 @@ class ConventionTests(unittest.SynchronousTestCase):
     def test_no_two_classes_have_the_same_name(self) -> None:
         files: dict[str, list[str]] = {}
         for path in sorted([*(ROOT / "src/sora").rglob("*.py"), *(ROOT / "bench").rglob("*.py")]):
-            for node in ast.walk(ast.parse(path.read_text())):
-                if isinstance(node, ast.ClassDef):
-                    files.setdefault(node.name, []).append(str(path.relative_to(ROOT)))
+            for name in CLASS_STATEMENT.findall(path.read_text()):
+                files.setdefault(name, []).append(str(path.relative_to(ROOT)))
         self.assertEqual({name: where for name, where in files.items() if len(where) > 1}, {})
 
     def test_every_module_has_a_docstring(self) -> None:

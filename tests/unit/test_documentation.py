@@ -3,6 +3,7 @@
 import re
 import shlex
 from collections.abc import Iterable, Iterator
+from functools import cache
 from pathlib import Path
 
 import click
@@ -43,10 +44,17 @@ NEW_FILES = {
 """The files that readers are told to create."""
 
 
+@cache
+def list_sources() -> list[str]:
+    """Return the paths of the repository's files."""
+    folders = ("src/sora", "tests", "twisted", "bench", "docs")
+    return [str(path) for folder in folders for path in (ROOT / folder).rglob("*")]
+
+
 def find_sources(name: str) -> Iterator[Path]:
     """Yield the files of the repository whose paths end with a name."""
-    for folder in ("src/sora", "tests", "twisted", "bench", "docs"):
-        yield from (path for path in (ROOT / folder).rglob(Path(name).name) if f"/{path}".endswith(f"/{name}"))
+    end = f"/{name}"
+    return (Path(path) for path in list_sources() if path.endswith(end))
 
 
 def blocks(text: str) -> Iterator[str]:

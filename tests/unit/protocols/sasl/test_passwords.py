@@ -90,10 +90,10 @@ def known_hashes() -> dict[str, str]:
     }
 
 
-def argon2(password: bytes) -> str:
-    from argon2 import PasswordHasher
+def argon2(password: bytes, variant: str = "ID") -> str:
+    from argon2 import PasswordHasher, Type
 
-    return PasswordHasher(time_cost=1, memory_cost=8, parallelism=1).hash(password)
+    return PasswordHasher(time_cost=1, memory_cost=8, parallelism=1, type=Type[variant]).hash(password)
 
 
 class VerifyTests(unittest.SynchronousTestCase):
@@ -118,6 +118,12 @@ class VerifyTests(unittest.SynchronousTestCase):
     def test_base64_and_hex_encoded_password_hashes_can_be_verified(self) -> None:
         texts = [hash for hash in DOVECOT.split() if "$" in hash or "SCRAM" in hash]
         self.assertGreater(len(texts), 8)
+        # Dovecot's Argon2 hashes take half a second each time.
+        texts = [hash for hash in texts if "$argon2" not in hash]
+        texts += [
+            "{ARGON2I}" + argon2(DOVECOT_PASSWORD, "I"),
+            "{ARGON2ID}" + argon2(DOVECOT_PASSWORD),
+        ]
         for hash in texts:
             scheme, _, text = hash[1:].partition("}")
             octets = text.encode()

@@ -1,6 +1,7 @@
 """JMAP: a client that applies /changes ends up with the same data as a fresh client."""
 
 import random
+from collections.abc import Iterable
 from typing import Any
 
 from sora.core.flags import DELETED, SEEN, FlagChangeMode
@@ -129,9 +130,9 @@ class Follower:
                 self.states[type] = answer["newState"]
                 if not answer["hasMoreChanges"]:
                     break
-        for number, (state, ids) in self.lists.items():
-            answer = self.test.method("Email/queryChanges", sinceQueryState=state, **self.test.queries[number])
-            ids = [id for id in ids if id not in answer["removed"]]
+        queries = [{"sinceQueryState": state, **self.test.queries[number]} for number, (state, _) in self.lists.items()]
+        for number, answer in enumerate(self.test.call_all("Email/queryChanges", queries)):
+            ids = [id for id in self.lists[number][1] if id not in answer["removed"]]
             for one in answer["added"]:
                 ids.insert(one["index"], one["id"])
             self.lists[number] = answer["newQueryState"], ids
@@ -199,6 +200,17 @@ class FollowingTests(JmapTestCase):
     def fresh(self, type: str, ids: list[str] | None) -> dict[str, Any]:
         return {one["id"]: one for one in self.method(f"{type}/get", ids=ids, properties=self.shown[type])["list"]}
 
+    def call_all(self, name: str, arguments: Iterable[dict[str, Any]]) -> list[Any]:
+        """Return the results of several calls of a method. One request for all is much faster."""
+        calls = [[name, {"accountId": self.account_id, **given}, "c"] for given in arguments]
+        responses = self.post(*calls)["methodResponses"]
+        self.assertEqual([answered for answered, _, _ in responses], [name] * len(calls), responses)
+        return [result for _, result, _ in responses]
+
+    def query_all(self, queries: Iterable[dict[str, Any]]) -> list[list[str]]:
+        """Return the ids that each query finds."""
+        return [result["ids"] for result in self.call_all("Email/query", queries)]
+
     def test_incremental_jmap_sync_equals_a_full_sync(self) -> None:
         client = Follower(self, self.chance)
         for round in range(40):
@@ -210,12 +222,13 @@ class FollowingTests(JmapTestCase):
             threads = list({one["threadId"] for one in client.emails.values()})
             self.assertEqual(client.threads, self.fresh("Thread", threads), f"round {round}")
             self.assertEqual(client.mailboxes, self.fresh("Mailbox", None), f"round {round}")
-            for number, query in enumerate(self.queries):
-                self.assertEqual(client.lists[number][1], self.emails(**query), f"round {round}, {query}")
-            for mailbox in client.mailboxes:
-                # The second query bypasses the cached order of the mailbox.
-                found = (self.emails(filter={"inMailbox": mailbox, **more}) for more in ({}, {"minSize": 0}))
-                self.assertEqual(next(found), next(found), f"round {round}, {mailbox}")
+            self.assertEqual([ids for _, ids in client.lists.values()], self.query_all(self.queries), f"round {round}")
+            # The second queries bypass the cached orders of the mailboxes.
+            cached, searched = (
+                self.query_all([{"filter": {"inMailbox": mailbox, **more}} for mailbox in client.mailboxes])
+                for more in ({}, {"minSize": 0})
+            )
+            self.assertEqual(cached, searched, f"round {round}")
 
 
 class HidingTests(FollowingTests):
