@@ -41,6 +41,8 @@ CURL = re.compile(r"(?m)^    ((?:printf .* \| )?curl .*)$")
 class ApiTests(ServiceTests):
     """Requests made with curl."""
 
+    reuses_connections = True
+
     async def serve_api(self, *tables: str) -> tuple[Any, str]:
         sora, answers = await self.serve(TABLE, *tables)
         assert sora.apis is not None

@@ -65,6 +65,7 @@ NUMBERS = """
 SELECT {0}(uid), {0}(modseq), {0}(email_id), (SELECT max(id) FROM accounts), (SELECT max(uid_validity) FROM mailboxes)
   FROM messages
 """
+END_CONNECTIONS = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = %s"
 BUCKET = """
 [backup.s3]
 endpoint = "{endpoint}"
@@ -139,6 +140,7 @@ class BackupCase(DatabaseTests):
     async def copy_database(self) -> str:
         """Stop the store and copy its database, for a restore to replace. That is much quicker than a first restore."""
         await self.store.stop()
+        server().execute("postgres", END_CONNECTIONS, (self.settings.name,))
         name = server().create(self.settings.name)
         self.addCleanup(server().drop, name)
         return name

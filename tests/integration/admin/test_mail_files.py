@@ -23,6 +23,8 @@ FROM = b"From ann@example.com Mon Jan  1 10:00:00 2024\r\n"
 class FilesTests(AdminCase):
     """Imports of mail from local files."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.account = await self.store.accounts.create(USER, "{BLF-CRYPT}x", DEFAULT_MAILBOXES)

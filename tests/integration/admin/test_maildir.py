@@ -49,6 +49,8 @@ class OpenStores:
 class MaildirCase(AdminCase):
     """An account, and a Maildir that Dovecot has left."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         await self.store.accounts.create(USER, "{BLF-CRYPT}x", DEFAULT_MAILBOXES)

@@ -26,6 +26,7 @@ BOB = "bob@example.org"
 class PullCase(ServiceTests):
     """A second account, Bob's, into which mail is pulled by IMAP."""
 
+    reuses_connections = True
     port: int
     """The port of the server that has the mail."""
 

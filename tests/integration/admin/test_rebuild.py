@@ -56,6 +56,7 @@ class RebuildCase(DatabaseTests):
 
     timeout = 300
     packs = False
+    reuses_connections = True
 
     async def _set_up(self) -> None:
         await super()._set_up()
