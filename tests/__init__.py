@@ -22,3 +22,12 @@ if "twisted.trial" in sys.modules:
     # Trial would visit every loaded module before each test. Python itself resets these registries when trial changes
     # the filters of warnings.
     _synctest._setWarningRegistryToNone = lambda modules: None
+
+    _get_class_skip = _synctest.SynchronousTestCase.getSkip
+
+    def _get_skip(test: _synctest.SynchronousTestCase) -> tuple[bool, str | None]:
+        """Return whether and why a test is skipped. Trial would notice `skipIf` on a method only after `setUp`."""
+        reason = getattr(getattr(test, test._testMethodName), "__unittest_skip_why__", None)
+        return _get_class_skip(test) if reason is None else (True, reason)
+
+    _synctest.SynchronousTestCase.getSkip = _get_skip

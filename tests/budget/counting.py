@@ -37,6 +37,8 @@ def make_dialog() -> Dialog:
 class CountedTests(DatabaseTests):
     """Base class: clients of the real servers, with a count of the database round trips that they cause."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         # The feed counts as current even if a busy machine delays its heartbeat.
         self.patch(PostgresFeed, "is_current", property(attrgetter("is_connected")))

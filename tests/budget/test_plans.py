@@ -191,12 +191,6 @@ class PlanTests(DatabaseTests):
             "upload": upload,
         }
 
-    async def test_frequently_written_tables_have_no_check_constraints(self) -> None:
-        """PostgreSQL parses a CHECK for each statement that writes to its table, which costs as much as the row."""
-        checked = "SELECT conname FROM pg_constraint WHERE contype = 'c' AND conrelid::regclass::text = ANY (%s)"
-        self.assertEqual(self.sql(checked, (list(WRITTEN),)), [])
-        self.assertNotEqual(self.sql(checked, (["accounts"],)), [])
-
     async def test_frequent_database_operations_never_scan_a_big_table_sequentially(self) -> None:
         scanning = {}
         before = await self.count_sequential_scans()
@@ -212,6 +206,16 @@ class PlanTests(DatabaseTests):
         # The statistics do show a sequential scan.
         await self.store.pool.query("SELECT count(*) FROM messages WHERE size = 1")
         self.assertEqual((await self.count_sequential_scans())["messages"], before["messages"] + 1)
+
+
+class CheckConstraintTests(DatabaseTests):
+    """The schema of an empty database."""
+
+    async def test_frequently_written_tables_have_no_check_constraints(self) -> None:
+        """PostgreSQL parses a CHECK for each statement that writes to its table, which costs as much as the row."""
+        checked = "SELECT conname FROM pg_constraint WHERE contype = 'c' AND conrelid::regclass::text = ANY (%s)"
+        self.assertEqual(self.sql(checked, (list(WRITTEN),)), [])
+        self.assertNotEqual(self.sql(checked, (["accounts"],)), [])
 
 
 class QueueTests(DatabaseTests):

@@ -1,6 +1,7 @@
 """Servers for the dialogs: the initial state in a store, and IMAP and LMTP servers over it."""
 
 from collections.abc import Callable
+from functools import cache
 from ipaddress import ip_network
 from typing import Any, cast
 
@@ -318,6 +319,7 @@ class ServerSetup:
         )
 
 
+@cache
 def _hashed(password: str) -> str:
     return bcrypt.hashpw(password.encode(), bcrypt.gensalt(COST)).decode()
 

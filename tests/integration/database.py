@@ -64,21 +64,17 @@ SELECT pg_terminate_backend(pid) FROM pg_stat_activity
  WHERE datname = current_database() AND pid <> pg_backend_pid() AND pid <> ALL (%s)
 """
 WAIT_FOR_END = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid = ANY (%s)"
-EMPTY = r"""
-SET session_replication_role = replica;
-DO $$
-DECLARE
-    one record;
-BEGIN
-    FOR one IN SELECT oid::regclass AS name FROM pg_class
-                WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname NOT LIKE 'schema\_%'
-                  AND relname <> 'keys' AND pg_relation_size(oid) > 0 LOOP
-        EXECUTE 'DELETE FROM ' || one.name;
-    END LOOP;
-    PERFORM setval(oid::regclass, 1, false) FROM pg_class
-      WHERE relkind = 'S' AND relnamespace = 'public'::regnamespace AND relname <> 'uid_validities';
-END $$
+USED_TABLES = r"""
+SELECT oid::regclass::text, pg_relation_size(oid) FROM pg_class
+ WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname NOT LIKE 'schema\_%'
+   AND relname NOT IN ('keys', 'directory_version') AND pg_relation_size(oid) > 0
 """
+RESTART_SEQUENCES = """
+SELECT setval(oid::regclass, 1, false) FROM pg_class
+ WHERE relkind = 'S' AND relnamespace = 'public'::regnamespace AND relname <> 'uid_validities'
+"""
+RECYCLED_MAX = 8 << 20
+"""Octets of tables above which a database is dropped, because its dead rows would slow down all later tests."""
 
 
 def binaries() -> Path:
@@ -223,21 +219,32 @@ class Server:
         self.execute("postgres", f"DROP DATABASE IF EXISTS {name} WITH (FORCE)")
 
     def recycle(self, name: str) -> None:
-        """Empty a migrated database for the next test; much quicker than making a new one."""
-        kept = self._cleaners.pop(name, None)
+        """Keep a migrated database for the next test."""
+        if self.empty_or_drop(name):
+            self.clean.append(name)
+
+    def empty_or_drop(self, name: str) -> bool:
+        """Empty a database, which is much quicker than making a new one. Returns False if it was dropped instead."""
+        cleaner = self._cleaners.pop(name, None)
         try:
-            connection = kept or self.connect(name)
+            connection = cleaner or self.connect(name)
             with connection.cursor() as cursor:
                 cursor.execute(TERMINATE_OTHERS, (self.kept.list_pids(),))
-                cursor.execute(EMPTY)
+                cursor.execute(USED_TABLES)
+                sizes = dict(cursor.fetchall())
+                if sum(sizes.values()) > RECYCLED_MAX:
+                    connection.close()
+                    self.drop(name)
+                    return False
+                deletions = "".join(f"DELETE FROM {table};" for table in sizes)  # noqa: S608  quoted by PostgreSQL
+                cursor.execute(f"SET session_replication_role = replica; {deletions} {RESTART_SEQUENCES}")
         except (psycopg2.OperationalError, psycopg2.InterfaceError):
-            if kept is None:
+            if cleaner is None:
                 raise
             # A test has closed the connection or stopped the server.
-            self.recycle(name)
-        else:
-            self._cleaners[name] = connection
-            self.clean.append(name)
+            return self.empty_or_drop(name)
+        self._cleaners[name] = connection
+        return True
 
     def drop_recycled(self) -> None:
         """Drop the emptied databases, so that the next test gets a new one."""

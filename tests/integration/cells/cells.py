@@ -18,6 +18,16 @@ from sora.storage.postgres.cells.running_nodes import RunningNode, announce_node
 from tests.integration import database
 
 CELL_HOSTS = {"one": "127.0.0.1", "two": "127.0.0.2"}
+_directories: list[str] = []
+"""Databases of cell directories that are as after their migration."""
+
+
+def _recycle_directory(name: str) -> None:
+    """Keep the database of a cell directory for the next test."""
+    server = database.server()
+    if server.empty_or_drop(name):
+        server.execute(name, "INSERT INTO directory_state DEFAULT VALUES")
+        _directories.append(name)
 
 
 def write_database(section: str, name: str) -> str:
@@ -47,8 +57,8 @@ class CellTests(unittest.TestCase):
         server.reuse_connections(self)
         self.home = Path(tempfile.mkdtemp(prefix="sora-test-cells-"))
         self.addCleanup(rmtree, self.home, ignore_errors=True)
-        self.databases = {"directory": server.create()}
-        self.addCleanup(server.drop, self.databases["directory"])
+        self.databases = {"directory": _directories.pop() if self.adds_cells and _directories else server.create()}
+        self.addCleanup(_recycle_directory if self.adds_cells else server.drop, self.databases["directory"])
         for name in CELL_HOSTS:
             self.databases[name] = (await database.migrated()).name
             self.addCleanup(server.recycle, self.databases[name])

@@ -29,6 +29,7 @@ UPDATE bodies SET sort_from = 'f' || id, sort_to = 't' || id, sort_cc = repeat('
 
 
 class PackedSortKeyTests(DatabaseTests):
+    reuses_connections = True
     store: PostgresStore
 
     async def _set_up(self) -> None:

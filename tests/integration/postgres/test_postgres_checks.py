@@ -238,6 +238,8 @@ class FreeConnectionTests(DatabaseTests):
 class AuditTests(DatabaseTests):
     """D14: each kind of contradiction is found."""
 
+    reuses_connections = True
+
     def setUp(self) -> "Deferred[None]":
         return Deferred.fromCoroutine(self._fill())
 

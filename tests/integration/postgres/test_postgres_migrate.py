@@ -197,8 +197,7 @@ class MigrateTests(unittest.TestCase):
             [(name,) for name in sorted(names)],
         )
         # They were created without body checks, because they call each other.
-        for function in definitions.load_functions():
-            self.sql(function.sql)
+        self.sql("\n".join(function.sql for function in definitions.load_functions()))
 
     async def test_sql_function_is_recreated_only_when_its_text_changed(self) -> None:
         await self.run_with(STEPS, make_function("one"), make_function("kept", name="other"))

@@ -13,6 +13,8 @@ from tests.integration.database import DatabaseTests
 
 
 class PushSubscriptionLifeTests(DatabaseTests):
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.account = await self.store.accounts.create("ann@example.org", "hash", DEFAULT_MAILBOXES)

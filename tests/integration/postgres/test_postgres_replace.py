@@ -10,6 +10,8 @@ ROUNDS = 12
 
 
 class ConcurrentReplaceTests(DatabaseTests):
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         boxes = [NewMailbox("INBOX"), NewMailbox("Work")]

@@ -23,6 +23,7 @@ NAME = '"Other Users/anna/INBOX"'
 class PrivateSeenTests(DatabaseTests):
     """Work has 30 messages and three readers."""
 
+    reuses_connections = True
     pool_max = 8
 
     async def _set_up(self) -> None:

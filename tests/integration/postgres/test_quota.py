@@ -19,6 +19,8 @@ ROUNDS = 8
 class SeveralProcessesTests(DatabaseTests):
     """Two stores on one database, as two processes have them."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.other: PostgresStore = PostgresStore(self.settings, reactor)

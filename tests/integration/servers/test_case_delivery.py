@@ -25,6 +25,8 @@ MAIL = b"From: Ann <ann@example.com>\r\nMessage-ID: <1@example.com>\r\nSubject: 
 class DeliveryTests(DatabaseTests):
     """Three accounts, and as many nodes as a test opens."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.objects = MemoryObjects(reactor)

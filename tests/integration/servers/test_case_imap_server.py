@@ -213,6 +213,8 @@ class ImapServerTests(unittest.TestCase):
 class PostgresSearchTests(DatabaseTests):
     """The same search in SQL."""
 
+    reuses_connections = True
+
     # Covers L6 of docs/develop/promises.md.
     async def test_imap_search_in_postgresql_matches_special_characters_literally(self) -> None:
         world = TcpDialogServer(self.store, bytes_kept.SCENE, reactor)

@@ -442,6 +442,7 @@ class OtherCellDirectoryTests(CellTests):
     async def test_sql_user_directory_confirms_the_owner_of_an_address_in_another_cell(self) -> None:
         name = self.databases["directory"]
         self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
+        self.addCleanup(self.sql, "directory", "DROP TABLE people")
         query = "SELECT *, NULL::text[] AS aliases, '' AS password_hash FROM people"
         cells = await self.open_cells(
             f'[directory]\ndomains = ["example.org"]\ntimeout = "30s"\n[directory.sql]\nname = "{name}"\n'
