@@ -19,11 +19,13 @@ from twisted.internet.defer import Deferred
 from twisted.internet.threads import deferToThread
 
 from sora.app.processes import memory_tuning
+from sora.app.processes.parsing_pool import ProcessStarter
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
 from sora.core.listening import TcpAddress
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
+from tests.integration import warm
 from tests.integration.database import DatabaseTests
 
 ANNA = "anna@example.org"
@@ -153,11 +155,20 @@ class ServiceTests(DatabaseTests):
     """A test with a migrated database, an account in it, and a directory for a server's state."""
 
     timeout = 300
+    forks_parsers = True
+    """Whether parsing processes are forked from the template of `warm.py`, instead of importing their modules."""
+
+    def setUp(self) -> "Deferred[None]":
+        for name, function in _CACHED_BCRYPT.items():
+            self.patch(bcrypt, name, function)
+        if self.forks_parsers:
+            # Waiting for the template's start must not block a running server.
+            warm.connect_to_template()
+            self.patch(ProcessStarter, "start", lambda _, channel: warm.start_parser(channel))
+        return super().setUp()
 
     async def _set_up(self) -> None:
         await super()._set_up()
-        for name, function in _CACHED_BCRYPT.items():
-            self.patch(bcrypt, name, function)
         made = tempfile.TemporaryDirectory(prefix="sora-service-", ignore_cleanup_errors=True)
         self.addCleanup(made.cleanup)
         self.state = Path(made.name)

@@ -13,6 +13,7 @@ import socket
 import subprocess
 import sys
 import tempfile
+import threading
 from collections.abc import Mapping
 from pathlib import Path
 from typing import IO, Any
@@ -22,6 +23,7 @@ from tests.integration.once_per_run import lock_shared_path
 
 LIMIT = 300.0
 """Timeout in seconds for a program, generous enough for a busy machine."""
+_CONNECTING = threading.Lock()
 _ENVIRONMENT = dict(os.environ)
 """The environment of the template process, without the changes of the test that happens to start it."""
 
@@ -44,10 +46,11 @@ class Program:
         order = json.dumps(
             {"command": command, "cwd": str(cwd or Path.cwd()), "env": dict(os.environ if env is None else env)}
         )
+        template = connect_to_template()
         told, teller = os.pipe()
         with open(os.devnull, "rb") as nothing:
             streams = [(stdin or nothing).fileno(), stdout.fileno(), stderr.fileno()]
-            socket.send_fds(_connect_to_template(), [order.encode()], [*streams, teller])
+            socket.send_fds(template, [order.encode()], [*streams, teller])
         os.close(teller)
         self._status_pipe = os.fdopen(told, "rb", buffering=0)
         self.pid = int(self._status_pipe.readline())
@@ -111,12 +114,23 @@ def run(
     return subprocess.CompletedProcess(program.args, status, *said)
 
 
-@functools.cache
-def _connect_to_template() -> socket.socket:
-    """Return a connection to the template process, which is started unless it runs.
+def start_parser(channel: socket.socket) -> Program:
+    """Start a parsing process with its end of a channel, for a server in this process."""
+    with os.fdopen(channel.fileno(), "rb", closefd=False) as orders, open(os.devnull, "wb") as nowhere:
+        return Program("parse-messages", stdin=orders, stdout=nowhere, stderr=nowhere, cwd=CHECKOUT)
+
+
+def connect_to_template() -> socket.socket:
+    """Return this process's connection to the template process, which is started unless it runs.
 
     The connection stays open until this process ends, so that atexit handlers can stop their programs.
     """
+    with _CONNECTING:
+        return _connect_once()
+
+
+@functools.cache
+def _connect_once() -> socket.socket:
     with lock_shared_path("template") as path:
         if (connection := _try_to_connect(path)) is not None:
             return connection

@@ -19,11 +19,13 @@ from twisted.application.service import IServiceMaker
 from twisted.plugin import getPlugins
 
 import sora
+from sora.app.processes import parsing_process
 from tests.integration.clients.programs import die_with_parent
 
 PROGRAMS: Final = {
     "make-accounts": "tests.integration.clients.make_accounts:main",
     "own-postgres": "tests.integration.embedded.postgres_owner:main",
+    "parse-messages": "tests.integration.warm_process:serve_parsing_orders",
     "sora-admin": "sora.admin.cli:main",
     "twistd": "twisted.scripts.twistd:run",
 }
@@ -132,6 +134,11 @@ def _prepare_child(order: dict[str, Any], streams: list[int]) -> Callable[[], An
     module, _, function = PROGRAMS[sys.argv[0]].partition(":")
     run: Callable[[], Any] = getattr(import_module(module), function)
     return run
+
+
+def serve_parsing_orders() -> NoReturn:
+    """Run a parsing process whose channel is the standard input."""
+    parsing_process.main(sys.stdin.fileno())
 
 
 def _import_programs() -> None:

@@ -10,6 +10,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
 from sora.aio import Reactor
+from sora.core.errors import SoraError
 from sora.embedded.postgres import EmbeddedPostgres
 
 
@@ -17,7 +18,7 @@ async def _own_postgres(reactor: Reactor, state: str, binaries: str = "") -> Non
     server = EmbeddedPostgres(Path(state), reactor=reactor, binaries=Path(binaries) if binaries else None)
     try:
         address = await server.start()
-    except Exception as error:
+    except SoraError as error:
         _report(f"refused {error}")
     else:
         _report(f"started {address['socket_dir']}")

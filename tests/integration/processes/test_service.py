@@ -56,6 +56,8 @@ def threads(before: set[threading.Thread]) -> set[str]:
 class DeliveryTests(ServiceTests):
     """From LMTP to IMAP."""
 
+    forks_parsers = False
+
     async def test_delivered_mail_is_fetched_unchanged(self) -> None:
         _, answers = await self.serve()
         sent = [message("one"), message("two", 100_000), message("three", BIG)]
