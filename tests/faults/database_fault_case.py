@@ -7,12 +7,11 @@ from twisted.internet import reactor
 
 from sora.app.single_process import SingleProcessServer
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from tests.faults.clients import ImapClientSession, LmtpClientSession, open_imap, open_lmtp
 from tests.faults.faulty_proxy import HOST, Direction, FaultAction, FaultyProxy, PostgresFraming, ProxyFault
 from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
-from tests.integration.database import PORT, Server, server
+from tests.integration.database import PORT, TEMPLATE, Server, server
 from tests.integration.serving import ANNA, PASSWORD, PASSWORD_HASH, RunningServer, ServiceTests
 
 RECOVERY_TIMEOUT = 5.0
@@ -29,8 +28,7 @@ class DatabaseFaultCase(ServiceTests):
 
     async def set_up_on(self, postgres: Server) -> None:
         """Create the database on a PostgreSQL server of the test, instead of `_set_up`."""
-        self.settings = postgres.settings(postgres.create())
-        await migrate_database(self.settings, reactor)
+        self.settings = postgres.settings(postgres.create(TEMPLATE))
         store = PostgresStore(self.settings, reactor)
         await store.start()
         await store.accounts.create(ANNA, PASSWORD_HASH, DEFAULT_MAILBOXES)

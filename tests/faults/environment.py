@@ -132,7 +132,7 @@ class ServerEnvironment:
 
     async def start(self, *users: str) -> None:
         """Start everything and create accounts, all with `PASSWORD`."""
-        await self.prepare()
+        await self.prepare(database.TEMPLATE)
         await self.start_server()
 
         async def create_accounts(store: Any) -> None:
@@ -142,8 +142,8 @@ class ServerEnvironment:
 
         await self.run_with_store(create_accounts)
 
-    async def prepare(self) -> None:
-        """Start what the server needs, and write its configuration."""
+    async def prepare(self, template: str = "template1") -> None:
+        """Start what the server needs, and write its configuration. A database of its own is a copy of `template`."""
         self.set_clock("+0")
         text = _CONFIGURATION.format(
             workers="" if self._workers is None else f"workers = {self._workers}\n",
@@ -154,7 +154,7 @@ class ServerEnvironment:
         )
         if self.layout is Layout.OWN:
             self.postgres = await deferToThread(database.Server, synchronous_commit="on", autovacuum="on")
-            self._database_name = self.postgres.create()
+            self._database_name = self.postgres.create(template)
             socket = str(self.postgres.directory / f".s.PGSQL.{database.PORT}")
             self.proxy = FaultyProxy(self.reactor, socket, framing=PostgresFraming)
             self.proxy.start()

@@ -32,6 +32,8 @@ def fetch_certificate(port: int, name: str) -> x509.Certificate:
 class ServedCertificatesTests(ServiceTests):
     """End-to-end tests from the order to the TLS handshake."""
 
+    reuses_connections = True
+
     def port(self, sora: SingleProcessServer) -> int:
         assert sora.apis is not None
         bound = sora.apis.listeners["acme"].bound_address

@@ -63,6 +63,8 @@ def make_unverified_context() -> ssl.SSLContext:
 class StartTlsTests(ServiceTests):
     """STARTTLS, over lean transports."""
 
+    reuses_connections = True
+
     transport = "lean"
 
     async def start_server(self, *tables: str) -> RunningServer:
@@ -146,6 +148,8 @@ class StockStartTlsTests(StartTlsTests):
 
 class FilterTests(ServiceTests):
     """Capabilities hidden from some clients."""
+
+    reuses_connections = True
 
     async def test_imap_capabilities_can_be_hidden_by_ja4_fingerprint_or_client_name(self) -> None:
         _, answers = await self.serve(BY_TLS)

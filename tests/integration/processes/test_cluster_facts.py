@@ -41,6 +41,8 @@ def cluster(name: str, port: int, first: int) -> str:
 class ClusterFactTests(ServiceTests):
     """Two servers with one database."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.first = free_ports(1, HOST)[0]

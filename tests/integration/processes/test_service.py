@@ -56,6 +56,8 @@ def threads(before: set[threading.Thread]) -> set[str]:
 class DeliveryTests(ServiceTests):
     """From LMTP to IMAP."""
 
+    reuses_connections = True
+
     forks_parsers = False
 
     async def test_delivered_mail_is_fetched_unchanged(self) -> None:
@@ -102,6 +104,8 @@ class DeliveryTests(ServiceTests):
 
 class BodyTests(ServiceTests):
     """Where bodies are stored at each stage."""
+
+    reuses_connections = True
 
     def objects(self) -> list[Path]:
         """Return the files of the directory object store."""

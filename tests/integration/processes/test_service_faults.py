@@ -8,7 +8,6 @@ from twisted.internet import reactor
 from twisted.internet.defer import Deferred
 
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore
 from tests.integration import database
 from tests.integration.serving import ANNA, PASSWORD_HASH, RunningServer, ServiceTests, fetched, in_thread, message
@@ -24,9 +23,8 @@ class DatabaseLossTests(ServiceTests):
         self.patch(database, "SETTINGS", {**database.SETTINGS, "synchronous_commit": "on"})
         self.postgres = await in_thread(database.Server)
         self.addCleanup(self.postgres.stop)
-        name = self.postgres.create()
+        name = self.postgres.create(database.TEMPLATE)
         self.settings = self.postgres.settings(name)
-        await migrate_database(self.settings, reactor)
         store = PostgresStore(self.settings, reactor)
         await store.start()
         await store.accounts.create(ANNA, PASSWORD_HASH, DEFAULT_MAILBOXES)

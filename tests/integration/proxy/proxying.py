@@ -96,6 +96,8 @@ class Client:
 class ProxyTests(ServiceTests):
     """A test with backends and proxies in front of them."""
 
+    reuses_connections = True
+
     async def proxy(
         self, type: str, *backends: int, settings: str = "", transport: str = "lean"
     ) -> tuple[SingleProcessServer, int]:
