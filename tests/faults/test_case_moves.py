@@ -79,7 +79,7 @@ class KilledMoveTests(MovingTests):
         killed = 0
         for _ in range(ROUNDS):
             for options in (TO_SORA, TO_DOVECOT):
-                limit = 2.0
+                limit = 0.5
                 while (code := await self._migrate_until_timeout(options, limit * chance.uniform(0.5, 1.5))) is None:
                     self.assertEqual((sender.problems, reader.problems), ([], []), self.said)
                     killed += 1

@@ -1,15 +1,17 @@
 """sora and Dovecot behind one proxy, and a user who stays active and receives mail during a migration."""
 
+import contextlib
 import os
 import shutil
 import signal
 import subprocess
-import sys
+import tempfile
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 from sora.protocols.sasl.passwords import hash_password
+from tests.integration import warm
 from tests.integration.clients.dovecot_server import PASSWORD, SERVICES, start
 from tests.integration.clients.programs import environment
 from tests.integration.clients.working import MAILBOXES, PATIENCE, Reader, Sender, Worker
@@ -60,20 +62,21 @@ class MovingTests(ProxyTests):
         """Run `migrate-dovecot` and return its exit status, or None if it was killed after `limit` seconds."""
         words = ["migrate-dovecot", "--config", str(self.configuration), "--dovecot-config", str(self.dovecot)]
         words += ["--staging", str(self.copies)]
-        with subprocess.Popen(
-            [sys.executable, "-m", "sora.admin.cli", *words, "--user", ANNA, *options],
-            stdout=subprocess.PIPE,
-            stderr=subprocess.STDOUT,
-            env=environment(),
-            start_new_session=True,
-        ) as process:
+        with tempfile.TemporaryFile() as output:
+            words += ["--user", ANNA, *options]
+            program = warm.Program("sora-admin", *words, stdout=output, stderr=output, env=environment())
             try:
-                self.said = process.communicate(timeout=limit)[0].decode()
+                status = program.wait(limit)
             except subprocess.TimeoutExpired:
-                os.killpg(process.pid, signal.SIGKILL)
-                self.said = process.communicate()[0].decode()
-                return None
-            return process.returncode
+                status = None
+                # A program that has only just been forked leads no group yet.
+                with contextlib.suppress(ProcessLookupError):
+                    os.killpg(program.pid, signal.SIGKILL)
+                program.kill()
+                program.wait()
+            output.seek(0)
+            self.said = output.read().decode()
+        return status
 
     async def start_workers(self) -> tuple[Sender, Reader]:
         """Start a sender that delivers mail and a client that works as Anna."""

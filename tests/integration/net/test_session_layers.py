@@ -64,7 +64,6 @@ class StartTlsTests(ServiceTests):
     """STARTTLS, over lean transports."""
 
     reuses_connections = True
-
     transport = "lean"
 
     async def start_server(self, *tables: str) -> RunningServer:

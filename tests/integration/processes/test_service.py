@@ -57,7 +57,6 @@ class DeliveryTests(ServiceTests):
     """From LMTP to IMAP."""
 
     reuses_connections = True
-
     forks_parsers = False
 
     async def test_delivered_mail_is_fetched_unchanged(self) -> None:
