@@ -65,7 +65,10 @@ class ReadOnlyTests(DatabaseFaultCase):
         await self.assert_reads_work(session, known)
         self.refuse(changes=False)
         self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
-        await self.command_ok(session, "UID STORE 1 +FLAGS (\\Flagged)")
+        # The pool may still have a read-only connection, which it replaces within seconds.
+        while not (answer := await session.command("UID STORE 1 +FLAGS (\\Flagged)")).ok:
+            self.assertIn(b"[UNAVAILABLE]", answer.text)
+            await self.pause(0.1)
         await self.check_session(session, [*known, known[-1] + 1])
 
     # Covers P10 of docs/develop/promises.md.

@@ -5,7 +5,6 @@ tables (such as `[database]` and `[s3]`) that are added to the configuration, to
 `SORA_LAB_MESSAGES` overrides the small number of messages that the programs transfer by default.
 """
 
-import atexit
 import os
 import re
 import secrets
@@ -13,6 +12,7 @@ import shutil
 import signal
 import subprocess
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any, ClassVar
 
@@ -21,10 +21,13 @@ from twisted.trial import unittest
 
 from tests.integration import warm
 from tests.integration.clients.programs import environment, free_ports, run, wait_until_listening
+from tests.integration.package_resources import share_in_package
 from tests.integration.prepared import make_state
 
 STOP_TIMEOUT = 30.0
 LIMIT = 600.0
+FIRST_ACCOUNTS = 4
+"""The accounts that are made first; most servers need no more."""
 ACCOUNTS_AT_ONCE = 16
 _ERROR_LINE = re.compile(r"\S+ (?:error|critical) |Traceback|\S+Error\b")
 
@@ -100,6 +103,7 @@ class Lab:
             + added
         )
         self._unused: list[Account] = []
+        self._accounts_at_once = FIRST_ACCOUNTS
         self._owner = os.getpid()
         self._process: warm.Program | None = None
 
@@ -162,7 +166,8 @@ class Lab:
         """Return an unused account."""
         if not self._unused:
             password, token = secrets.token_urlsafe(9), secrets.token_hex(4)
-            made = [Account(f"user{number}-{token}@example.org", password) for number in range(ACCOUNTS_AT_ONCE)]
+            count, self._accounts_at_once = self._accounts_at_once, ACCOUNTS_AT_ONCE
+            made = [Account(f"user{number}-{token}@example.org", password) for number in range(count)]
             warm.run("make-accounts", str(self.config), password, *(account.address for account in made))
             self._unused = made[::-1]
         return self._unused.pop()
@@ -175,17 +180,10 @@ def require_programs(programs: tuple[str, ...]) -> None:
             raise unittest.SkipTest(f"{program} is not installed")
 
 
-_shared: list[Lab] = []
-
-
-def shared_lab() -> Lab:
+@share_in_package
+def shared_lab(stack: ExitStack) -> Lab:
     """Return the trial process's server, starting it on first use."""
-    if not _shared:
-        lab = Lab()
-        atexit.register(lab.remove)
-        lab.start()
-        _shared.append(lab)
-    return _shared[0]
+    return stack.enter_context(Lab())
 
 
 class ClientTestCase(unittest.SynchronousTestCase):

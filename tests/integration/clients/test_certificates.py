@@ -1,6 +1,5 @@
 """Tests of login and delivery with a TLS client certificate."""
 
-import atexit
 import imaplib
 import poplib
 import socket
@@ -14,6 +13,7 @@ from twisted.trial import unittest
 
 from tests.integration.clients.lab import Lab, require_programs
 from tests.integration.clients.programs import free_ports, run
+from tests.integration.package_resources import share_in_package
 from tests.unit.net.authorities import ROOT, UNRELATED, Authority
 
 SERVERS = """
@@ -52,16 +52,10 @@ class CertificateServer:
         self.lab = everything.enter_context(Lab(SERVERS.format(authority=authority, **ports)))
 
 
-_running: list[CertificateServer] = []
-
-
-def get_server() -> CertificateServer:
+@share_in_package
+def get_server(stack: ExitStack) -> CertificateServer:
     """Return the server, starting it on first use."""
-    if not _running:
-        everything = ExitStack()
-        atexit.register(everything.close)
-        _running.append(CertificateServer(everything))
-    return _running[0]
+    return CertificateServer(stack)
 
 
 class CertificateTests(unittest.SynchronousTestCase):

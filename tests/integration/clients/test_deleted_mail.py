@@ -1,8 +1,8 @@
 """Tests of the Recently Deleted mailboxes with real mail clients."""
 
-import atexit
 import imaplib
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 from twisted.trial import unittest
@@ -12,19 +12,15 @@ from tests.integration.clients.lab import Lab, require_programs
 from tests.integration.clients.oracle import checked
 from tests.integration.clients.programs import run
 from tests.integration.clients.test_mbsync import CONFIGURATION, LIMIT, MARK
+from tests.integration.package_resources import share_in_package
 
 DELETED_MAILBOX = '"Recently Deleted/INBOX"'
-_running: list[Lab] = []
 
 
-def get_server() -> Lab:
+@share_in_package
+def get_server(stack: ExitStack) -> Lab:
     """Return a server that shows deleted mail, starting it on first use."""
-    if not _running:
-        lab = Lab("[cleanup]\nshow_deleted = true\n")
-        atexit.register(lab.remove)
-        lab.start()
-        _running.append(lab)
-    return _running[0]
+    return stack.enter_context(Lab("[cleanup]\nshow_deleted = true\n"))
 
 
 class DeletedMailTests(unittest.SynchronousTestCase):

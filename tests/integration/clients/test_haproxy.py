@@ -1,6 +1,5 @@
 """Tests behind HAProxy: each PROXY header version, with TLS passed through or terminated, and with fetchmail."""
 
-import atexit
 import imaplib
 import re
 import ssl
@@ -14,6 +13,7 @@ from twisted.trial import unittest
 from tests.integration.clients import corpus, oracle
 from tests.integration.clients.lab import Account, Lab, require_programs
 from tests.integration.clients.programs import die_with_parent, free_ports, run, wait_until_listening
+from tests.integration.package_resources import share_in_package
 
 PROXY = "127.0.0.77"
 """HAProxy's source address, which differs from every client's."""
@@ -84,16 +84,10 @@ class ProxiedServer:
             wait_until_listening(port, process, log)
 
 
-_running: list[ProxiedServer] = []
-
-
-def get_server() -> ProxiedServer:
+@share_in_package
+def get_server(stack: ExitStack) -> ProxiedServer:
     """Return the server and its HAProxy, starting them on first use."""
-    if not _running:
-        everything = ExitStack()
-        atexit.register(everything.close)
-        _running.append(ProxiedServer(everything))
-    return _running[0]
+    return ProxiedServer(stack)
 
 
 class HAProxyTests(unittest.SynchronousTestCase):

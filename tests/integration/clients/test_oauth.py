@@ -1,6 +1,5 @@
 """Tests of OAuth login with real programs, a real server and a test issuer."""
 
-import atexit
 import imaplib
 import json
 import poplib
@@ -15,6 +14,7 @@ from twisted.trial import unittest
 from tests.integration.clients.lab import Lab, require_programs
 from tests.integration.clients.programs import run
 from tests.integration.clients.test_curl import LOGIN_DENIED
+from tests.integration.package_resources import share_in_package
 from tests.integration.servers.issuer_server import IssuerServer
 
 OAUTH = """
@@ -25,17 +25,11 @@ clock_skew = "0s"
 """
 
 
-_running: list[tuple[IssuerServer, Lab]] = []
-
-
-def get_servers() -> tuple[IssuerServer, Lab]:
+@share_in_package
+def get_servers(stack: ExitStack) -> tuple[IssuerServer, Lab]:
     """Return the issuer and the mail server, starting them on first use."""
-    if not _running:
-        everything = ExitStack()
-        atexit.register(everything.close)
-        issuer = everything.enter_context(IssuerServer())
-        _running.append((issuer, everything.enter_context(Lab(OAUTH.format(issuer=issuer.url)))))
-    return _running[0]
+    issuer = stack.enter_context(IssuerServer())
+    return issuer, stack.enter_context(Lab(OAUTH.format(issuer=issuer.url)))
 
 
 class OAuthTests(unittest.SynchronousTestCase):

@@ -1,7 +1,7 @@
 """Tests of SCRAM-SHA-256 login with real programs."""
 
-import atexit
 import tempfile
+from contextlib import ExitStack
 from pathlib import Path
 
 from twisted.trial import unittest
@@ -9,6 +9,7 @@ from twisted.trial import unittest
 from tests.integration.clients.lab import Lab, require_programs
 from tests.integration.clients.programs import free_ports, run
 from tests.integration.clients.test_mbsync import CONFIGURATION
+from tests.integration.package_resources import share_in_package
 
 USER, PASSWORD = "jörg@example.org", "pässword, =2C"
 SERVER = """
@@ -20,20 +21,16 @@ type = "imap"
 addr = "127.0.0.1:{port}"
 tls_use_starttls = true
 """
-_running: list[tuple[Lab, int]] = []
 
 
-def get_server() -> tuple[Lab, int]:
+@share_in_package
+def get_server(stack: ExitStack) -> tuple[Lab, int]:
     """Return a server that offers SCRAM and its STARTTLS port, starting it on first use."""
-    if not _running:
-        (port,) = free_ports(1)
-        lab = Lab(SERVER.format(port=port), auth='scram = "offer"')
-        atexit.register(lab.remove)
-        lab.start()
-        create = ("accounts", "create", "--config", str(lab.config), "--email", USER, "--password-stdin")
-        lab.admin(*create, stdin=PASSWORD)
-        _running.append((lab, port))
-    return _running[0]
+    (port,) = free_ports(1)
+    lab = stack.enter_context(Lab(SERVER.format(port=port), auth='scram = "offer"'))
+    create = ("accounts", "create", "--config", str(lab.config), "--email", USER, "--password-stdin")
+    lab.admin(*create, stdin=PASSWORD)
+    return lab, port
 
 
 class ScramTests(unittest.SynchronousTestCase):

@@ -30,7 +30,7 @@ from tests.integration.processes.worker_processes import (
     Senders,
     children,
     exists,
-    inode_of,
+    inodes_of,
     opened,
     parsers,
     server_of,
@@ -139,8 +139,9 @@ class ServingTests(WorkerTests):
             client = socket.create_connection((HOST, self.imap), timeout=LIMIT)
             self.addCleanup(client.close)
             self.assertTrue(client.recv(200).startswith(b"* OK"))
-            clients.append(inode_of(client))
-        counts = {slot: len(sockets_of(pid) & set(clients)) for slot, pid in children(process.pid).items()}
+            clients.append(client)
+        inodes = inodes_of(*clients)
+        counts = {slot: len(sockets_of(pid) & inodes) for slot, pid in children(process.pid).items()}
         self.assertEqual(counts.pop("jobs"), 0)
         self.assertEqual(sum(counts.values()), 200)
         # 100 each, and five times the standard deviation.
@@ -425,7 +426,7 @@ class RestartTests(WorkerTests):
     def test_rolling_restart_under_load_drops_no_delivery(self) -> None:
         process = self.serve()
         before = children(process.pid)
-        with Senders(self.lmtp) as senders:
+        with Senders(self.lmtp, pause=0.05) as senders:
             senders.wait_for(10)
             process.send_signal(signal.SIGUSR2)
             self.wait_for_log("all child processes were replaced")

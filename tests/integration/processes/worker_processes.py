@@ -64,21 +64,18 @@ def opened(pid: int) -> set[Path]:
     return found
 
 
-def inode_of(client: socket.socket) -> int:
-    """Return the inode of the server's end of a connection over IPv4; 0 until it is accepted."""
-    here, there = client.getsockname()[1], client.getpeername()[1]
-    for line in Path("/proc/net/tcp").read_text().splitlines()[1:]:
-        fields = line.split()
-        if fields[1].endswith(f":{there:04X}") and fields[2].endswith(f":{here:04X}"):
-            return int(fields[9])
-    return 0
+def inodes_of(*clients: socket.socket) -> set[int]:
+    """Return the inodes of the server's ends of accepted connections over IPv4. Each call reads a large table."""
+    ends = {(f"{client.getpeername()[1]:04X}", f"{client.getsockname()[1]:04X}") for client in clients}
+    rows = (line.split() for line in Path("/proc/net/tcp").read_text().splitlines()[1:])
+    return {int(row[9]) for row in rows if (row[1][-4:], row[2][-4:]) in ends}
 
 
 def server_of(client: socket.socket, parent: int) -> str:
     """Return the slot of the worker that has a connection which it has greeted."""
-    inode = inode_of(client)
+    inodes = inodes_of(client)
     for slot, pid in children(parent).items():
-        if inode in sockets_of(pid):
+        if inodes & sockets_of(pid):
             return slot
     raise AssertionError("nobody has this connection")
 
@@ -94,8 +91,12 @@ def exists(pid: int) -> bool:
 class Senders:
     """Threads that deliver one message after the other, each over several connections, until they are told to stop."""
 
-    def __init__(self, port: int, *, count: int = 3, connections: int = 4) -> None:
-        """Prepare `count` threads; each keeps a connection for a few messages, and then takes a new one."""
+    def __init__(self, port: int, *, count: int = 3, connections: int = 4, pause: float = 0.0) -> None:
+        """Prepare `count` threads; each keeps a connection for a few messages, and then takes a new one.
+
+        `pause` is the seconds that each transaction stays open before its DATA, so that a long load costs little.
+        """
+        self._pause = pause
         self._port = port
         self._per_connection = connections
         self._ending = threading.Event()
@@ -138,6 +139,7 @@ class Senders:
                         sent, number = "", number + 1
                         if client.mail("bob@example.net")[0] != 250 or client.rcpt(DEMO)[0] != 250:
                             break
+                        self._ending.wait(self._pause)
                         sent = f"{thread}-{number}"
                         code, text = client.data(f"From: bob@example.net\r\nSubject: {sent}\r\n\r\nhello\r\n".encode())
                         with self._lock:
