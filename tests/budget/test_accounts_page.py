@@ -30,7 +30,7 @@ class AccountsPageTests(DatabaseTests):
 
     async def _set_up(self) -> None:
         await super()._set_up()
-        self.sql(FILL)
+        self.load_rows(FILL)
         # Later tests reuse this database, so its rows and its planner statistics are reset.
         self.addCleanup(self.sql, "TRUNCATE accounts CASCADE; ANALYZE")
         services = Mock(store=self.store, cells=None)

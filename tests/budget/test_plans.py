@@ -75,7 +75,7 @@ class PlanTests(DatabaseTests):
         server().drop_recycled()
         await super()._set_up()
         fill = FILL.replace("{accounts}", str(ACCOUNTS)).replace("{per}", str(PER_MAILBOX)).replace("{{}}", "{}")
-        self.sql(f"{fill} SELECT pg_stat_force_next_flush()")
+        self.load_rows(f"{fill} SELECT pg_stat_force_next_flush()")
         self.account = AccountId(1200)
         self.inbox = MailboxId(12_001)
         self.actor = Actor(self.account, "u1200@example.org", "imap", "s")

@@ -43,7 +43,7 @@ class RowsReadTests(DatabaseTests):
         self.reader = await self.store.accounts.create("bert@example.org", "hash", [NewMailbox("INBOX")])
         self.inbox = (await self.store.mailboxes.find(self.account, "INBOX")).id
         await self.store.messages.insert([new_message(self.inbox)])
-        self.sql(FILL)
+        self.load_rows(FILL)
         self.start = self.read_modseq()
 
     def read_modseq(self) -> ModSeq:

@@ -348,6 +348,10 @@ class DatabaseTests(unittest.TestCase):
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         return store
 
+    def load_rows(self, statement: str, params: Any = None) -> None:
+        """Run statements that insert many rows. Triggers and foreign keys are off: they would take longest."""
+        self.sql(f"SET LOCAL session_replication_role = replica; {statement}", params)
+
     def sql(self, statement: str, params: Any = None) -> list[tuple[Any, ...]]:
         """Run a statement on the test's database beside the program, blocking."""
         return server().execute(self.settings.name, statement, params)

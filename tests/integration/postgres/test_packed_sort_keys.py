@@ -41,7 +41,7 @@ class PackedSortKeyTests(DatabaseTests):
         for number in range(3):
             body = new_body(message(f"Re: {number}"), version=OLD, references=("a@x", f"{number}@x")[:number])
             await self.store.messages.insert([new_message(self.inbox, body=body, flags=DELETED)])
-        self.sql(COPIES, {"count": COUNT})
+        self.load_rows(COPIES, {"count": COUNT})
 
     async def read(self) -> list[Any]:
         """Read all that is packed, page by page."""

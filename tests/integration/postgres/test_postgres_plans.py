@@ -44,7 +44,7 @@ class StaleStatisticsTests(DatabaseTests):
         await self.store.messages.insert([new_message(known) for _ in range(100)])
         self.sql("ANALYZE messages")
         await self.store.messages.insert([new_message(self.inbox)])
-        self.sql(COPIES, (COUNT - 1, self.inbox))
+        self.load_rows(COPIES, (COUNT - 1, self.inbox))
 
     def rows_read(self, uids: list[int], times: int, unchanged_since: int | None = None) -> float:
         """Store a flag on the UIDs several times on one connection, and return how many rows were read each time."""
@@ -91,7 +91,7 @@ class KeptPlanTests(DatabaseTests):
         )
 
     def create_many_accounts(self) -> None:
-        self.sql(
+        self.load_rows(
             "INSERT INTO accounts (id) SELECT generate_series(1, 3000);"
             "INSERT INTO addresses SELECT 'u' || id || '@example.org', id, true FROM accounts;"
             "INSERT INTO secrets (account_id, hash) SELECT id, 'x' FROM accounts;"

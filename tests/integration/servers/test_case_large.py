@@ -72,7 +72,7 @@ class LargeMailboxTests(ServiceTests):
 
     # Covers L12 of docs/develop/promises.md.
     async def test_imap_commands_on_a_huge_mailbox_do_not_block_the_event_loop(self) -> None:
-        self.sql(FILL, {"count": MESSAGES})
+        self.load_rows(FILL, {"count": MESSAGES})
         _, answers = await self.serve()
         client = await deferToThread(Client, answers)
         self.addCleanup(client.socket.close)
