@@ -63,7 +63,9 @@ TERMINATE_OTHERS = """
 SELECT pg_terminate_backend(pid) FROM pg_stat_activity
  WHERE datname = current_database() AND pid <> pg_backend_pid() AND pid <> ALL (%s)
 """
-WAIT_FOR_END = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid = ANY (%s)"
+WAIT_FOR_END = """
+SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE pid = ANY (%s) AND pid <> pg_backend_pid()
+"""
 USED_TABLES = r"""
 SELECT oid::regclass::text, pg_relation_size(oid) FROM pg_class
  WHERE relkind = 'r' AND relnamespace = 'public'::regnamespace AND relname NOT LIKE 'schema\_%'

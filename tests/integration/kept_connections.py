@@ -16,7 +16,11 @@ from twisted.trial import unittest
 
 from sora.storage.postgres.connection.adapter import DatabaseConnection
 
-RESET_SESSION = "RESET ALL; UNLISTEN *; DISCARD TEMP; DISCARD SEQUENCES; SELECT pg_advisory_unlock_all()"
+RESET_SESSION = """
+CLOSE ALL; SET SESSION AUTHORIZATION DEFAULT; RESET ALL; UNLISTEN *; DISCARD TEMP; DISCARD SEQUENCES;
+SELECT pg_advisory_unlock_all()
+"""
+"""What DISCARD ALL does, except for prepared statements and plans."""
 
 
 class KeptConnection(NamedTuple):

@@ -48,6 +48,8 @@ class SlowReader:
 class SlowReaderTests(ServiceTests):
     """A server that counts what it writes."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         await super()._set_up()
         self.written = 0

@@ -82,6 +82,8 @@ class Listener:
 class UserApiTests(ServiceTests):
     """Requests from users and their programs."""
 
+    reuses_connections = True
+
     async def browser(self, answers: RunningServer, token: str | None = None) -> Browser:
         return await in_thread(Browser, answers.ports["http_user_api"], token)  # type: ignore[no-any-return]
 

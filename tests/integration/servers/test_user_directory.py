@@ -83,6 +83,8 @@ class DirectoryCase(ServiceTests):
 class LdapDirectoryTests(DirectoryCase):
     """Each test has its own part of the tree."""
 
+    reuses_connections = True
+
     async def _set_up(self) -> None:
         self.slapd = get_slapd()
         await super()._set_up()
