@@ -46,11 +46,6 @@ SETTINGS = {
     "log_min_messages": "fatal",
     "shared_preload_libraries": "plpgsql",
 }
-# A new server process needs a sixth less time if its symbols are resolved already and its memory comes in large pages.
-ENVIRONMENT = {
-    "LD_BIND_NOW": "1",
-    "GLIBC_TUNABLES": "glibc.malloc.hugetlb=1:glibc.malloc.top_pad=0x1000000:glibc.malloc.trim_threshold=0x8000000",
-}
 MIGRATE = """
 import sys
 from twisted.internet.task import react
@@ -145,7 +140,6 @@ class Server:
             stdout=subprocess.DEVNULL,
             stderr=(self.directory / "log").open("wb"),
             cwd="/",
-            env={**os.environ, **ENVIRONMENT},
             # A Ctrl-C at the terminal is for trial; the server is stopped by us, after the tests.
             start_new_session=True,
             preexec_fn=_die_with_parent,  # noqa: PLW1509  calls nothing that takes a lock
