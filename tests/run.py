@@ -13,6 +13,7 @@ from collections import Counter, deque
 from collections.abc import Iterable
 from typing import Any, Final
 
+from hypothesis import strategies
 from twisted.internet import process, reactor
 from twisted.trial import reporter
 from twisted.trial._dist.distreporter import DistReporter
@@ -105,6 +106,8 @@ def main(arguments: list[str]) -> int:
         stream=sys.stdout,
         workingDirectory=options.temp_directory,
     )
+    # Hypothesis stores its table of Unicode now, while the workers start. Otherwise several of them would compute it.
+    reactor.callLater(1, strategies.text().validate)
     return 0 if runner.run(suite).wasSuccessful() else 1
 
 

@@ -113,7 +113,8 @@ class Browser:
         own = self.ask("Target.getTargetInfo")["targetInfo"]["targetId"]
         for target in self._ask_browser("Target.getTargets")["targetInfos"]:
             if (target["type"], target["browserContextId"]) == ("page", self._context) and target["targetId"] != own:
-                self._ask_browser("Target.closeTarget", targetId=target["targetId"])
+                with contextlib.suppress(RuntimeError):  # the tab of a download closes itself
+                    self._ask_browser("Target.closeTarget", targetId=target["targetId"])
         self.ask("Page.navigate", url=resting_url)
         self._ask_browser("Target.detachFromTarget", sessionId=self._session)
         self._attach(own)

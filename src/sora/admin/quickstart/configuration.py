@@ -255,7 +255,7 @@ def is_own_text(text: str, site: MailSite, sockets: Path) -> bool:
     """
     domains = site.autoconfig_domains
     earlier = [attrs.evolve(site, autoconfig_domains=domains[:count]) for count in range(len(domains) + 1)]
-    texts = [make_text(earlier_site, sockets, parts) for earlier_site in earlier for parts in ServiceParts.list_all()]
+    texts = (make_text(one, sockets, parts) for one in reversed(earlier) for parts in ServiceParts.list_all())
     milter = "\n" + _make_socket_section("milter", sockets)
     return any(text in (own, own.replace(_BACKUP_PLACE_TEXT, "").removesuffix(milter)) for own in texts)
 

@@ -42,7 +42,8 @@ VERSION_MARK: Final = "VERSION"
 """The placeholder for the version in the URLs of sora's own page."""
 _VERSIONED: Final = re.compile(r"/webmail/([0-9a-f]{12})/(.+)\Z")
 _LANGUAGE: Final = re.compile(r"texts/[a-z]+/common\.js\Z")
-_COMMENT_LINES: Final = re.compile(rb"^ *(?://.*|/\*\*(?:[^*]|\*(?!/))*\*/)$", re.M)
+_COMMENT_LINES: Final = re.compile(rb"\n *(?://.*|/\*\*[^*]*(?:\*(?!/)[^*]*)*\*/)$", re.M)
+"""It begins with the line break before a comment, which is much faster to find than `^`."""
 _STATIC_IMPORT: Final = re.compile(rb'^(?:import|export|\}) (?:[^"\n]*from )?"(\.[^"]+)";', re.M)
 _COMPRESSED_TYPES: Final = ("text/", "application/json", "application/manifest", "image/svg", "application/wasm")
 _TYPES: Final = {
@@ -245,7 +246,7 @@ class OwnWebmailFiles(WebmailFiles):
 
 def remove_comments(script: bytes) -> bytes:
     """Return a script without the comments that fill whole lines. Its line numbers stay the same."""
-    return _COMMENT_LINES.sub(lambda comment: b"\n" * comment[0].count(b"\n"), script)
+    return _COMMENT_LINES.sub(lambda comment: b"\n" * comment[0].count(b"\n"), b"\n" + script)[1:]
 
 
 def make_manifest(appearance: PageAppearance) -> bytes:
