@@ -7,11 +7,10 @@ share the browser's cached files, but no cookies or other stored data.
 import atexit
 import itertools
 import json
-import shutil
 import socket
 import tempfile
 from collections.abc import Callable, Iterator
-from contextlib import closing, contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from functools import cache
 from pathlib import Path
 from typing import Any
@@ -20,6 +19,7 @@ from twisted.internet import reactor
 from twisted.internet.defer import ensureDeferred
 from twisted.internet.threads import blockingCallFromThread
 
+from tests.integration.package_resources import share_in_package
 from tests.integration.serving import ANNA, HOST, PASSWORD, RunningServer, ServiceTests, in_thread
 from tests.integration.webmail.browser import Browser, program
 
@@ -64,7 +64,6 @@ _HOLD = """(() => {
 _RESTING_PATH = "webmail/app.webmanifest"
 _EMAIL_IDS_PER_TEST = 1_000_000
 _test_numbers = itertools.count()
-_idle_browsers: list[Browser] = []
 
 
 def write_import(path: str) -> str:
@@ -82,30 +81,32 @@ def _reserve_port() -> int:
     return int(holder.getsockname()[1])
 
 
-def _start_browser(*, is_complete: bool = False) -> Browser:
-    profile = Path(tempfile.mkdtemp(prefix="sora-browser-"))
-    atexit.register(shutil.rmtree, profile, ignore_errors=True)
-    return Browser(profile, is_complete=is_complete)
+@contextmanager
+def _run_browser(*, is_complete: bool = False) -> Iterator[Browser]:
+    with (
+        tempfile.TemporaryDirectory(prefix="sora-browser-", ignore_cleanup_errors=True) as profile,
+        closing(Browser(Path(profile), is_complete=is_complete)) as browser,
+    ):
+        yield browser
+
+
+@share_in_package
+def _get_shared_browser(stack: ExitStack) -> tuple[Browser, Callable[[], None]]:
+    """Return the browser of this process, and a function that closes it."""
+    return stack.enter_context(_run_browser()), stack.close
 
 
 @contextmanager
 def _borrow_browser(url: str) -> Iterator[Browser]:
-    """Yield the browser of this process. After a failure, the next test gets a new one."""
-    browser = _idle_browsers.pop() if _idle_browsers else _start_browser()
+    """Yield the shared browser without stored data. After a failure, the next test gets a new one."""
+    browser, close = _get_shared_browser()
     try:
         browser.begin_visit(url + _RESTING_PATH)
         yield browser
         browser.end_visit(url + _RESTING_PATH)
     except BaseException:
-        browser.close()
+        close()
         raise
-    _idle_browsers.append(browser)
-
-
-@atexit.register
-def _close_idle_browsers() -> None:
-    while _idle_browsers:
-        _idle_browsers.pop().close()
 
 
 class WebmailUser:
@@ -214,7 +215,7 @@ class WebmailTests(ServiceTests):
         url = f"http://{HOST}:{_reserve_port()}/"
 
         def use() -> None:
-            opened = closing(_start_browser(is_complete=True)) if self.needs_complete_browser else _borrow_browser(url)
+            opened = _run_browser(is_complete=True) if self.needs_complete_browser else _borrow_browser(url)
             with opened as browser:
                 visitor(WebmailUser(browser, url))
                 self.assertEqual(browser.errors, [])
