@@ -45,7 +45,7 @@ class SignInTests(unittest.SynchronousTestCase):
             self.clock,
             tell=child._send_sign_in,
             key=b"shared by all of them",
-            shared_cache=SharedLoginCache(ChangePage(self.page).shared_size),
+            shared_cache=SharedLoginCache(ChangePage(self.page).shared_memory),
         )
         made.set_shared_key(b"the database's")
         servers: Any = SimpleNamespace(authenticator=made)
@@ -88,7 +88,7 @@ class SignInTests(unittest.SynchronousTestCase):
             how = {"mechanism": "PLAIN", "protocol": "imap", "peer": PEER}
             self.successResultOf(start(servers.authenticator.sign_in("ann@example.org", "sesame", **how)))
         self.assertEqual(hashing.verified, 1)
-        self.assertNotIn(b"sesame", ChangePage(self.page).shared_size)
+        self.assertNotIn(b"sesame", ChangePage(self.page).shared_memory)
 
 
 class OperationTests(unittest.SynchronousTestCase):

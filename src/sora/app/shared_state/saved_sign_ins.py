@@ -29,7 +29,7 @@ class SavedSignIns:
 
     def __init__(self, section: AuthSection, page: ChangePage) -> None:
         """Load the saved logins into the login cache on the change page."""
-        self._login_cache = SharedLoginCache(page.shared_size)
+        self._login_cache = SharedLoginCache(page.shared_memory)
         runtime_directory = os.environ.get(_RUNTIME_DIRECTORY, "").partition(":")[0]
         directory = section.cache_path or (Path(runtime_directory) if runtime_directory else None)
         self._file = None if directory is None else directory / FILE_NAME

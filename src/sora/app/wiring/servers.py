@@ -161,7 +161,7 @@ class MailListeners(ProxyListeners):
             tell=on_sign_in,
             key=sign_in_key,
             recall=self.login_account_cache.find_cached,
-            shared_cache=None if storage.change_page is None else SharedLoginCache(storage.change_page.shared_size),
+            shared_cache=None if storage.change_page is None else SharedLoginCache(storage.change_page.shared_memory),
             tokens=make_token_verifier(configuration.oauth, reactor),
             directory=store.user_directory,
         )

@@ -25,7 +25,7 @@ class SignInsTests(unittest.SynchronousTestCase):
 
     def start_server(self, section: AuthSection | None = None) -> tuple[SavedSignIns, SharedLoginCache]:
         board = ChangePage(shared_size=compute_size(100))
-        return SavedSignIns(section or self.section, board), SharedLoginCache(board.shared_size)
+        return SavedSignIns(section or self.section, board), SharedLoginCache(board.shared_memory)
 
     def run_once(self, section: AuthSection | None = None) -> None:
         """Have a server remember one login and end."""

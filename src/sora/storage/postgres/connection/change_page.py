@@ -47,17 +47,17 @@ class ChangePage:
         `shared_size` further octets.
         """
         self._slot = slot
-        self.shared_size: bytearray | mmap.mmap
+        self.shared_memory: bytearray | mmap.mmap
         """Further memory that all processes of the node share for other purposes."""
         self._lock = descriptor
         if descriptor is None:
             # Unlike a bytearray, a mapping needs memory only for the cells that are used.
-            memory, self.shared_size = mmap.mmap(-1, _SIZE, mmap.MAP_PRIVATE), bytearray(shared_size)
+            memory, self.shared_memory = mmap.mmap(-1, _SIZE, mmap.MAP_PRIVATE), bytearray(shared_size)
         else:
             (watchers,) = _NUMBER.unpack(os.pread(descriptor, _NUMBER.size, _NUMBER.size * _WATCHERS))
             memory = mmap.mmap(descriptor, _SIZE + watchers * CELLS)
             shared_size = os.fstat(descriptor).st_size - len(memory)
-            self.shared_size = mmap.mmap(descriptor, shared_size, offset=len(memory)) if shared_size else bytearray()
+            self.shared_memory = mmap.mmap(descriptor, shared_size, offset=len(memory)) if shared_size else bytearray()
         self._cells = memoryview(memory)[:_SIZE].cast("q")
         self._watched = memoryview(memory)[_SIZE:]
         """One octet per cell for each process that can watch. The first cell stands for all mailboxes."""
