@@ -215,14 +215,13 @@ def _copy_tree(original: Path, copy: Path, owner: FileOwner | None) -> None:
         with act_as(owner):
             copied_folder.mkdir(parents=True, exist_ok=True)
         for name in {*folders, *files} - ignored:
-            # Path objects for a thousand files would delay the first start.
-            path, copied_path = f"{folder}/{name}", f"{copied_folder}/{name}"
-            if os.path.islink(path):
+            path = Path(folder, name)
+            if path.is_symlink():
                 link = os.readlink(path)
                 with act_as(owner):
-                    os.symlink(link, copied_path)
-            elif os.path.isfile(path):
-                with open(path, "rb") as source, act_as(owner), open(copied_path, "xb") as target:
+                    (copied_folder / name).symlink_to(link)
+            elif path.is_file():
+                with path.open("rb") as source, act_as(owner), (copied_folder / name).open("xb") as target:
                     shutil.copyfileobj(source, target)
                     os.fchmod(target.fileno(), 0o755 if os.fstat(source.fileno()).st_mode & 0o111 else 0o644)
 
