@@ -151,7 +151,7 @@ class CallTests(unittest.SynchronousTestCase):
         )
         self.assertTrue(client.rest().endswith(b"n OK completed\r\n"))
 
-    def test_simple_imap_commands_stay_within_their_budgets_of_python_calls(self) -> None:
+    def test_simple_imap_commands_do_not_make_too_many_python_function_calls(self) -> None:
         # The first LOGOUT pays for objects that a process creates only once.
         self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide", b"b LOGOUT")
         client = self.connect_client(self.world.imap(), b"a LOGIN anna@example.org tide", b"b CREATE Sent")
@@ -166,7 +166,7 @@ class CallTests(unittest.SynchronousTestCase):
             self.assertRegex(client.rest(), rb"c OK [^\r]*\r\n\Z")
             self.assertLess(calls, budget * TOLERANCE, f"{command!r}: counted {calls}")
 
-    def test_imap_reconnect_with_qresync_stays_within_its_budget_of_python_calls(self) -> None:
+    def test_imap_reconnect_with_qresync_makes_a_limited_number_of_python_function_calls(self) -> None:
         # An empty mailbox: the memory store counts its messages one by one.
         factory = self.world.imap()
         select = b"c SELECT INBOX (QRESYNC (1 1 1:1000))"
@@ -184,7 +184,7 @@ class CallTests(unittest.SynchronousTestCase):
         self.world.clock.advance(BATCH_DELAY)
         self.assert_within_budget("a phone's return", self.count_calls_per_item(connect, 2, 6))
 
-    def test_imap_login_and_logout_stay_within_their_budget_of_python_calls(self) -> None:
+    def test_imap_login_and_logout_make_a_limited_number_of_python_function_calls(self) -> None:
         known = LoginAccountCache(
             self.world.store.accounts, clock=self.world.clock.seconds, is_feed_current=lambda: True
         )
@@ -219,19 +219,19 @@ class CallTests(unittest.SynchronousTestCase):
     def test_imap_fetch_of_flags_does_not_call_a_python_function_for_each_message(self) -> None:
         self.check_calls_per_message("a row of UID and FLAGS", b"FETCH 1:$n (UID FLAGS)", rb"FETCH \(UID 1000 FLAGS")
 
-    def test_imap_fetch_of_modseqs_does_not_call_a_python_function_for_each_message(self) -> None:
+    def test_imap_fetch_of_modseqs_meets_its_performance_budget_per_message(self) -> None:
         self.check_calls_per_message(
             "a row of UID, FLAGS and MODSEQ", b"FETCH 1:$n (UID FLAGS MODSEQ)", rb"FETCH \(UID 1000 .*MODSEQ"
         )
 
-    def test_imap_fetch_of_envelopes_calls_almost_no_python_functions_for_each_message(self) -> None:
+    def test_fetching_1000_imap_envelopes_needs_few_python_function_calls(self) -> None:
         self.check_calls_per_message(
             "a row of a listing with ENVELOPE",
             b"FETCH 1:$n (UID FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODYSTRUCTURE)",
             rb"FETCH \(UID 1000 FLAGS .* BODYSTRUCTURE",
         )
 
-    def test_imap_fetch_of_cached_bodies_makes_few_function_calls_per_message(self) -> None:
+    def test_imap_fetch_of_cached_bodies_meets_its_performance_budget_per_message(self) -> None:
         client, counts = self.connect_with_full_mailbox(), (200, limits.IMAP_FETCH_PAGE)
         messages, reader = self.world.store.messages, self.world.reader
 
@@ -260,7 +260,7 @@ class CallTests(unittest.SynchronousTestCase):
             "a message found by its flags", b"UID SEARCH 1:$n UNSEEN", rb"SEARCH 1 2 3 .* 1000"
         )
 
-    def test_imap_store_command_stays_within_its_budget_of_python_calls_per_message(self) -> None:
+    def test_imap_store_does_not_make_too_many_python_function_calls_per_message(self) -> None:
         self.check_calls_per_message(
             "a message whose flags are changed", b"STORE 1:$n FLAGS (\\Flagged)", rb"1000 FETCH \(FLAGS"
         )

@@ -50,7 +50,7 @@ for words in sys.argv[3:]:
 
 
 class CommandImportTests(unittest.SynchronousTestCase):
-    def test_offline_admin_commands_import_no_slow_modules(self) -> None:
+    def test_admin_commands_load_no_slow_python_modules_if_they_need_no_server(self) -> None:
         config = Path(self.mktemp())
         config.write_text('[process]\nhostname = "mail.example.org"\n[autoconfig]\nservices = ["imaps://a.example"]\n')
         done = subprocess.run(

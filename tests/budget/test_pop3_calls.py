@@ -14,7 +14,7 @@ RETRIEVED: Final = 61
 class RetrieveTests(test_pop3.Pop3Case):
     reader = test_pop3.MemoryTests.reader
 
-    def test_pop3_retr_of_a_cached_message_stays_within_its_budget_of_python_calls(self) -> None:
+    def test_pop3_retr_of_a_cached_message_meets_its_performance_budget(self) -> None:
         # The test runner's log observers must not be counted.
         self.patch(globalLogPublisher, "_observers", [])
         self.talk(test_pop3.SIGN_IN + b"RETR 1\r\nRETR 2\r\n")

@@ -14,7 +14,7 @@ _ASKED: Final = SqlStatement("SELECT %(one)s::int AS one, %(two)s::text AS two")
 
 
 class QueryTests(DatabaseTests):
-    async def test_database_query_stays_below_a_limit_of_python_function_calls(self) -> None:
+    async def test_database_client_does_not_make_too_many_python_function_calls_per_query(self) -> None:
         parameters = {"one": 1, "two": "x"}
         answers: list[Rows] = []
 

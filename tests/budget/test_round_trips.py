@@ -232,7 +232,7 @@ class SelectedTests(BudgetTests):
             ],
         )
 
-    async def test_imapsieve_adds_a_database_query_only_in_mailboxes_with_a_script(self) -> None:
+    async def test_imapsieve_costs_an_extra_database_query_only_if_the_mailbox_has_a_script(self) -> None:
         client = await self.signed_in("SELECT INBOX", "CREATE Filtered")
         await self.assert_round_trips(
             client,

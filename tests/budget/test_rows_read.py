@@ -89,7 +89,7 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT uids::text FROM flag_changes"), [("{[11,2000)}",)])
         self.assertEqual(await self.read_changed_uids(self.start), uids)
 
-    async def test_query_for_changed_flags_returns_one_uid_range_instead_of_thousands_of_small_ones(self) -> None:
+    async def test_database_merges_thousands_of_scattered_flag_changes_into_one_uid_range(self) -> None:
         uids = range(1, 800, 2)
         for mode in (FlagChangeMode.ADD, FlagChangeMode.REMOVE) * 7:
             await self.store.messages.store_flags(self.inbox, [FlagChange(tuple(uids), mode, FLAGGED, ())])
@@ -98,7 +98,7 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(self.sql(count_runs, (self.inbox, self.start, last)), [(1,)])
         self.assertEqual(await self.read_changed_uids(self.start), list(uids))
 
-    async def test_changing_a_flag_in_a_small_mailbox_adds_no_row_to_the_flag_changes_table(self) -> None:
+    async def test_flag_change_in_a_small_mailbox_is_not_recorded_in_the_table_of_flag_changes(self) -> None:
         self.sql("DELETE FROM messages WHERE uid > 9; UPDATE mailboxes SET messages = 9, unseen = 9 WHERE messages > 0")
         await self.add_flag([2])
         self.assertEqual(self.sql("SELECT count(*) FROM flag_changes"), [(0,)])
@@ -126,7 +126,7 @@ class RowsReadTests(DatabaseTests):
         self.sql("SELECT save_thread_links(%s, 0, '{}', '{}', '{40}', '{30}', '{}', '{}', '{}')", (self.account,))
         await self.assert_cheap_refresh(self.start, [40])
 
-    async def test_refreshing_a_mailbox_finds_both_logged_and_unlogged_flag_changes(self) -> None:
+    async def test_mailbox_refresh_also_finds_a_flag_change_that_is_missing_from_the_change_log(self) -> None:
         await self.add_flag([1])
         self.sql(UNRECORDED_CHANGE, (2,))
         self.assertEqual(await self.read_changed_uids(self.start), [1, 2])
@@ -136,7 +136,7 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(await self.read_changed_uids(self.start, self.reader), [1, 2, 3])
         await self.assert_cheap_refresh(since, [3])
 
-    async def test_refreshing_a_mailbox_finds_an_unlogged_flag_change_after_a_large_modseq_jump(self) -> None:
+    async def test_refreshing_a_mailbox_finds_a_flag_change_even_after_a_large_jump_of_the_modseq(self) -> None:
         await self.add_flag([1])
         since = self.read_modseq()
         self.sql("UPDATE mailboxes SET highest_modseq = highest_modseq + %s", (SLOTS - 1,))
@@ -155,7 +155,7 @@ class RowsReadTests(DatabaseTests):
         after = await self.read_statistic("n_tup_hot_upd"), await self.read_statistic("n_tup_hot_upd", "flag_changes")
         self.assertEqual(after, (before[0] + 1, before[1] + 1))
 
-    async def test_few_rows_are_read_to_refresh_a_mailbox_after_a_database_crash(self) -> None:
+    async def test_refreshing_a_mailbox_after_a_database_crash_reads_only_a_few_rows(self) -> None:
         await self.add_flag([1])
         self.sql("TRUNCATE unbroken; SELECT modseqs_secured()")
         await self.add_flag([2])

@@ -26,11 +26,11 @@ class AccountsContract(StoreContract):
         await self.store.accounts.add_alias(self.account, "al@example.org")
         self.assertEqual((await self.store.accounts.find_login_account("al@example.org")).address, ADDRESS)
 
-    async def test_looking_up_a_deleted_account_for_a_login_returns_the_status_deleted(self) -> None:
+    async def test_account_lookup_for_a_login_reports_a_deleted_account_as_deleted(self) -> None:
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertIs((await self.store.accounts.find_login_account(ADDRESS)).status, AccountStatus.DELETED)
 
-    async def test_database_always_returns_the_same_key_for_fake_scram_salts(self) -> None:
+    async def test_secret_key_for_fake_scram_salts_is_the_same_on_every_read(self) -> None:
         key = await self.store.accounts.read_salt_key()
         self.assertEqual((len(key), await self.store.accounts.read_salt_key()), (32, key))
 
@@ -59,7 +59,7 @@ class AccountsContract(StoreContract):
         await accounts.make_primary(bob, "b@example.org")
         self.assertEqual([row.created_at for row in await accounts.list_accounts() if row.id == bob], [moment])
 
-    async def test_account_without_a_given_creation_time_gets_the_present_time(self) -> None:
+    async def test_creation_time_of_a_new_account_defaults_to_the_current_time(self) -> None:
         await self.store.accounts.create("bob@example.org", HASH, FIRST, created_at=None)
         first, second = [await self.store.accounts.read_account(one) for one in (ADDRESS, "bob@example.org")]
         self.assertTrue(timedelta(0) <= second.created_at - first.created_at < timedelta(minutes=5))
@@ -217,7 +217,7 @@ class AccountsContract(StoreContract):
         row = await accounts.read_account(ADDRESS)
         self.assertEqual((row.id, row.aliases), (self.account, ("al@example.org",)))
 
-    async def test_undeleted_account_gets_back_only_addresses_that_are_still_free(self) -> None:
+    async def test_reactivated_account_gets_back_only_the_addresses_that_nobody_else_has_taken(self) -> None:
         accounts = self.store.accounts
         await accounts.add_alias(self.account, "al@example.org")
         await accounts.set_status(self.account, AccountStatus.DELETED)

@@ -39,7 +39,7 @@ class CertificatesContract(StoreContract):
         await leases.release("it", first)
         await leases.extend("it", second, seconds=60.0)
 
-    async def test_saving_a_certificate_fails_after_the_lease_is_released(self) -> None:
+    async def test_process_cannot_save_a_certificate_after_it_has_released_the_certificate_lease(self) -> None:
         certificates = self.store.certificates
         await certificates.add_hosts([NAME, "other.example.org"])
         await certificates.add_hosts([NAME])
@@ -111,7 +111,7 @@ class CertificatesContract(StoreContract):
         await certificates.save_account_key("https://localhost/", "other", "three")
         self.assertEqual(await certificates.find_account_key("https://localhost/", "me"), "two")
 
-    async def test_answer_to_an_acme_challenge_can_be_published_looked_up_and_removed(self) -> None:
+    async def test_acme_challenge_response_can_be_stored_read_and_deleted(self) -> None:
         certificates = self.store.certificates
         await certificates.publish_answer("token", NAME, "token.digest")
         await certificates.publish_answer("token", NAME, "token.digest")

@@ -27,7 +27,7 @@ class CredentialsContract(StoreContract):
         """Return the credentials that a sign-in is checked against."""
         return (await self.store.accounts.find_login_account(ADDRESS)).credentials
 
-    async def test_changing_the_main_password_is_not_reported_as_a_change_of_an_app_password(self) -> None:
+    async def test_jmap_changes_for_app_passwords_do_not_include_a_change_of_the_main_password(self) -> None:
         gone = await self.add()
         since = (await self.store.object_changes.read_states(self.account))["AppPassword"]
         await self.store.accounts.set_password(self.account, HASH)
@@ -37,7 +37,7 @@ class CredentialsContract(StoreContract):
         assert found is not None
         self.assertEqual((found.created, found.updated, found.destroyed), ([f"P{made}"], [], [f"P{gone}"]))
 
-    async def test_credentials_of_an_account_include_the_protocols_and_networks_of_each_app_password(self) -> None:
+    async def test_app_password_is_read_back_with_its_allowed_protocols_and_networks(self) -> None:
         bounded = {"protocols": ("imap", "smtp"), "networks": NETWORKS, "scram": KEYS}
         one, two = await self.add(**bounded), await self.add("ünd '\\")
         main, *others = await self.read_login_credentials()
@@ -66,7 +66,7 @@ class CredentialsContract(StoreContract):
         self.assertEqual([one.hash for one in await self.read_login_credentials()], [HASH])
         self.assertEqual(len(await self.store.credentials.list_credentials(self.account)), 2)
 
-    async def test_account_lookup_returns_the_seconds_until_the_next_app_password_expires(self) -> None:
+    async def test_account_lookup_reports_how_soon_the_next_app_password_expires(self) -> None:
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).expires_in, math.inf)
         now = datetime.now(UTC)
         for name, days in (("gone", -1), ("soon", 365), ("late", 3650)):
@@ -124,7 +124,7 @@ class CredentialsContract(StoreContract):
         await self.store.accounts.replace_hash(main.id, HASH, "{STRONG}")
         self.assertEqual(await self.read_login_credentials(), (StoredCredentialHash(main.id, "{STRONG}", KEYS),))
 
-    async def test_scram_keys_of_former_passwords_are_kept_until_the_salt_changes(self) -> None:
+    async def test_database_keeps_the_scram_keys_of_old_passwords_until_the_salt_changes(self) -> None:
         async def read_former() -> list[str]:
             (main,) = await self.read_login_credentials()
             return await self.store.accounts.read_former_scrams(main.id)

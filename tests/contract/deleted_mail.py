@@ -55,7 +55,7 @@ class DeletedMailContract(StoreContract):
         self.assertEqual((now.messages, now.unseen, now.deleted, now.recent), (2, 0, 0, 0))
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_message_appears_in_the_deleted_view_after_it_is_moved_to_another_account(self) -> None:
+    async def test_deleted_view_shows_a_message_that_was_moved_away_to_another_account(self) -> None:
         first, second = await self.fill(2)
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         other = await self.store.accounts.create("bob@example.org", HASH, ())
@@ -147,7 +147,7 @@ class DeletedMailContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.read_view(row)
 
-    async def test_purging_an_account_removes_its_deleted_mail_folder(self) -> None:
+    async def test_purging_an_account_also_removes_the_mailboxes_of_its_deleted_view(self) -> None:
         await self.expunge(*await self.fill(2))
         await self.fill(1)
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
@@ -178,7 +178,7 @@ class DeletedMailContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.deleted_mail.open_view(other, self.inbox, grace=_DAY)
 
-    async def test_opening_the_deleted_view_adds_no_entry_to_the_list_of_accounts(self) -> None:
+    async def test_deleted_view_does_not_appear_as_an_extra_account_in_the_list_of_accounts(self) -> None:
         await self.expunge(*await self.fill(1))
         await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         self.assertEqual([one.id for one in await self.store.accounts.list_accounts()], [self.account])

@@ -29,7 +29,7 @@ class DeparturesContract(StoreContract):
         self.assertTrue(found.is_complete)
         self.assertEqual(sorted((await self.list_departed(self.inbox, between)).uids), uids[1:3])
 
-    async def test_every_message_of_a_bulk_expunge_is_reported_as_removed_from_the_mailbox(self) -> None:
+    async def test_database_lists_the_uid_and_email_id_of_every_message_that_a_bulk_expunge_removed(self) -> None:
         uids = await self.fill(40, flags=DELETED)
         emails = [(await self.fetch_row(uid, FetchWant.EMAIL)).email for uid in uids]
         before = (await self.read_row()).highest_modseq
@@ -44,7 +44,7 @@ class DeparturesContract(StoreContract):
         found = await self.list_departed(self.work, before)
         self.assertEqual((sorted(found.uids), found.is_complete), (uids, True))
 
-    async def test_list_of_expunged_messages_is_marked_incomplete_after_tombstones_are_removed(self) -> None:
+    async def test_query_for_expunged_messages_reports_an_incomplete_result_if_tombstones_were_purged(self) -> None:
         uids = await self.fill(3, self.work)
         before = (await self.read_row("Work")).highest_modseq
         await self.store.messages.remove(self.work, uids[:1], self.actor)

@@ -95,7 +95,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(after.mailbox, before.mailbox)
         self.assertEqual(after.columns, before.columns)
 
-    async def test_only_a_newer_parser_replaces_a_stored_parse_result(self) -> None:
+    async def test_stored_description_of_a_body_is_replaced_only_by_a_newer_parser_version(self) -> None:
         raw = message("a")
         (done,) = await self.insert(new_message(self.inbox, raw))
         assert done.body is not None
@@ -109,7 +109,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(await self.store.descriptions.replace_descriptions([(done.body.id, better)]), 1)
         self.assertEqual((await self.fetch_row(done.uid, FetchWant.PREVIEW)).preview, "better")
 
-    async def test_storing_a_body_twice_keeps_the_original_preview_and_thread_id(self) -> None:
+    async def test_storing_the_same_body_again_does_not_overwrite_its_preview_and_thread_id(self) -> None:
         raw = message("again")
         first = await self.insert_outdated(raw, preview="old", thread=ThreadId(1))
         new = {"preview": "new", "thread": ThreadId(2)}
@@ -215,7 +215,7 @@ class DescriptionsContract(StoreContract):
         await self.renew(same[0], make_test_description(raws[1], body_text="afterwards"))
         self.assertNotIn(uids[1], await self.read_indexed_uids("afterwards"))
 
-    async def test_text_index_does_not_store_the_old_text_of_a_message_that_was_reparsed_meanwhile(self) -> None:
+    async def test_text_index_discards_a_pending_update_if_a_message_is_reparsed_during_indexing(self) -> None:
         raws = [message(f"{number}") for number in range(2)]
         uids = [await self.insert_outdated(raw, body_text="before") for raw in raws]
         await self.read_indexed_uids("any")

@@ -76,7 +76,7 @@ class FeedContract(StoreContract):
         await other.until(lambda event: event == MailboxChanged(self.work, done.modseq))
         self.assertEqual(len(followed.events), count)
 
-    async def test_change_feed_announces_every_mailbox_when_one_insert_changes_200_mailboxes(self) -> None:
+    async def test_change_feed_misses_no_mailbox_when_200_mailboxes_get_mail_in_one_batch(self) -> None:
         listener = EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(listener))
         await self.wait_for_subscriptions()
@@ -93,7 +93,7 @@ class FeedContract(StoreContract):
         await self.store.sessions.end(self.account, "one")
         await listener.until(lambda event: event == MailboxChanged(get_account_feed_id(self.account), ModSeq(0)))
 
-    async def test_change_feed_sends_no_mailbox_changes_to_a_listener_that_watches_the_outgoing_queue(self) -> None:
+    async def test_subscriber_to_the_outgoing_queue_is_not_notified_of_mailbox_changes(self) -> None:
         sender, follower = (await self.subscribe(OUTGOING_QUEUE))[0], EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(follower))
         (done,) = await self.insert(new_message(self.inbox))
@@ -122,7 +122,7 @@ class FeedContract(StoreContract):
         await credentials.revoke(self.account, app.id)
         await listener.until(lambda event: event == changed)
 
-    async def test_changing_a_sieve_script_sends_a_notification_only_if_the_script_is_active(self) -> None:
+    async def test_change_feed_announces_an_edit_of_a_sieve_script_only_if_the_script_is_active(self) -> None:
         scripts, (listener,) = self.store.scripts, await self.subscribe(get_account_feed_id(self.account))
         await scripts.store_script(self.account, "a", b"keep;", count_max=5)
         await scripts.activate(self.account, "a")
@@ -172,7 +172,7 @@ class FeedContract(StoreContract):
             modseq = (await self.read_row(name)).highest_modseq
             await listener.until(lambda event, modseq=modseq: event.modseq == modseq)
 
-    async def test_replacing_a_message_across_mailboxes_sends_a_change_notification_for_each_mailbox(self) -> None:
+    async def test_change_feed_announces_both_mailboxes_if_a_replacement_message_goes_to_another_mailbox(self) -> None:
         (uid,) = await self.fill(1)
         inbox, work = await self.subscribe(self.inbox, self.work)
         await self.store.messages.replace(self.inbox, uid, new_message(self.work), self.actor)

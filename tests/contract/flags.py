@@ -49,14 +49,14 @@ class FlagsContract(StoreContract):
         self.assertEqual(await self.read_flags(two), (FLAGGED, set()))
         self.assertEqual(await self.read_flags(one), (SEEN, set()))
 
-    async def test_imap_store_of_the_seen_flag_with_unchangedsince_0_fails_for_every_message(self) -> None:
+    async def test_storing_the_seen_flag_with_unchangedsince_0_fails_for_every_message(self) -> None:
         uids = await self.fill(2)
         before = (await self.read_row()).highest_modseq
         stored = await self.change(uids, FlagChangeMode.ADD, SEEN, unchanged_since=0)
         self.assertEqual((list(stored.columns.uids), stored.refused_uids), ([], tuple(uids)))
         self.assertEqual((await self.read_row()).highest_modseq, before)
 
-    async def test_unchangedsince_0_allows_adding_a_keyword_only_if_the_message_does_not_have_it_yet(self) -> None:
+    async def test_adding_a_keyword_with_unchangedsince_0_fails_if_the_message_already_has_it(self) -> None:
         none, other = await self.fill(2, flags=SEEN)
         (there,) = await self.fill(1, keywords=("$mdnsent", "Word"))
         for change, flags, words in (
@@ -93,7 +93,7 @@ class FlagsContract(StoreContract):
         self.assertEqual(await self.read_flags(uid), (FLAGGED, {"Last"}))
 
     # Covers V10 of docs/develop/promises.md.
-    async def test_concurrent_changes_of_different_flags_all_survive(self) -> None:
+    async def test_no_flag_is_lost_when_different_flags_are_added_to_a_message_concurrently(self) -> None:
         uids = await self.fill(5)
         words = [f"word{number}" for number in range(10)]
         await gather(

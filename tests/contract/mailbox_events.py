@@ -31,7 +31,7 @@ class MailboxEventsContract(StoreContract):
         """Claim the events that are due."""
         return list(await self.store.mailbox_events.claim(10, lease))
 
-    async def test_imapsieve_queues_an_event_only_if_the_mailbox_script_exists(self) -> None:
+    async def test_imapsieve_queues_no_event_unless_the_mailbox_names_an_existing_script(self) -> None:
         events = self.store.mailbox_events
         await self.add(1)
         self.assertEqual(
@@ -85,7 +85,7 @@ class MailboxEventsContract(StoreContract):
         await self.store.mailboxes.delete(self.account, "Work", self.actor)
         self.assertEqual(await self.claim(), [])
 
-    async def test_change_feed_announces_when_an_imapsieve_script_is_set_or_an_event_is_queued(self) -> None:
+    async def test_change_feed_announces_a_new_imapsieve_script_and_a_queued_imapsieve_event(self) -> None:
         waiting: Deferred[None] = Deferred()
         readers: list[int | None] = []
 

@@ -32,7 +32,7 @@ class MailboxesContract(StoreContract):
         self.assertGreaterEqual(row.highest_modseq, 1)
         self.assertGreaterEqual(row.uid_validity, 1)
 
-    async def test_mailbox_listing_is_sorted_by_name_and_has_message_counts(self) -> None:
+    async def test_list_of_mailboxes_is_sorted_by_name_and_includes_the_number_of_messages(self) -> None:
         new = new_message(self.inbox, message(text="x" * 50))
         await self.insert(new, new_message(self.inbox, flags=SEEN | DELETED))
         listing = await self.store.mailboxes.read_listing(self.account)
@@ -97,7 +97,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.mailboxes.adopt_uid_numbering(MailboxId(987_654), 7, 1)
 
-    async def test_replacing_the_uidvalidity_of_a_mailbox_fails_if_mail_arrives_concurrently(self) -> None:
+    async def test_uidvalidity_is_not_replaced_if_mail_has_arrived_since_the_mailbox_was_read(self) -> None:
         outdated = await self.read_row()
         await self.fill(2)
         validity = outdated.uid_validity + 5_000
@@ -149,7 +149,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await use(MailboxId(987_654), "\\Junk")
 
-    async def test_mailbox_listing_includes_the_sort_order(self) -> None:
+    async def test_list_of_mailboxes_includes_the_jmap_sortorder_of_each_mailbox(self) -> None:
         for order in (7, 0, None):
             await self.store.mailboxes.set_sort_order(self.work, order)
             rows = (await self.store.mailboxes.read_listing(self.account)).mailboxes
@@ -209,7 +209,7 @@ class MailboxesContract(StoreContract):
         await mailboxes.unsubscribe(self.account, "one")
         await mailboxes.subscribe(self.account, "two")
 
-    async def test_percent_underscore_and_star_are_ordinary_characters_in_mailbox_names(self) -> None:
+    async def test_mailbox_names_may_contain_sql_and_imap_wildcards_as_ordinary_characters(self) -> None:
         for name in ("50%", "a_b", "a*", "back\\slash", "Entwürfe", "日本"):
             await self.store.mailboxes.create(self.account, NewMailbox(name))
         await self.store.mailboxes.create(self.account, NewMailbox("axb/child"))
@@ -260,7 +260,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual((await self.read_row("Archive/Old")).id, self.work)
         self.assertEqual(await self.read_uids("Archive/Old"), [uid])
 
-    async def test_mailbox_can_be_renamed_to_the_same_name_in_another_case(self) -> None:
+    async def test_mailbox_can_be_renamed_from_mixed_case_to_upper_case(self) -> None:
         await self.store.mailboxes.rename(self.account, "Work", "WORK")
         self.assertEqual(await self.list_names(), ["INBOX", "Sent", "WORK"])
 
@@ -381,7 +381,7 @@ class MailboxesContract(StoreContract):
         changes = await self.store.mailboxes.read_changes(self.inbox, (await self.read_row()).highest_modseq)
         self.assertEqual((list(changes.columns.uids), list(changes.vanished)), ([], []))
 
-    async def test_mailbox_sync_reports_a_new_but_already_expunged_message_only_as_vanished(self) -> None:
+    async def test_message_is_reported_only_as_vanished_if_it_was_added_and_expunged_since_the_last_sync(self) -> None:
         since = (await self.read_row()).highest_modseq
         uids = await self.fill(2, flags=DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -423,7 +423,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual(page.modseqs[0], opened.mailbox.highest_modseq)
 
     # Covers V6 of docs/develop/promises.md.
-    async def test_mailbox_sync_returns_all_messages_if_the_tombstones_since_the_given_modseq_are_gone(self) -> None:
+    async def test_query_for_mailbox_changes_returns_all_messages_if_the_needed_tombstones_are_gone(self) -> None:
         uids = await self.fill(3)
         known = (await self.read_row()).highest_modseq
         await self.change(uids[:1], FlagChangeMode.ADD, DELETED)

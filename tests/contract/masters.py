@@ -42,7 +42,7 @@ class MastersContract(StoreContract):
         self.assertEqual((webmail.name, webmail.protocols, webmail.domains), ("webmail", (), ()))
         self.assertLess(abs(webmail.last_used - webmail.created_at), timedelta(minutes=5))
 
-    async def test_logins_of_master_users_are_listed_until_the_retention_period_ends(self) -> None:
+    async def test_database_remembers_each_login_of_a_master_user_for_the_retention_period(self) -> None:
         uses = [MasterUse(name, f"{number}@example.org", "imap", "LOGIN", "::1") for number, name in enumerate("aba")]
         for use in uses:
             await self.store.masters.record_use(use, keep=60.0)

@@ -58,7 +58,7 @@ class InsertContract(StoreContract):
         await self.insert(new_message(self.inbox))
         self.assertEqual((await self.read_row()).recent, 1)
 
-    async def test_imported_message_keeps_its_uid_unless_that_is_below_uidnext(self) -> None:
+    async def test_import_keeps_the_original_uid_of_a_message_unless_the_uid_is_below_uidnext(self) -> None:
         wanted = (5, None, 3, 9, 2**31)
         results = await self.insert(*[new_message(self.inbox, uid=uid) for uid in wanted])
         self.assertEqual([done.uid for done in results], [5, 6, 7, 9, 2**31])
@@ -88,7 +88,7 @@ class InsertContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.messages.set_foreign_unique_ids(MailboxId(987_654), {1: "a"})
 
-    async def test_batch_insert_accepts_both_mailbox_names_and_ids(self) -> None:
+    async def test_messages_can_be_inserted_by_mailbox_name_and_by_mailbox_id_in_one_batch(self) -> None:
         named = [MailboxByName(self.account, name) for name in ("Work", "None", "INBOX")]
         results = await self.store.messages.insert([new_message(box) for box in (self.inbox, *named, self.work)])
         self.assertIsInstance(results.pop(2), NoSuchMailbox)

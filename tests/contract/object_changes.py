@@ -97,7 +97,7 @@ class ObjectChangesContract(StoreContract):
             state, has_more = page.state, page.has_more
         self.assertEqual((told, state), (made, await self.state()))
 
-    async def test_jmap_cannot_list_changes_of_identities_since_a_state_in_the_future(self) -> None:
+    async def test_jmap_cannot_calculate_identity_changes_if_the_given_state_is_in_the_future(self) -> None:
         log = self.store.object_changes
         self.assertIsNone(await log.list_changes(self.account, IDENTITY_TYPE, await self.state() + 1))
         self.assertEqual(await log.read_states(AccountId(10**9)), {})

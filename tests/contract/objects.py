@@ -42,7 +42,7 @@ class ObjectStoreContract:
         self.assertEqual(await self.objects.get_range(KEY, 8, 50), b"89")
         self.assertEqual(await self.objects.get_range(KEY, 10, 5), b"")
 
-    async def test_object_store_reports_a_size_of_at_least_1000_bytes_for_a_1000_byte_object(self) -> None:
+    async def test_object_store_never_reports_an_object_as_smaller_than_its_content(self) -> None:
         await self.objects.put(KEY, b"x" * 1000)
         self.assertGreaterEqual(await self.objects.read_size(KEY), 1000)
 
@@ -126,13 +126,13 @@ class PackStoreContract(ObjectStoreContract):
         # An empty body needs no request to S3, so it is left out here.
         self.assertEqual((await self.objects.get_packed_bodies(keys[1:5]))[0], None)
 
-    async def test_object_store_lists_all_200_bodies_of_a_pack_even_if_their_labels_are_long(self) -> None:
+    async def test_object_store_lists_every_body_of_a_large_pack_with_long_object_labels(self) -> None:
         members = [PackMember(f"a/00/{number}", b"x", "[" + "l" * 1300) for number in range(200)]
         pack = make_pack_key()
         keys = await self.objects.put_pack(pack, members)
         self.assertEqual([one.key for one in await self.objects.list_packed_bodies(pack)], keys)
 
-    async def test_deleting_a_pack_from_the_object_store_removes_the_bodies_in_it(self) -> None:
+    async def test_bodies_can_no_longer_be_read_after_the_pack_that_holds_them_is_deleted(self) -> None:
         pack = make_pack_key()
         (key,) = await self.objects.put_pack(pack, [PackMember("a/00/b", b"one")])
         await self.objects.delete([key])

@@ -98,7 +98,7 @@ class OrderContract(StoreContract):
         self.assertEqual(rows.arrival_times[1] - rows.arrival_times[0], 3_600_000_000)
         self.assertEqual((second - NOON).seconds * 1_000_000, rows.arrival_times[1] - rows.sent_times[0])
 
-    async def test_data_for_threading_can_be_read_from_the_database_page_by_page(self) -> None:
+    async def test_database_returns_the_messages_for_threading_one_page_at_a_time(self) -> None:
         for number in range(1, 6):
             await self.insert_numbered(number)
         self.assertEqual(list((await self.read_thread_rows(after=1, limit=2)).uids), [2, 3])
@@ -189,7 +189,7 @@ class OrderContract(StoreContract):
         """Return a cached column of INBOX."""
         return await self.store.messages.read_search_column(self.inbox, name, after=after, uid_max=ALL, limit=limit)
 
-    async def test_database_reports_for_each_message_whether_the_cc_header_is_present_absent_or_truncated(self) -> None:
+    async def test_database_tells_apart_present_absent_and_truncated_cc_headers(self) -> None:
         await self.insert_numbered(1, fields={"cc": "zoë\nann", "x": ""})
         await self.insert_numbered(2, fields={})
         await self.insert_numbered(3, fields={"cc": "cut"}, text_complete=False)
@@ -200,7 +200,7 @@ class OrderContract(StoreContract):
         self.assertEqual(list(found.texts), ["zoë\nann", "", "cut", ""])
         self.assertEqual((await self.read_column("x")).kinds[:2], bytes((PRESENT, ABSENT)))
 
-    async def test_search_can_read_the_dates_and_sizes_of_messages_in_bulk(self) -> None:
+    async def test_database_returns_the_dates_or_sizes_of_all_messages_of_a_mailbox_in_one_call(self) -> None:
         await self.insert_numbered(1, sent_day=date(2026, 3, 4))
         await self.insert_numbered(2, sent_day=None)
         arrived = [int((NOON + timedelta(hours=n)).timestamp()) * 1_000_000 for n in (1, 2)]
@@ -213,7 +213,7 @@ class OrderContract(StoreContract):
         for got, expected in zip((await self.read_column(NumberColumn.SAVE_TIME)).values, saved, strict=True):
             self.assertAlmostEqual(got / 1_000_000, expected, places=3)
 
-    async def test_sort_keys_of_all_messages_can_be_read_in_bulk(self) -> None:
+    async def test_database_returns_the_values_of_a_sort_key_for_all_messages_at_once(self) -> None:
         texts = ("base_subject", "sort_from", "sort_to", "sort_cc", "display_from", "display_to")
         await self.insert_numbered(1, sent_at=NOON, **{text: f"{text} é" for text in texts})
         await self.insert_numbered(2, sent_at=None, **dict.fromkeys(texts, ""))
@@ -225,7 +225,7 @@ class OrderContract(StoreContract):
         moments = [int(at.timestamp()) * 1_000_000 for at in (NOON, NOON + timedelta(hours=2))]
         self.assertEqual(list((await self.read_column(NumberColumn.SENT_TIME)).values), moments)
 
-    async def test_subjects_and_sizes_of_messages_can_be_read_from_the_database_page_by_page(self) -> None:
+    async def test_database_returns_the_subjects_and_sizes_of_messages_page_by_page(self) -> None:
         for number in (1, 2, 3):
             await self.insert_numbered(number)
         for name in ("subject", NumberColumn.SIZE):

@@ -43,7 +43,7 @@ class QueueContract:
         await self.outbox.add(messages)
         return [row.id for row in await self.outbox.list_messages(limit=1000) if row.id not in before]
 
-    async def test_message_in_the_outgoing_queue_can_be_claimed_only_once_and_keeps_its_fields(self) -> None:
+    async def test_outgoing_queue_hands_out_each_message_unchanged_and_only_once(self) -> None:
         dsn_options = DsnOptions(notify="FAILURE", ret="HDRS", by="600;R")
         await self.add(outgoing(dsn_options=dsn_options), outgoing("c@example.net", sender="", lifetime=60.0))
         first, second = await self.outbox.claim(10, 60.0)
@@ -76,7 +76,7 @@ class QueueContract:
         self.assertEqual((row.id, row.attempts, row.error), (soon, 1, "450 soon"))
         self.assertEqual((await self.outbox.find_message(late)).state, OutboxState.PENDING)
 
-    async def test_returning_an_unsent_message_to_the_outgoing_queue_does_not_count_as_an_attempt(self) -> None:
+    async def test_outgoing_queue_counts_no_attempt_when_a_claimed_message_is_released_unsent(self) -> None:
         first, second = await self.add(outgoing(), outgoing())
         await self.outbox.claim(2, 60.0)
         await self.outbox.release([first, 10**9])
@@ -96,7 +96,7 @@ class QueueContract:
         await self.outbox.retry([id])
         self.assertIsNone((await self.outbox.find_message(id)).tried_at)
 
-    async def test_extending_the_claim_on_an_outgoing_message_prevents_a_second_claim(self) -> None:
+    async def test_outgoing_message_cannot_be_claimed_again_after_the_first_claim_is_extended(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.claim(1, 0.0)
         await self.outbox.extend([id, 10**9], 60.0)
@@ -129,7 +129,7 @@ class QueueContract:
         self.assertEqual([row.id for row in await self.outbox.claim(10, 60.0, busy=["slow.example"])], ids[2:])
         self.assertEqual(await self.outbox.claim(10, 60.0, training_only=True), [])
 
-    async def test_outgoing_queue_lists_the_relay_as_failing_until_it_accepts_mail(self) -> None:
+    async def test_outgoing_queue_clears_the_error_status_of_the_relay_once_a_message_is_sent(self) -> None:
         await self.outbox.record_relay_state("connection refused", 30.0)
         await self.outbox.record_relay_state("connection refused", 60.0)
         (id,) = await self.add(outgoing())
@@ -236,7 +236,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual((len(await self.read_uids()), len(await self.read_uids("Work"))), (1, 1))
         self.assertEqual(len(await self.outbox.list_messages()), 1)
 
-    async def test_delivery_is_a_duplicate_only_if_body_account_and_recipient_are_the_same(self) -> None:
+    async def test_delivery_counts_as_a_duplicate_only_with_the_same_body_and_account_and_recipient(self) -> None:
         new = new_message(self.inbox, retry_check=RetryCheck("Delivered-To: a", 600.0))
         new = attrs.evolve(new, trace=b"Delivered-To: a\r\n")
         await self.outbox.insert_and_queue([new], [])

@@ -130,7 +130,7 @@ class PacksContract(StoreContract):
         await self.check_all_readable()
 
     # Covers D8 of docs/develop/promises.md.
-    async def test_crash_while_combining_bodies_into_one_object_loses_no_body(self) -> None:
+    async def test_no_body_is_lost_if_the_uploader_crashes_while_writing_a_pack(self) -> None:
         for step in range(9):
             uploads = await self.store.bodies.claim_uploads(10, 0.0)
             kill_switch = KillSwitch(step)

@@ -33,7 +33,7 @@ class PushSubscriptionsContract(StoreContract):
             self.owner, attrs.evolve(SUBSCRIPTION, **changes), count_max=2, hourly_max=4
         )
 
-    async def test_push_subscription_is_hidden_from_a_login_with_another_password_of_the_same_account(self) -> None:
+    async def test_push_subscription_is_visible_only_to_logins_with_the_password_that_created_it(self) -> None:
         store = self.store.push_subscriptions
         await self.add()
         self.assertEqual(await store.list_subscriptions(self.owner), [SUBSCRIPTION])

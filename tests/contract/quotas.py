@@ -114,7 +114,7 @@ class QuotasContract(StoreContract):
         moved = await self.store.messages.move(self.inbox, uids, self.work, self.actor)
         self.assertEqual(len(moved.source_uids), 2)
 
-    async def test_copy_to_trash_is_allowed_at_the_quota_limit_but_refused_above_it(self) -> None:
+    async def test_copy_to_trash_is_allowed_if_the_quota_is_full_but_not_if_it_is_already_exceeded(self) -> None:
         trash = (await self.store.mailboxes.create(self.account, NewMailbox("Trash", "\\Trash"))).id
         uids = await self.fill(3)
         full = await self.store.quotas.read_account_usage(self.account)
@@ -147,7 +147,7 @@ class QuotasContract(StoreContract):
         copied = await self.store.messages.copy(self.inbox, uids, trash)
         self.assertEqual(len(copied.target_uids), 2)
 
-    async def test_copy_to_the_trash_of_another_account_is_refused_if_it_exceeds_that_accounts_quota(self) -> None:
+    async def test_quota_also_limits_messages_copied_into_the_trash_of_another_account(self) -> None:
         other = await self.store.accounts.create("bob@example.org", HASH, [NewMailbox("Trash", "\\Trash")])
         theirs = (await self.store.mailboxes.find(other, "Trash")).id
         uids = await self.fill(1)
@@ -253,7 +253,7 @@ class DefaultQuotasContract(StoreContract):
         with self.assertRaises(OverQuota):
             await self.store.mailboxes.create(self.account, NewMailbox("More"))
 
-    async def test_setting_all_quota_limits_of_an_account_at_once_overrides_every_default_limit(self) -> None:
+    async def test_replacing_the_quota_limits_of_an_account_also_turns_off_the_default_limits(self) -> None:
         await self.store.quotas.update_limits(self.account, {"mailboxes": 9})
         usage = await self.store.quotas.set_limits(self.account, QuotaLimits(mailboxes=8))
         self.assertEqual(usage.limits, QuotaLimits(mailboxes=8))
@@ -262,7 +262,7 @@ class DefaultQuotasContract(StoreContract):
         with self.assertRaises(NoSuchAccount):
             await self.store.quotas.update_limits(AccountId(10**9), {"messages": 1})
 
-    async def test_storage_usage_of_a_domain_without_a_quota_is_computed_on_request(self) -> None:
+    async def test_storage_usage_of_a_domain_can_be_read_even_if_the_domain_has_no_quota(self) -> None:
         await self.fill(2)
         usage = await self.store.quotas.read_domain_usage("example.org")
         self.assertEqual((usage.messages, usage.mailboxes, usage.limits), (2, 3, QuotaLimits()))

@@ -32,7 +32,7 @@ class RecoveriesContract(StoreContract):
         """Return the number of restorable messages by mailbox."""
         return {lost.name: lost.messages for lost in await self.store.recoveries.count_by_mailbox(self.account, choice)}
 
-    async def test_restored_message_keeps_its_data_and_gets_a_new_uid(self) -> None:
+    async def test_restoring_an_expunged_message_keeps_its_flags_and_date_but_assigns_a_new_uid(self) -> None:
         raw = message("Lunch")
         (done,) = await self.insert(
             new_message(

@@ -43,7 +43,7 @@ class ScriptsContract(StoreContract):
         self.assertNotEqual(after["c"].id, after["b"].id)
         self.assertEqual((after["c"].hash, after["b"].hash), (blake3(b"stop;").digest(), before["b"].hash))
 
-    async def test_jmap_change_log_lists_the_ids_of_created_updated_and_deleted_sieve_scripts(self) -> None:
+    async def test_created_updated_and_deleted_sieve_scripts_appear_in_the_jmap_change_log(self) -> None:
         log = self.store.object_changes
         await self.store_script("a")
         await self.store_script("b")

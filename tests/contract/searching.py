@@ -40,7 +40,7 @@ class SearchContract(StoreContract):
 
     # ------------------------------------------------------------ keys without text
 
-    async def test_search_for_all_messages_returns_no_uid_above_the_given_maximum(self) -> None:
+    async def test_database_search_returns_no_uid_above_the_given_maximum(self) -> None:
         await self.fill(4)
         result = await self.search(keys.AllMessages())
         self.assertEqual((list(result.uids), result.uids.typecode), ([1, 2, 3, 4], "I"))
@@ -99,7 +99,7 @@ class SearchContract(StoreContract):
         self.assertEqual(await self.find_uids(keys.SizeCriterion(keys.SearchRelation.BEFORE, size)), [])
         self.assertEqual(await self.find_uids(keys.SizeCriterion(keys.SearchRelation.BEFORE, size + 1)), [1])
 
-    async def test_search_by_modseq_matches_messages_changed_since_then(self) -> None:
+    async def test_search_by_modseq_finds_messages_with_an_equal_or_higher_modseq(self) -> None:
         await self.fill(2)
         (third,) = await self.insert(new_message(self.inbox))
         self.assertEqual(await self.find_uids(keys.ModSeqCriterion(third.modseq)), [3])
@@ -273,22 +273,22 @@ class SearchContract(StoreContract):
         cut = new_body(message("Cut", text="early, and then much more"), text_complete=False)
         await self.insert(new_message(self.inbox, body=whole), new_message(self.inbox, body=cut))
 
-    async def test_search_finds_a_word_in_the_stored_part_of_a_truncated_message_text(self) -> None:
+    async def test_search_finds_a_word_near_the_start_of_a_message_whose_searchable_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         self.assertEqual(await self.find_uids(text(keys.SearchField.BODY, "early")), [1, 2])
 
-    async def test_sql_search_reports_undecided_instead_of_no_match_if_the_stored_text_is_truncated(self) -> None:
+    async def test_sql_search_cannot_rule_out_a_message_whose_stored_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"))
         self.assertEqual((list(result.uids), list(result.undecided)), ([], [2]))
         self.assertEqual(result.undecided.typecode, "I")
 
-    async def test_negated_body_search_in_sql_reports_a_message_with_truncated_text_as_undecided(self) -> None:
+    async def test_database_cannot_decide_a_negated_body_search_if_the_stored_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"), keys.NotOperator())
         self.assertEqual((list(result.uids), list(result.undecided)), ([1], [2]))
 
-    async def test_search_reads_a_long_message_in_full_only_if_other_criteria_do_not_decide_the_match(self) -> None:
+    async def test_search_skips_reading_a_long_body_if_the_uid_or_flags_already_decide_the_match(self) -> None:
         await self.insert_complete_and_truncated()
         late = text(keys.SearchField.BODY, "late")
         self.assertEqual(await self.find_uids(late, uids((1, 1)), keys.AndOperator(2)), [])

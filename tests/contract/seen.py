@@ -134,7 +134,7 @@ class SeenContract(StoreContract):
             self.assertEqual((stored.is_changed, stored.modseq), (False, before.highest_modseq))
         self.assertEqual(await self.read_row("Work"), before)
 
-    async def test_private_seen_flag_ends_up_cleared_if_one_batch_sets_and_then_clears_it(self) -> None:
+    async def test_setting_and_then_clearing_a_private_seen_flag_in_one_batch_leaves_it_cleared(self) -> None:
         await self.fill(2, self.work)
         asked = [
             FlagChange((1, 2), FlagChangeMode.ADD, SEEN, ()),
@@ -180,7 +180,7 @@ class SeenContract(StoreContract):
         self.assertEqual(await self.read_changed_flags(seen.modseq, self.bob), {1: 0})
         self.assertEqual(await self.list_seen_uids(self.bob), [2])
 
-    async def test_reader_of_a_shared_mailbox_gets_changes_to_both_private_seen_and_shared_flags(self) -> None:
+    async def test_reader_of_a_shared_mailbox_sees_changes_of_both_private_and_shared_flags(self) -> None:
         await self.fill(4, self.work)
         since = (await self.read_row("Work")).highest_modseq
         await self.store_as_reader([1, 2])
@@ -207,7 +207,7 @@ class SeenContract(StoreContract):
         self.assertEqual((list(stored.refused_uids), list(stored.columns.uids)), ([2], [1, 3]))
         self.assertEqual(await self.read_flags(2, "Work"), (0, set()))
 
-    async def test_imap_store_with_unchangedsince_0_fails_if_the_keyword_is_already_set(self) -> None:
+    async def test_adding_a_keyword_with_unchangedsince_0_fails_if_the_message_already_has_the_keyword(self) -> None:
         await self.fill(2, self.work)
         await self.store_as_reader([1], 0, keywords=("Word",))
         stored = await self.store_as_reader([1, 2], 0, keywords=("word",), unchanged_since=0)
@@ -348,7 +348,7 @@ class SeenContract(StoreContract):
         opened = await self.store.mailboxes.open(self.carol, "INBOX", claim_recent=False, reader=self.bob)
         self.assertEqual((list(opened.columns.flags), opened.mailbox.unseen), ([0, SEEN], 1))
 
-    async def test_private_seen_flags_are_kept_when_messages_are_copied_or_moved_in_a_shared_mailbox(self) -> None:
+    async def test_copy_and_move_keep_the_private_seen_flags_of_a_shared_mailbox(self) -> None:
         uids = await self.fill(2, self.work)
         await self.store_as_reader(uids[:1])
         sight = SeenTransfer(self.bob, in_source=True, in_target=True)
@@ -392,7 +392,7 @@ class SeenContract(StoreContract):
             (one,) = await self.store.grants.list_shared_mailboxes(self.bob, own_seen=own_seen)
             self.assertEqual(one.row.unseen, unseen)
 
-    async def test_cached_shared_mailbox_equals_a_fresh_read_after_random_changes(self) -> None:
+    async def test_cache_of_a_shared_mailbox_still_matches_the_database_after_random_changes(self) -> None:
         chance = random.Random(4314)  # noqa: S311  reproducible
         mailbox_states = MailboxStateCache(
             self.store.mailboxes,

@@ -34,7 +34,7 @@ class SharingContract(StoreContract):
         """Return Bob's rights in a mailbox of the account."""
         return "".join(sorted((await self.store.grants.find_shared_mailbox(self.bob, "alice", name)).rights))
 
-    async def test_mailbox_lookup_returns_no_rights_for_a_user_without_an_acl_entry(self) -> None:
+    async def test_user_without_an_acl_entry_has_no_rights_on_the_mailbox_of_another_user(self) -> None:
         seen = await self.store.grants.find_shared_mailbox(self.bob, "alice", "Work")
         self.assertEqual((seen.mailbox, seen.owner, seen.owner_address), (self.work, self.account, "alice@example.org"))
         self.assertEqual(seen.rights, frozenset())
@@ -42,7 +42,7 @@ class SharingContract(StoreContract):
             with self.assertRaises(NoSuchMailbox):
                 await self.store.grants.find_shared_mailbox(self.bob, owner, name)
 
-    async def test_acl_rights_are_set_added_and_removed(self) -> None:
+    async def test_acl_rights_on_a_mailbox_can_be_replaced_added_and_removed(self) -> None:
         await self.give(BOB, "lr")
         await self.give(BOB, "ws", RightsEdit.ADD)
         self.assertEqual(await self.read_bobs_rights(), "lrsw")
@@ -140,7 +140,7 @@ class SharingContract(StoreContract):
         await self.give(BOB, "")
         self.assertEqual(await self.read_bobs_rights("Work/a/b"), "klr")
 
-    async def test_creating_a_private_mailbox_copies_no_acl_to_it_or_to_its_new_parent_mailboxes(self) -> None:
+    async def test_new_mailbox_inherits_no_acl_if_it_is_created_as_private(self) -> None:
         await self.give(BOB, "lr")
         await self.store.mailboxes.create(self.account, NewMailbox("Work/a/b", private=True))
         self.assertEqual([await self.read_bobs_rights(name) for name in ("Work", "Work/a", "Work/a/b")], ["lr", "", ""])
@@ -200,7 +200,7 @@ class SharingContract(StoreContract):
             rights[name] = (await self.store.grants.find_shared_mailbox(self.account, None, name)).rights
         self.assertEqual(rights, {"Sales": frozenset(), "Sales/2026": ALL_RIGHTS, "Sales/2026/May": ALL_RIGHTS})
 
-    async def test_group_member_sees_a_shared_mailbox_until_the_account_of_its_owner_is_deleted(self) -> None:
+    async def test_group_member_no_longer_sees_a_shared_mailbox_after_the_owner_is_deleted(self) -> None:
         async def visible() -> int:
             return len(await self.store.grants.list_shared_mailboxes(self.bob, counted=False))
 
@@ -233,7 +233,7 @@ class SharingContract(StoreContract):
         self.assertEqual([one.identifier for one in directory.principals], [SALES, "alice@example.org", BOB])
         self.assertIn(found[SALES], directory.principals)
 
-    async def test_jmap_change_log_lists_created_and_deleted_accounts_and_groups_as_principals(self) -> None:
+    async def test_creating_or_deleting_an_account_or_group_is_recorded_as_a_change_of_a_jmap_principal(self) -> None:
         log = (await self.store.grants.read_directory(self.account)).log_account
 
         async def changes(since: int) -> tuple[int, list[str], list[str]]:
@@ -252,7 +252,7 @@ class SharingContract(StoreContract):
         directory = await self.store.grants.read_directory(self.account)
         self.assertEqual(len(directory.principals), 2)
 
-    async def test_two_acl_changes_in_a_row_produce_one_share_notification(self) -> None:
+    async def test_consecutive_acl_changes_are_merged_into_one_jmap_sharenotification(self) -> None:
         grants = self.store.grants
 
         async def give(rights: str, by: AccountId | None = None) -> None:

@@ -77,7 +77,7 @@ class SubmissionsContract(StoreContract):
         await self.submit(basis=[FilingBasis(self.work, [1], 2**62, 99)])
         self.assertEqual(len(await self.store.submissions.list_submissions(self.account)), 1)
 
-    async def test_submission_queues_one_message_per_recipient_with_the_rewritten_header(self) -> None:
+    async def test_jmap_submission_adds_one_entry_per_recipient_to_the_outgoing_queue(self) -> None:
         made = await self.submit(TO, CC)
         first, second = await self.store.outbox.claim(10, 60.0)
         self.assertEqual([first.recipient, second.recipient], [TO, CC])
@@ -105,7 +105,7 @@ class SubmissionsContract(StoreContract):
         await self.submit(filing=EmailFiling(copies=[(self.work, uid, sent)], removals=[(self.work, uid)]))
         self.assertEqual((await self.read_uids("Work"), await self.read_uids("Sent")), ([], [1]))
 
-    async def test_submission_queues_no_mail_if_the_target_mailbox_for_the_draft_does_not_exist(self) -> None:
+    async def test_jmap_submission_queues_no_mail_if_it_would_move_the_draft_to_a_missing_mailbox(self) -> None:
         uid = (await self.read_row("Work")).uid_next
         with self.assertRaises(NoSuchMailbox):
             await self.submit(filing=EmailFiling(moves=[(self.work, uid, MailboxId(987_654))]))

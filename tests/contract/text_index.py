@@ -113,7 +113,7 @@ class TextIndexContract(StoreContract):
         self.assertEqual(await self.claim(), (self.inbox, 2))
         self.assertIsNone(await self.claim(2))
 
-    async def test_expunged_messages_do_not_trigger_an_update_of_the_text_index(self) -> None:
+    async def test_expunged_messages_do_not_count_towards_the_threshold_for_updating_the_text_index(self) -> None:
         await self.fill(3)
         await self.request_index(self.inbox)
         await self.change([2], FlagChangeMode.ADD, DELETED)
@@ -168,7 +168,7 @@ class TextIndexContract(StoreContract):
         self.assertEqual(list(await self.texts(after=1, limit=2)), [2, 3])
         self.assertIn(b"xxx", (await self.texts(after=4))[5] or b"")
 
-    async def test_search_index_rows_are_returned_in_the_requested_order(self) -> None:
+    async def test_database_returns_the_rows_of_the_text_index_in_the_requested_order(self) -> None:
         await self.request_index(self.inbox)
         await self.fill(12)
         for uids, places in ((array("I", range(1, 10)), 512), (array("I", [10, 12]), 256)):

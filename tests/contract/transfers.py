@@ -68,7 +68,7 @@ class TransfersContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.messages.copy(self.inbox, uids, self.work)
 
-    async def test_copy_spells_keywords_as_the_target_mailbox_already_does(self) -> None:
+    async def test_keyword_of_a_copied_message_takes_the_letter_case_used_in_the_target_mailbox(self) -> None:
         await self.fill(1, self.work, keywords=("IMPORTANT",))
         uids = await self.fill(1, keywords=("Important",))
         copied = await self.store.messages.copy(self.inbox, uids, self.work)
@@ -164,7 +164,7 @@ class TransfersContract(StoreContract):
         changes = await self.store.mailboxes.read_changes(self.inbox, ModSeq(0))
         self.assertEqual(list(changes.vanished), uids)
 
-    async def test_removing_messages_by_uid_does_not_need_the_deleted_flag(self) -> None:
+    async def test_message_can_be_removed_by_uid_even_if_it_is_not_flagged_as_deleted(self) -> None:
         uids = await self.fill(5, flags=SEEN)
         await self.change(uids[:2], FlagChangeMode.ADD, DELETED)
         before = await self.read_row()

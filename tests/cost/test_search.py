@@ -66,7 +66,7 @@ class SubjectTests(unittest.SynchronousTestCase):
         ):
             self.assertIn(f"sora.{name}", names)
 
-    def test_performance_fuzzer_finds_the_regexes_in_the_source_and_the_methods_called_on_them(self) -> None:
+    def test_performance_fuzzer_discovers_the_regex_calls_in_the_source_code(self) -> None:
         names = {expression.name for expression in find_expressions(("protocols.imap", "mime"))}
         self.assertIn("sora.mime.parameters._PARAMETER.finditer", names)
         self.assertIn("sora.protocols.imap.framer._SIMPLE_COMMAND.fullmatch", names)

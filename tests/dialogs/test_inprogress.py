@@ -62,7 +62,7 @@ class InProgressTests(unittest.TestCase):
         self.world.advance(5)
         self.assertEqual(client.rest(), b"")
 
-    async def test_slow_imap_store_command_reports_the_number_of_finished_messages_with_inprogress(self) -> None:
+    async def test_imap_sends_inprogress_responses_with_a_message_count_during_a_slow_store_command(self) -> None:
         self.patch(limits, "IMAP_CHANGE_PAGE", 2)
         client = await self.begin(messages=5)
         self.hold_back(MessageChanger, "store")

@@ -94,7 +94,7 @@ class NotifyTests(unittest.TestCase):
         self.assertNotIn(b"STATUS", client.rest())
 
     # Covers L4 of docs/develop/promises.md.
-    async def test_imap_notify_sends_notificationoverflow_if_there_are_too_many_annotations(self) -> None:
+    async def test_imap_notify_reports_an_overflow_if_a_mailbox_has_too_many_metadata_entries(self) -> None:
         watch = b"b NOTIFY SET (personal (MailboxMetadataChange))\r\n"
         for bound, most in (("IMAP_NOTIFY_ENTRIES_MAX", 1), ("METADATA_READ_MAX", 12)):
             self.patch(limits, bound, most)

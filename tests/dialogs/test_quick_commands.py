@@ -74,7 +74,7 @@ class QuickCommandTests(unittest.SynchronousTestCase):
             self.patch(COMMANDS, "quick_rows", with_it)
             self.assertEqual(answers, {self.answer_on_fast_path(command)}, command)
 
-    def test_imap_fast_path_answers_select_like_the_normal_path(self) -> None:
+    def test_imap_select_gets_the_same_response_on_the_fast_path_as_on_the_normal_path(self) -> None:
         self.send_command(b"SELECT INBOX")
         answer = self.send_command(b"SELECT INBOX")
         self.send_command(b"UNSELECT")

@@ -88,7 +88,7 @@ class FaultCodeTests(unittest.TestCase):
         url = b"APPEND INBOX CATENATE (URL /INBOX/;UID=1)"
         self.assertEqual(await self.read_refusal_code(url), b"CORRUPTION")
 
-    async def test_imap_fetch_prefers_the_response_code_unavailable_to_corruption_if_both_apply(self) -> None:
+    async def test_imap_fetch_answers_unavailable_if_one_body_is_unavailable_and_others_are_corrupt(self) -> None:
         self.make_bodies_unreadable(Corrupt("wrong"), BodyUnavailable("away"), Corrupt("wrong"))
         self.assertEqual(await self.read_refusal_code(b"FETCH 1:3 BODY.PEEK[]"), b"UNAVAILABLE")
 

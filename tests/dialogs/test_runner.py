@@ -67,7 +67,7 @@ class RunnerTests(unittest.TestCase):
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: ok\n", b"ok\r\nmore\r\n")
 
-    async def test_imap_test_runner_does_not_match_one_response_to_two_expected_lines(self) -> None:
+    async def test_scripted_imap_test_fails_if_a_line_is_expected_twice_but_received_once(self) -> None:
         await self.run_over("S? * a\nS? * b\n", b"* b\r\n* a\r\n")
         with self.assertRaises(DialogMismatch):
             await self.run_over("S? * a\nS? * a\n", b"* a\r\n* b\r\n")
@@ -89,7 +89,7 @@ class RunnerTests(unittest.TestCase):
         self.assertEqual(Bindings().sent(Step("C", "", ":", "$Forwarded $unknown", 1)), b"$Forwarded $unknown\r\n")
         self.assertFalse(Bindings().matches("$Forwarded", b"anything"))
 
-    def test_numeric_placeholder_in_an_imap_test_script_matches_only_digits(self) -> None:
+    def test_imap_test_runner_matches_only_digits_with_the_placeholder_for_a_number(self) -> None:
         self.assertTrue(Bindings().matches("[$#] $*", b"[12] any thing"))
         self.assertFalse(Bindings().matches("[$#]", b"[1x]"))
 

@@ -171,7 +171,7 @@ class TokenCases(SaslCases):
             self.connect().start(mechanism)
             self.assert_accepted(self.client.answer(message))
 
-    def test_expired_oauth_token_gets_a_json_error_as_sasl_challenge_and_then_a_refusal(self) -> None:
+    def test_sasl_sends_a_json_error_before_it_refuses_an_expired_oauth_token(self) -> None:
         expired = self.messages(self.token(exp=int(time.time()) - 600))
         told = {
             "OAUTHBEARER": {
@@ -330,7 +330,7 @@ class ProofCases(SaslCases):
         self.assertEqual(waited, [0, 0, 1, 2])
 
     # Covers A7 of docs/develop/promises.md.
-    def test_scram_refuses_a_replayed_proof_and_a_foreign_authzid(self) -> None:
+    def test_scram_refuses_a_replayed_proof_and_an_authzid_that_differs_from_the_login_name(self) -> None:
         self.prove(self.begin())
         final = self.final
         self.begin()

@@ -244,6 +244,6 @@ class OwnWritesTests(unittest.TestCase):
         await self.changer.expunge(self.mailbox, None, Actor(self.owner, "demo@example.org", "imap", "s"))
         await self.assert_both_messages_visible()
 
-    async def test_session_sees_a_message_that_arrived_just_before_its_store_command(self) -> None:
+    async def test_imap_store_command_does_not_make_the_session_miss_a_newly_arrived_message(self) -> None:
         await self.changer.store(self.mailbox, [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])
         await self.assert_both_messages_visible()

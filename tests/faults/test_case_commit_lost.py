@@ -48,7 +48,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1, 2, 3, 4])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_append_is_refused_if_its_insert_never_reached_the_database(self) -> None:
+    async def test_imap_append_fails_if_the_sql_insert_is_lost_on_the_way_to_the_database(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
         self.add_fault(INSERT, direction=Direction.TO_SERVER)
@@ -99,7 +99,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual((session.uids, session.contradictions), ([3], []))
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_imap_session_shows_the_committed_flags_after_a_database_fault_during_a_store_command(self) -> None:
+    async def test_imap_session_shows_the_same_flags_as_the_database_after_a_failed_store_command(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
         for direction, flagged in ((Direction.TO_SERVER, False), (Direction.TO_CLIENT, True)):

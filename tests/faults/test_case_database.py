@@ -66,7 +66,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         self.assertEqual([finding.where async for finding in check.list_findings()], [left[0][0]])
 
     # Covers D7 of docs/develop/promises.md.
-    async def test_large_message_stays_readable_if_the_database_reply_to_its_delivery_is_lost(self) -> None:
+    async def test_large_message_stays_readable_if_the_reply_to_its_database_commit_is_lost(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
         self.add_fault(rb"add_messages?\(")

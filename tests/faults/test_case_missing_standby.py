@@ -73,7 +73,7 @@ class StandbyAwayTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(letter), 250)
         self.assertEqual(await self.read_uids(), [1, 2, 3])
 
-    async def test_delivery_gets_451_while_the_standby_is_down_even_if_sieve_discards_it_as_a_duplicate(self) -> None:
+    async def test_lmtp_answers_451_even_for_a_duplicate_while_the_synchronous_standby_is_down(self) -> None:
         script = self.state / "before.sieve"
         script.write_text('require "duplicate"; if duplicate :header "subject" { discard; stop; }')
         await self.start_server(f'[sieve]\nbefore = ["{script}"]\n')
@@ -85,14 +85,14 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_delivery_gets_451_while_the_standby_is_down_even_if_libpq_cannot_be_loaded(self) -> None:
+    async def test_delivery_without_libpq_also_gets_451_while_the_database_standby_is_down(self) -> None:
         self.patch(BinaryConnection, "library", None)
         await self.start_server()
         await self.require_missing_standby()
         self.assertEqual(await self.run_with_cancelled_wait(self.deliver(message("as text"))), 451)
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_imap_write_fails_as_unavailable_while_the_database_standby_is_down(self) -> None:
+    async def test_imap_answers_unavailable_to_write_commands_while_the_database_standby_is_down(self) -> None:
         await self.start_server("[storage]\nflags_wait_for_disk = true\n")
         for number in range(2):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
@@ -117,7 +117,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.require_no_standby()
         await self.check_session(session, [3, 4])
 
-    async def test_imap_subscribe_fails_without_the_required_standby_even_if_it_changes_nothing(self) -> None:
+    async def test_even_a_redundant_imap_subscribe_fails_while_the_synchronous_standby_is_down(self) -> None:
         # A server learns this from a commit that waits longer than those here.
         self.patch(DatabaseClient, "needs_standby", True)
         await self.start_server()

@@ -99,14 +99,14 @@ class QueuedNoticeTests(unittest.TestCase):
         for mailbox in (*self.boxes, get_account_feed_id(self.account)):
             await self.wait_for_notice(mailbox)
 
-    async def test_change_notifications_bypass_their_queue_if_libpq_cannot_be_loaded(self) -> None:
+    async def test_change_notifications_are_sent_without_queueing_if_libpq_is_missing(self) -> None:
         self.patch(BinaryConnection, "library", None)
         store = await self.open_node()
         await store.messages.insert([new_message(self.boxes[0])])
         self.assertEqual(self.list_queued(), [])
         await self.wait_for_notice(self.boxes[0])
 
-    async def test_node_sends_the_change_notifications_that_a_dead_process_left_in_the_queue(self) -> None:
+    async def test_node_sends_queued_change_notifications_on_behalf_of_a_dead_process(self) -> None:
         await self.open_node(ChangePage())
         for box in self.boxes[:2]:
             self.sql(QUEUING + REMOVE, box)

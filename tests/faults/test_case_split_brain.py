@@ -60,7 +60,7 @@ class SplitBrainTests(DatabaseFaultCase):
             await self.pause(0.02)
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_delivery_stuck_in_a_failover_gets_451_and_can_be_retried(self) -> None:
+    async def test_delivery_gets_451_if_the_database_fails_over_during_the_commit(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
         await in_thread(self.standby.halt)
@@ -76,7 +76,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertIn(": 2}", (self.state / "database-timeline").read_text())
 
     # Covers P8 of docs/develop/promises.md.
-    async def test_hanging_database_write_fails_when_the_standby_replaces_the_frozen_primary(self) -> None:
+    async def test_write_to_a_frozen_primary_database_fails_once_the_standby_is_promoted(self) -> None:
         database = await self.open_client(self.primary, self.standby)
         postmaster = int((self.primary.directory / "data/postmaster.pid").read_text().split()[0])
         for process in (postmaster, *(connection.backend for connection in database.pool.connections)):
@@ -98,7 +98,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertEqual(await database.fetch("SELECT 1 FROM pg_locks WHERE locktype = 'transactionid'"), [])
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_server_refuses_the_former_primary_database_after_a_failover_even_when_restarted(self) -> None:
+    async def test_restarted_server_still_refuses_the_old_primary_database_after_a_failover(self) -> None:
         record = self.state / "database-timeline"
         settings = self.make_settings(self.primary, self.standby, timeline_file=str(record))
         await in_thread(self.standby.promote)
@@ -113,7 +113,7 @@ class SplitBrainTests(DatabaseFaultCase):
         (await ConnectionOpener(settings, reactor).open()).close()
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_waiting_commit_fails_if_synchronous_replication_is_turned_off_during_a_failover(self) -> None:
+    async def test_pending_commit_reports_an_unknown_outcome_if_a_failover_ends_synchronous_replication(self) -> None:
         """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
         database = await self.open_client(self.primary)
         await in_thread(self.standby.promote)

@@ -243,7 +243,7 @@ class PostgresFramingTests(DatabaseTests):
         self.assertTrue(fault.happened.is_done)
         self.assertEqual(self.sql("SELECT n FROM cuts ORDER BY n"), [(4,), (5,)])
 
-    async def test_fault_injection_proxy_forwards_a_held_sql_response_once_it_is_released(self) -> None:
+    async def test_fault_injection_proxy_can_hold_back_an_sql_response_and_forward_it_later(self) -> None:
         fault = self.proxy.add_fault(ProxyFault(FaultAction.HOLD, Direction.TO_CLIENT, rb"SELECT 7"))
         waiting = self.execute("SELECT 7")
         await fault.happened.wait()

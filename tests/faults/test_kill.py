@@ -64,7 +64,7 @@ class KillTests(unittest.TestCase):
         )
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_randomly_cut_client_connections_leave_no_partial_changes(self) -> None:
+    async def test_cutting_client_connections_at_random_leaves_all_accounts_consistent(self) -> None:
         run = KillRun(reactor, seed=44, layout=Layout.OWN, workers=0)
         self.addCleanup(lambda: aio.start(run.stop()))
         await run.start()
@@ -124,13 +124,13 @@ class PlanTests(unittest.SynchronousTestCase):
         self.assertEqual({plan.target for plan in draw_plans(1)}, set(TARGETS))
         self.assertEqual({plan.point for plan in draw_plans(1)}, set(POINTS))
 
-    def test_crash_test_kills_no_workers_or_proxies_if_postgresql_is_embedded(self) -> None:
+    def test_crash_test_kills_only_the_server_or_the_database_if_postgresql_is_embedded(self) -> None:
         plans = [draw_plan(1, number, workers=0, layout=Layout.EMBEDDED) for number in range(200)]
         self.assertEqual({plan.target for plan in plans}, {"server", "postgres", "ending"})
         self.assertFalse({plan.point for plan in plans} & {*STATEMENT_POINTS, *REQUEST_POINTS})
         self.assertTrue({plan.point for plan in plans} >= set(ACKNOWLEDGEMENT_POINTS))
 
-    def test_crash_test_plans_to_kill_only_the_processes_given_as_targets(self) -> None:
+    def test_crash_test_chooses_what_to_kill_only_from_the_given_targets(self) -> None:
         plans = [draw_plan(1, n, workers=2, layout=Layout.OWN, targets=("postgres", "reload")) for n in range(50)]
         self.assertEqual({plan.target for plan in plans}, {"postgres", "reload"})
 

@@ -67,7 +67,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         self.actual["INBOX"].append((6, 5, NONE))
         self.assertEqual(self.find_kinds(), ["doubled"])
 
-    def test_crash_test_tolerates_an_unacknowledged_message_unless_it_is_stored_twice(self) -> None:
+    def test_crash_test_allows_zero_or_one_copy_of_an_unacknowledged_message_but_not_two(self) -> None:
         self.expected.record_sending(6)
         self.assertEqual(self.find_kinds(), [])
         self.actual["INBOX"].append((6, 6, NONE))
@@ -100,7 +100,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         problems = find_problems(self.expected, actual, self.writer, now=NOW)
         return sum(problem.kind == "octets" for problem in problems)
 
-    def test_crash_test_tolerates_the_loss_of_a_flag_change_from_just_before_the_crash(self) -> None:
+    def test_crash_test_accepts_that_a_flag_change_is_lost_if_it_was_made_just_before_the_crash(self) -> None:
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
         self.assertEqual(self.find_kinds(), ["flags"])
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
@@ -113,7 +113,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         """Set a change without an answer."""
         self.expected.pending = attrs.evolve(AccountChange(kind=kind, mailbox="INBOX"), **fields)
 
-    def test_crash_test_reports_lost_mail_if_an_interrupted_move_was_only_half_applied(self) -> None:
+    def test_crash_test_reports_lost_mail_if_an_imap_move_moved_only_some_of_the_messages(self) -> None:
         before = dict(self.actual)
         for made, expected in ((0, []), (1, ["lost"]), (2, [])):
             self.setUp()
@@ -164,7 +164,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
 class ReadingTests(unittest.SynchronousTestCase):
     """The responses that the oracle parses."""
 
-    def test_crash_test_parses_the_imap_responses_fetch_appenduid_and_copyuid(self) -> None:
+    def test_crash_test_can_parse_fetch_responses_and_appenduid_and_copyuid_codes(self) -> None:
         line = b"* 3 FETCH (UID 9 FLAGS (\\Seen \\Recent) BODY[HEADER.FIELDS (X-Letter)] {16}\r\nX-Letter: 12\r\n\r\n)"
         self.assertEqual(parse_fetch(line), ActualMessage(9, 12, SEEN))
         self.assertIsNone(parse_fetch(b"* 3 EXISTS"))

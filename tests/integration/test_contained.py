@@ -56,7 +56,7 @@ class ContainedTests(unittest.SynchronousTestCase):
             run.wait(60)
             self.assertEqual((find_processes(directory), list(self.temporary.iterdir())), ([], []))
 
-    def test_interrupting_make_with_sigint_ends_all_processes_of_the_test_run(self) -> None:
+    def test_sigint_to_the_make_command_ends_all_processes_of_a_test_run(self) -> None:
         makefile = self.temporary / "Makefile"
         makefile.write_text(f"run:\n\t@exec {' '.join(CONTAINED)} $(COMMAND)\n")
         script = self.temporary / "script"

@@ -22,5 +22,5 @@ class ModelTests(unittest.SynchronousTestCase):
     # Covers V1 of docs/develop/promises.md.
     @settings(deadline=None, max_examples=60)
     @given(ACTION_LISTS)
-    def test_server_answers_random_client_commands_as_a_reference_model_predicts(self, actions: list[Action]) -> None:
+    def test_server_behaves_like_the_reference_model_under_random_client_commands(self, actions: list[Action]) -> None:
         self.successResultOf(Deferred.fromCoroutine(run_in_memory(actions)))

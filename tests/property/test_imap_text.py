@@ -89,7 +89,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
 
     @settings(deadline=None, max_examples=100)
     @given(wire=st.binary(max_size=12) | st.text("&-,/AOQZe", max_size=10).map(str.encode))
-    def test_any_decoded_mailbox_name_is_unchanged_by_encoding_and_decoding_it_again(self, wire: bytes) -> None:
+    def test_any_valid_mailbox_name_survives_a_round_trip_through_modified_utf7(self, wire: bytes) -> None:
         try:
             name = names.decode(wire)
         except MailboxNameInvalid:

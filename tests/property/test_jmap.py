@@ -99,7 +99,7 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(results, 1)
 
     @given(OBJECTS, OBJECTS)
-    def test_random_jmap_patch_is_applied_or_refused_with_the_invalidpatch_error(
+    def test_random_jmap_patch_either_succeeds_or_gets_an_invalidpatch_error(
         self, value: dict[str, Any], patch: dict[str, Any]
     ) -> None:
         before = json.dumps(value)
@@ -113,7 +113,9 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(json.dumps(value), before)
 
     @given(JSON, some.lists(NAMES | some.text(max_size=5), max_size=4).map(lambda words: "/" + "/".join(words)))
-    def test_jmap_resolves_any_result_reference_or_answers_invalidresultreference(self, value: Any, path: str) -> None:
+    def test_random_jmap_result_reference_raises_no_error_except_invalidresultreference(
+        self, value: Any, path: str
+    ) -> None:
         try:
             evaluate_path(value, path)
         except MethodError as error:
@@ -139,13 +141,13 @@ class JmapTests(unittest.SynchronousTestCase):
         self.assertEqual(read_mailbox_state(write_mailbox_state(mailboxes)), mailboxes)
 
     @given(some.text(max_size=60) | some.text("sABCDEFGHIJabcdefghij0123456789_-", max_size=60).map("s".__add__))
-    def test_parsers_of_jmap_state_strings_and_blob_ids_raise_no_exception_on_arbitrary_text(self, text: str) -> None:
+    def test_arbitrary_text_can_be_parsed_as_a_jmap_state_or_blob_id_without_an_exception(self, text: str) -> None:
         read_email_state(text)
         read_mailbox_state(text)
         read_blob_id(text)
 
     @given(JSON)
-    def test_jmap_parser_lowercases_random_keywords_or_raises_value_error(self, value: Any) -> None:
+    def test_random_jmap_keywords_are_either_lowercased_or_refused_with_a_value_error(self, value: Any) -> None:
         with contextlib.suppress(ValueError):
             self.assertLessEqual(read_keywords(value), {name.lower() for name in value})
 
@@ -166,7 +168,9 @@ class JmapTests(unittest.SynchronousTestCase):
 
     @settings(max_examples=200)
     @given(some.lists(some.sampled_from(MAIL_LINES.split(b"\n")) | some.binary(max_size=10), max_size=25))
-    def test_jmap_submission_removes_the_bcc_field_whatever_else_the_header_contains(self, lines: list[bytes]) -> None:
+    def test_jmap_submission_always_removes_the_bcc_field_from_a_randomly_generated_header(
+        self, lines: list[bytes]
+    ) -> None:
         header = b"\r\n".join([b"From: a@b", *lines, b"Bcc: hidden@x", b" hidden@y", b"", b""])
         try:
             found = read_sent_header(header, "today", "1@x")

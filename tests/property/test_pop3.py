@@ -56,7 +56,9 @@ class FramerPropertyTests(SynchronousTestCase):
 class MessagePropertyTests(SynchronousTestCase):
     @settings(deadline=None, max_examples=400)
     @given(_MESSAGE, st.integers(8, 16))
-    def test_pop3_clients_find_the_end_of_any_dot_stuffed_message(self, message: bytes, piece: int) -> None:
+    def test_dot_stuffing_keeps_the_end_of_a_pop3_response_unambiguous_for_any_message(
+        self, message: bytes, piece: int
+    ) -> None:
         sent = b"".join(stuff_dots(message, piece=piece))
         whole = message if not message or message.endswith(b"\r\n") else message + b"\r\n"
         # Strict: only CRLF ends a line; the first line of a dot alone is the end, and nothing follows it.

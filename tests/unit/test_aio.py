@@ -38,7 +38,7 @@ class RunningTests(unittest.SynchronousTestCase):
         self.assertTrue(running.pausing)
         return running
 
-    def test_paused_coroutine_continues_after_a_call_to_resume_or_when_the_awaited_deferred_fires(self) -> None:
+    def test_paused_coroutine_continues_when_it_is_resumed_or_its_deferred_fires(self) -> None:
         running = self.start_paused()
         running.resume()
         self.assertEqual((self.seen, running.pausing, marker.get()), (["here"], False, ""))

@@ -41,7 +41,7 @@ class ConventionTests(unittest.SynchronousTestCase):
         listed = [name for explanations in read_explanations().values() for name in explanations]
         self.assertEqual(sorted(listed), sorted({event.name for event in find_logged_events()}))
 
-    def test_each_log_event_name_has_one_message_text_and_is_a_valid_syslog_msgid(self) -> None:
+    def test_log_event_names_are_unique_and_are_valid_as_syslog_msgids(self) -> None:
         events = set(find_logged_events())
         self.assertEqual(len(events), len({event.name for event in events}))
         for event in events:

@@ -415,7 +415,7 @@ class BucketTests(BackupCase):
         await repository.open(create=True)
         return repository
 
-    async def test_second_backup_is_incremental_and_restores_completely(self) -> None:
+    async def test_second_backup_writes_little_new_data_but_is_enough_to_restore_all_mail(self) -> None:
         repository = await self.open_repository()
         mails = [message(f"number {number}", text="x" * 70_000) for number in range(10)]
         keys = await self.add_messages(*mails)

@@ -211,7 +211,7 @@ class RoundTripTests(MaildirCase):
         opened = await self.store.mailboxes.open(self.account, "INBOX", claim_recent=False)
         self.assertEqual(list(opened.columns.uids), [7, 35])
 
-    async def test_repeating_a_maildir_import_after_the_move_from_dovecot_copies_only_new_mail(self) -> None:
+    async def test_maildir_import_copies_only_new_mail_after_the_account_has_moved_from_dovecot(self) -> None:
         for uid in (3, 4):
             self.made.add("", mail(f"Number {uid}"), uid, "")
         await self.run_import(preserve_uids=True)
@@ -270,7 +270,7 @@ class RoundTripTests(MaildirCase):
         await self.store.accounts.create("other@example.com", "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
         self.assertEqual((await self.run_import(user="other@example.com")).messages, 1)
 
-    async def test_maildir_import_copies_a_message_even_if_an_old_format_sqlite_file_lists_it(self) -> None:
+    async def test_maildir_import_does_not_skip_a_message_listed_in_an_old_format_progress_file(self) -> None:
         file = self.made.add("", mail("One"), 1, "S")
         database = sqlite3.connect(self.made.path / "sora-maildir.db")
         database.execute(
@@ -450,7 +450,7 @@ class PublicNamespaceTests(MaildirCase):
         expected = {"Company", "Company/2026", "News", "News/2026", "Plans", "Notes"}
         self.assertEqual(await self.mailboxes(), expected)
 
-    async def test_folder_that_contains_several_maildirs_is_imported_only_with_the_public_option(self) -> None:
+    async def test_import_needs_the_public_option_for_a_directory_with_several_maildirs(self) -> None:
         made = MaildirBuilder(self.folder / "public")
         for folder in ("Plans", "Notes"):
             made.mailbox(folder, 9, uid_next=2)

@@ -97,7 +97,7 @@ class PullTests(PullCase):
         self.assertEqual((report.messages, report.known), (1, 0))
         self.assertEqual(await self.read_mailbox(BOB, "INBOX"), await self.read_mailbox(ANNA, "INBOX"))
 
-    async def test_import_subscribes_the_user_to_mailboxes_if_the_old_imap_server_has_no_subscriptions(self) -> None:
+    async def test_imported_mailboxes_are_subscribed_if_the_old_imap_server_lists_no_subscriptions(self) -> None:
         def prepare() -> None:
             with self.answers.connect() as client:
                 client.create("Clients")
@@ -108,7 +108,7 @@ class PullTests(PullCase):
         self.assertEqual((await self.run_pull()).problems, [])
         self.assertIn("Clients", (await self.store.mailboxes.read_listing(self.bob)).subscriptions)
 
-    async def test_repeated_imap_import_applies_remote_changes_and_keeps_local_flag_changes(self) -> None:
+    async def test_second_import_from_an_imap_server_merges_remote_and_local_flag_changes(self) -> None:
         await in_thread(self.fill)
         await self.run_pull()
         inbox = (await self.store.mailboxes.find(self.bob, "INBOX")).id
@@ -136,14 +136,14 @@ class PullTests(PullCase):
             "Entwürfe/2026", [row.name for row in (await self.store.mailboxes.read_listing(self.bob)).mailboxes]
         )
 
-    async def test_repeated_imap_import_creates_no_duplicates_even_without_its_saved_progress(self) -> None:
+    async def test_second_import_from_an_imap_server_adds_no_duplicates_if_the_saved_progress_is_lost(self) -> None:
         await in_thread(self.fill)
         await self.run_pull()
         self.sql("DELETE FROM annotations")
         report = await self.run_pull()
         self.assertEqual((report.messages, report.known), (0, 9))
 
-    async def test_continuous_imap_import_prints_a_report_only_when_there_is_new_mail(self) -> None:
+    async def test_continuous_import_from_an_imap_server_prints_a_report_only_for_new_mail(self) -> None:
         await in_thread(self.fill)
         server = RemoteAccount(host=HOST, port=self.port, tls="none", secret=Secret(PASSWORD))
         objects = DirectoryObjectStore(self.state / "other", reactor=reactor)

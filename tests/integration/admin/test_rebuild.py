@@ -287,7 +287,7 @@ class CommonRebuildTests(RebuildCase):
 class RebuildTests(RebuildCase):
     """Everything is lost except the bucket."""
 
-    async def test_rebuilding_the_database_from_s3_uses_the_latest_metadata_backup(self) -> None:
+    async def test_database_rebuild_restores_accounts_from_the_latest_catalogue_in_s3(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()

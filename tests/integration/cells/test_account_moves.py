@@ -231,7 +231,7 @@ class AccountMoveTests(MoveTestCase):
         self.assertEqual(await self.read_flags(1), (SEEN, set()))
         await self.assert_served_by("two")
 
-    async def test_account_is_locked_in_both_databases_at_the_end_of_its_move(self) -> None:
+    async def test_both_cells_refuse_logins_and_changes_during_the_last_step_of_an_account_move(self) -> None:
         await self.furnish_account()
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         bobs_inbox = (await self.one.mailboxes.find(bob, "INBOX")).id
@@ -348,7 +348,7 @@ class AccountMoveTests(MoveTestCase):
         ((key,),) = self.sql("two", "SELECT object_key FROM uploaded_blobs JOIN discarded_objects USING (object_key)")
         self.assertEqual(await (await self.cells.open_cell("two")).objects.get(str(key)), b"large")
 
-    async def test_alias_becomes_free_in_the_old_cell_when_a_moved_account_gives_it_up(self) -> None:
+    async def test_old_cell_can_reuse_an_alias_after_it_is_removed_from_a_moved_account(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.move("two")
         await self.two.accounts.remove_alias(self.account, ALIAS)
@@ -387,7 +387,7 @@ class InterruptedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("two", "SELECT count(*) FROM bodies"), [(0,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_undoing_a_move_fails_once_the_account_has_left_its_old_cell(self) -> None:
+    async def test_account_move_cannot_be_undone_once_the_account_has_left_the_old_cell(self) -> None:
         await self.kill_after(SourceMarks, "leave")
         await self.assert_fails(Impossible, (await self.make_mover("two")).undo(), "has left one already")
         await self.collect_everything(self.one)
@@ -420,7 +420,7 @@ class SharingMoveTests(MoveTestCase):
             mailbox, identifier, RightsEdit.REPLACE, parse_rights(rights), negative=False
         )
 
-    async def test_account_move_is_refused_if_the_target_cell_uses_an_unexpected_object_store(self) -> None:
+    async def test_account_move_is_refused_if_the_config_names_the_wrong_object_store_for_the_target_cell(self) -> None:
         self.sql("two", "UPDATE own_cell SET objects = NULL")
         await self.assert_fails(Impossible, self.move("two"), "no node of two has started")
         self.cells = await self.open_cells()
@@ -484,7 +484,7 @@ class SharingMoveTests(MoveTestCase):
         self.assertEqual(self.read_rows("one"), rows)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_account_can_return_alone_to_its_old_cell_after_its_whole_domain_was_moved(self) -> None:
+    async def test_single_account_can_be_moved_back_after_its_domain_has_moved_to_another_cell(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two", DOMAIN)
         await self.move("one")

@@ -51,7 +51,7 @@ class StayingAccountTests(MoveTestCase):
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
 
-    async def test_catch_all_alias_does_not_capture_mail_for_other_accounts_when_its_account_moves(self) -> None:
+    async def test_catch_all_takes_no_mail_from_existing_accounts_when_it_moves_to_another_cell(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         for alias in (CATCH_ALL, OLD):
             await self.one.accounts.add_alias(self.account, alias)
@@ -72,7 +72,7 @@ class StayingAccountTests(MoveTestCase):
 
 
 class MovedMemberTests(MoveTestCase):
-    async def test_forwarding_between_two_accounts_survives_a_move_to_another_database(self) -> None:
+    async def test_two_accounts_still_forward_to_each_other_after_one_moves_to_another_cell(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         for owner, member in ((bob, self.account), (self.account, bob)):
             await self.one.accounts.set_forward(owner, ForwardRow(targets=(ForwardTarget(OLD, member),)))
@@ -110,7 +110,7 @@ class DomainRuleTests(MoveTestCase):
 class AbandonedMoveTests(MoveTestCase):
     timeout = 300
 
-    async def test_interrupted_account_move_is_cleaned_up_even_if_the_cell_directory_has_no_record_of_it(self) -> None:
+    async def test_interrupted_account_move_is_cleaned_up_after_the_cell_directory_has_forgotten_it(self) -> None:
         await self.fill(1)
         for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):
             await self.kill_after(owner, step)
@@ -124,7 +124,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(self.sql("one", "SELECT settled_at IS NOT NULL FROM move_marks"), [(True,)])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_old_cell_does_not_purge_a_moved_account_that_the_new_cell_has_lost(self) -> None:
+    async def test_old_cell_keeps_its_copy_of_a_moved_account_if_the_account_is_missing_in_the_new_cell(self) -> None:
         await self.kill_after(AccountMover, "_switch_cells")
         self.sql("directory", "DELETE FROM moves")
         self.sql("two", "DELETE FROM accounts WHERE id > 0")
@@ -156,7 +156,7 @@ class AbandonedMoveTests(MoveTestCase):
         self.assertEqual(await let_a_day_pass(), [])
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_purging_an_account_after_a_move_to_another_cell_does_not_make_it_count_as_lost(self) -> None:
+    async def test_account_is_not_reported_as_lost_if_it_was_moved_to_another_cell_and_then_purged(self) -> None:
         bob = await self.one.accounts.create(BOB, HASH, FIRST)
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         await self.one.accounts.set_status(bob, AccountStatus.DELETED)

@@ -101,13 +101,13 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual(self.sql("two", "SELECT objects FROM own_cell"), [(None,)])
 
     @returns_deferred
-    async def test_cell_reports_which_of_the_given_account_ids_are_not_in_its_database(self) -> None:
+    async def test_lookup_of_account_ids_in_a_cell_reports_the_ids_that_are_missing(self) -> None:
         present, collected = await self.create_account(ANN), AccountId(2**41)
         accounts = (await self.cells.open_cell("one")).store.accounts
         self.assertEqual(await accounts.find_absent_accounts([present, collected]), {collected})
 
     @returns_deferred
-    async def test_account_can_move_to_a_database_with_another_datestyle_timezone_and_bytea_output(self) -> None:
+    async def test_moving_an_account_works_even_if_the_target_database_has_a_different_datestyle(self) -> None:
         account = await self.create_account(ANN)
         self.sql("one", f"INSERT INTO annotations VALUES (NULL, {account}, '/private/a', '\\x00ff41')")  # noqa: S608  an id
         # Only new connections get the defaults of a database.
@@ -130,7 +130,7 @@ class MoveSurroundingTests(CellTests):
         self.assertGreater(self.sql("two", new), [(forgotten,)])
 
     @returns_deferred
-    async def test_resumed_account_move_writes_to_both_cells_before_it_updates_the_cell_directory(self) -> None:
+    async def test_resuming_an_account_move_commits_a_write_in_both_cells_before_switching_over(self) -> None:
         await self.create_account(ANN)
         lockers = []
         with mock.patch.object(PostgresCellDirectory, "place", side_effect=DatabaseUnavailable("it is away")):

@@ -75,7 +75,7 @@ class RunningNodeTests(MoveTestCase):
         self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_is_refused_if_a_host_lacks_an_encryption_key(self) -> None:
+    async def test_account_move_is_refused_if_the_target_cell_lacks_an_encryption_key(self) -> None:
         for source, text in (
             (RunningNode(sealing_keys=["k1"]), "this host lacks a key of storage.sealing.keys"),
             (RunningNode(second_factor_keys=["f1"]), "the target's nodes lack a key of auth.second_factor_keys"),
@@ -88,7 +88,7 @@ class RunningNodeTests(MoveTestCase):
         await self.assert_fails(Impossible, self.move("two"), "a node of the target lacks a key of storage.sealing")
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_doctor_reports_a_proxy_backend_that_is_listed_in_the_pool_of_another_cell(self) -> None:
+    async def test_doctor_reports_a_proxy_backend_that_is_configured_for_the_wrong_cell(self) -> None:
         self.assertEqual(await self.examine(), [])
         await self.pretend_node("one", RunningNode(addresses=["127.0.0.1", "127.0.0.2"]))
         self.assertEqual(await self.examine(), ["error: the backend 127.0.0.2 of the pool two is a node of one"])

@@ -51,7 +51,7 @@ class DeletedMailTests(unittest.SynchronousTestCase):
         self.assertEqual(checked(self.client.select("INBOX")), [b"10"])
         self.assertEqual(self.restore(), "2 messages of INBOX: restored\n")
 
-    def test_mbsync_downloads_expunged_messages_from_the_mailbox_named_recently_deleted(self) -> None:
+    def test_mbsync_can_download_expunged_messages_from_the_deleted_view(self) -> None:
         require_programs(("mbsync",))
         made = tempfile.TemporaryDirectory(prefix="sora-client-")
         self.addCleanup(made.cleanup)

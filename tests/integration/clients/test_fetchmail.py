@@ -69,7 +69,7 @@ class FetchmailTests(ClientTestCase):
         self.fetchmail(f"keep {self.to_files}", tls=False, expect=NO_MAIL)
         self.assertEqual(len(self.read_delivered()), 7)
 
-    def test_idling_fetchmail_fetches_new_mail(self) -> None:
+    def test_fetchmail_downloads_mail_that_arrives_during_imap_idle(self) -> None:
         oracle.append(self.lab, self.account, corpus.messages(1))
         control = self.configure(f"keep idle {self.to_files}", tls=True)
         said = self.directory / "said"

@@ -132,7 +132,7 @@ class HAProxyTests(unittest.SynchronousTestCase):
         self.assertNotIn("STARTTLS", client.capabilities)
         self.sign_in(client)
 
-    def test_server_closes_a_connection_that_sends_zero_or_two_proxy_protocol_headers(self) -> None:
+    def test_server_closes_the_connection_if_the_proxy_protocol_header_is_missing_or_duplicated(self) -> None:
         for port, why in (
             (self.front.behind, "it needs a PROXY header, and trusted_networks names no proxy there"),
             # The second header may arrive together with the first, or after it.

@@ -135,7 +135,7 @@ class ImaplibTests(ClientTestCase):
         got = checked(self.client.uid("SEARCH", "HEADER Message-ID 13.lab"))[0]
         self.assertEqual(got, b"14")
 
-    def test_imaplib_close_expunges_and_unselect_does_not(self) -> None:
+    def test_imaplib_expunges_deleted_messages_with_close_but_not_with_unselect(self) -> None:
         self.fill(2)
         checked(self.client.select())
         checked(self.client.store("1", "+FLAGS", "(\\Deleted)"))

@@ -18,7 +18,7 @@ class RestartTests(unittest.SynchronousTestCase):
         oracle.deliver(lab, account, corpus.messages(1))
         self.assertEqual(len(oracle.fetch_messages(lab, account)), 1)
 
-    def test_storage_check_passes_while_server_runs(self) -> None:
+    def test_storage_check_finds_no_problem_on_a_running_server(self) -> None:
         lab = shared_lab()
         account = lab.account()
         oracle.deliver(lab, account, corpus.messages(7))

@@ -141,7 +141,7 @@ class DovecotPullTests(DatabaseTests):
         report = await self.run_pull(delete=True)
         self.assertEqual((report.messages, report.flagged, report.deleted, report.known), (0, 0, 0, 0))
 
-    async def test_imap_import_requests_a_new_oauth_token_for_each_login(self) -> None:
+    async def test_import_from_an_imap_server_requests_a_new_oauth_token_for_each_login(self) -> None:
         tokens = iter(["stale", *(secrets.token_hex(8) for _ in range(2))])
 
         def token(user: str) -> Secret:

@@ -24,7 +24,7 @@ class SieveConnectTests(ClientTestCase):
         )
         return done.stdout + done.stderr
 
-    def test_third_party_client_sieve_connect_can_upload_a_script_that_filters_new_mail(self) -> None:
+    def test_sieve_script_can_be_uploaded_and_activated_with_the_sieve_connect_program(self) -> None:
         script = self.directory / "mine.sieve"
         script.write_text(SCRIPT)
         upload = ("--upload", "--localsieve", str(script), "--remotesieve", "mine")

@@ -235,7 +235,7 @@ class CopyTests(StateTests):
         owner = OwnerProcess(self, self.state, nobody=True)
         self.assertEqual((await deferToThread(owner.read_status)).split()[0], "started")
 
-    def test_error_of_embedded_postgres_names_the_data_directory_that_is_missing(self) -> Any:
+    def test_embedded_postgres_reports_the_path_of_a_missing_data_directory(self) -> Any:
         return run(self._check_missing_data())
 
     async def _check_missing_data(self) -> None:

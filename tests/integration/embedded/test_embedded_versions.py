@@ -178,7 +178,7 @@ class ProgramsTests(StateTests):
 class SystemPostgresTests(VersionTests):
     """From the wheel to the system's PostgreSQL, which is older."""
 
-    def test_database_of_the_bundled_postgresql_can_be_converted_for_an_older_system_postgresql(self) -> Any:
+    def test_embedded_database_can_be_downgraded_to_the_older_postgresql_of_the_system(self) -> Any:
         system = programs.find_system_binaries()
         if system is None or not programs._is_wheel(self.new):
             raise unittest.SkipTest("needs a system PostgreSQL that is older than that of the wheel")

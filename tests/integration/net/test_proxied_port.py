@@ -96,7 +96,7 @@ class RequiredHeaderCase(ProxiedPortCase):
         self.assertIn("no PROXY header has come within 0.2 seconds", self.lines[1])
         self.assertEqual(self.more, [])
 
-    def test_connection_that_closes_without_sending_a_proxy_protocol_header_is_not_logged(self) -> None:
+    def test_server_logs_nothing_if_a_client_disconnects_before_the_proxy_protocol_header(self) -> None:
         self.connect_and_send().close()
         port: Any = self.port
         self.until(lambda: not port.pending_connections)
@@ -145,7 +145,7 @@ class OptionalHeaderCase(ProxiedPortCase):
 
     proxies = TrustedProxies(networks=LOOPBACK, is_required=False, timeout=0.2)
 
-    def test_listener_loses_no_data_if_a_client_omits_the_optional_proxy_header(self) -> None:
+    def test_listener_loses_no_data_if_a_client_omits_the_optional_proxy_protocol_header(self) -> None:
         if self.secure:
             self.assert_echo(self.connect_and_send())
         else:
@@ -153,7 +153,7 @@ class OptionalHeaderCase(ProxiedPortCase):
             self.assertEqual(self.read(client, 7), b"PRIVATE")
         self.assertEqual(self.server.origin, None)
 
-    def test_server_greets_a_silent_client_if_the_proxy_protocol_is_optional(self) -> None:
+    def test_server_sends_its_greeting_even_if_an_optional_proxy_protocol_header_never_arrives(self) -> None:
         self.server.on_made = lambda server: server.transport.write(b"hello")
         client = self.connect_and_send()
         self.until(lambda: self.more)

@@ -149,7 +149,7 @@ class TransportContract(SteppedReactorCase):
         self.leave(client)
         self.assertEqual((self.wait_for_close(), seen), (ConnectionDone, [["made"]]))
 
-    def test_transport_closes_cleanly_after_its_producer_is_unregistered(self) -> None:
+    def test_transport_sends_all_data_and_closes_after_unregisterproducer_and_loseconnection(self) -> None:
         client = self.connect()
         self.server.transport.registerProducer(self.server, True)
         self.server.transport.write(b"x" * 1000)

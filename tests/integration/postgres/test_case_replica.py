@@ -96,7 +96,7 @@ class LaggingStandbyTests(DatabaseTests):
         mailbox.close()
 
     # Covers V5 of docs/develop/promises.md.
-    async def test_uploaded_body_is_readable_even_if_a_lagging_replica_still_shows_it_as_staged(self) -> None:
+    async def test_body_is_read_from_the_object_store_if_a_lagging_replica_still_shows_it_as_staged(self) -> None:
         objects = MemoryObjects(reactor)
         for upload in await self.store.bodies.claim_uploads(10, 60.0):
             await objects.put(upload.ref.object_key, upload.data)
@@ -168,14 +168,14 @@ class GrantsTests(DatabaseTests):
         self.assertIn("permission denied for table", said)
         self.assertEqual(self.both.standby.counters.round_trips if self.both.standby else 0, 1)
 
-    async def test_documented_sql_privileges_suffice_for_the_read_replica(self) -> None:
+    async def test_read_replica_needs_only_the_select_privilege_on_the_documented_tables(self) -> None:
         self.patch(replica, "REFUSED_FOR", 0.0)
         await self.read()
         self.sql(f"GRANT SELECT ON {', '.join(replica.READ_TABLES)} TO reader")
         self.assertEqual(await self.read(), 0)
         self.assertEqual(self.said[1:], ["the read endpoint answers again"])
 
-    async def test_replica_check_names_the_table_on_which_the_select_privilege_is_missing(self) -> None:
+    async def test_check_of_the_read_replica_reports_which_table_the_database_user_may_not_read(self) -> None:
         reading = server().settings(self.settings.name, user="reader", writable=False)
         lacking = await examine_read_endpoint(reading, reactor, replica.READ_TABLES)
         self.assertEqual(lacking, "reader may not read the table messages: run what `sora-admin config grants` prints")

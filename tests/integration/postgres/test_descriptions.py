@@ -65,7 +65,7 @@ class FirstReleaseTests(unittest.TestCase):
         }
         self.assertEqual(self.sql(INSERT, stored), [("inserted",)])
 
-    async def test_reparsing_keeps_the_uid_and_modseq_of_a_message_from_the_first_sora_release(self) -> None:
+    async def test_reparsing_after_an_upgrade_from_the_first_release_keeps_uids_and_modseqs(self) -> None:
         self.sql(migrate.CREATE_VERSIONS)
         for delta in migrate.load_deltas()[:RELEASED]:
             self.sql(delta.sql)

@@ -59,7 +59,7 @@ class PackedSortKeyTests(DatabaseTests):
             pass
         return int(self.sql("SELECT count(*) FROM packed_sort_keys")[0][0])
 
-    async def test_sort_keys_stay_the_same_after_a_background_job_has_packed_them(self) -> None:
+    async def test_sort_keys_are_read_back_unchanged_after_they_are_packed_into_pages(self) -> None:
         self.assertFalse(await self.store.messages.pack_sort_keys(messages_min=COUNT + 1))
         before = await self.read()
         self.assertEqual(await self.pack(), 2)
@@ -74,7 +74,7 @@ class PackedSortKeyTests(DatabaseTests):
         )
         self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[PER_PAGE].subjects)
 
-    async def test_packed_sort_keys_are_rebuilt_if_their_address_columns_are_null(self) -> None:
+    async def test_sort_keys_are_packed_again_if_the_keys_for_from_to_and_cc_are_missing(self) -> None:
         before = await self.read()
         await self.pack()
         self.sql("UPDATE packed_sort_keys SET sort_from = NULL, sort_to = NULL, sort_cc = NULL WHERE page = 1")
@@ -84,7 +84,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
         self.assertEqual(await self.read(), before)
 
-    async def test_packing_of_sort_keys_finishes_even_if_a_uid_range_has_no_messages(self) -> None:
+    async def test_job_that_packs_sort_keys_tolerates_a_uid_range_without_messages(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant
         before = await self.read()
         self.assertEqual(await self.pack(), 2)
@@ -97,7 +97,7 @@ class PackedSortKeyTests(DatabaseTests):
         await self.store.descriptions.replace_descriptions([(first.id, new)])
         self.assertIn(b"new", (await self.read())[0].subjects)
 
-    async def test_purged_messages_are_removed_from_precomputed_sort_keys(self) -> None:
+    async def test_garbage_collection_removes_expunged_messages_from_the_precomputed_sort_keys(self) -> None:
         for uids in ([5], list(range(6, 600))):
             self.assertEqual(await self.pack(), 2)
             await self.store.messages.expunge(self.inbox, uids, self.actor)

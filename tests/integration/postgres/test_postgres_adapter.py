@@ -131,7 +131,7 @@ class AdapterTests(DatabaseTests):
         self.assertEqual(self.pool.counters.round_trips, trips)
 
     # Covers D6 of docs/develop/promises.md.
-    async def test_cancelling_a_query_stops_it_in_postgresql_and_keeps_the_connection(self) -> None:
+    async def test_cancelled_query_stops_in_postgresql_and_the_connection_stays_usable(self) -> None:
         await self.database.fetch("SELECT 1")
         waiting = start(self.database.fetch("SELECT pg_sleep(30)"))
         await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)

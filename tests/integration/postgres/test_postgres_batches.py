@@ -76,7 +76,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.answer(1)
         self.assertEqual(self.batched[2:], [[8, 9, 10, 11]])
 
-    def test_oversized_database_request_is_sent_in_a_batch_of_its_own(self) -> None:
+    def test_oversized_sql_request_is_not_batched_with_other_requests(self) -> None:
         self.add(1, weight=60)
         self.add(2, weight=500)
         self.clock.advance(0)
@@ -109,7 +109,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched[3:], [[5]])
 
-    def test_small_batch_of_sql_statements_waits_briefly_for_the_previous_batch_to_finish(self) -> None:
+    def test_sql_batcher_delays_a_small_batch_briefly_while_the_previous_batch_is_running(self) -> None:
         self.batches = RequestBatcher(self.send, reactor=self.clock, in_flight_max=2, count_max=4, patience=0.05)
         self.add(1)
         self.clock.advance(0)
@@ -132,7 +132,7 @@ class BatchesTests(unittest.SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.batched, [[1], [2, 3, 4, 5]])
 
-    def test_small_batch_of_sql_requests_waits_as_long_as_more_requests_keep_arriving(self) -> None:
+    def test_database_client_delays_a_small_batch_while_more_requests_keep_arriving(self) -> None:
         turns = SteppedReactor()
         self.batches = RequestBatcher(self.send, reactor=turns, in_flight_max=1, count_max=9, gathered_min=4)
         self.add(1)

@@ -54,7 +54,7 @@ class BinaryTests(DatabaseTests):
         self.assertEqual([row[1] for row in binary], [every.hex(), "", None, "275c", "00"])
         self.assertEqual([row[:3] for row in text], [row[:3] for row in binary])
 
-    async def test_arrays_sent_as_text_are_unchanged_with_either_setting_of_standard_conforming_strings(self) -> None:
+    async def test_arrays_reach_postgresql_unchanged_whether_standard_conforming_strings_is_on_or_off(self) -> None:
         words = ["\\'); SELECT 1; --", "\\", '"', "{a,b}", "%(texts)s", "$do$", " NULL ", "NULL", None, "Grüße 😀"]
         octets = [None if word is None else word.encode() + b"\0\xff" for word in words]
         expected = [(None if one is None else one.hex(), word) for one, word in zip(octets, words, strict=True)]
@@ -107,7 +107,7 @@ class BinaryTests(DatabaseTests):
             await self.store.database.change(LEAVE, {"number": "1"})
         self.assertEqual(await self.store.database.fetch("SELECT 1"), [(1,)])
 
-    async def test_sql_statement_with_binary_parameters_is_prepared_again_after_deallocate(self) -> None:
+    async def test_query_with_binary_parameters_still_works_after_postgresql_drops_prepared_statements(self) -> None:
         await self.fetch_as_text_and_binary(DIVIDE, number="1")
         await self.store.database.fetch("DEALLOCATE ALL")
         self.assertEqual(await self.store.database.fetch(DIVIDE, {"number": "1"}), [("1",)])

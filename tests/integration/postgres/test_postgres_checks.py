@@ -377,5 +377,5 @@ class CoverageTests(unittest.SynchronousTestCase):
     def test_every_query_of_the_database_consistency_check_has_a_test_case(self) -> None:
         self.assertEqual(set(BREAKS), {kind for queries in consistency_checks.QUERIES.values() for kind in queries})
 
-    def test_repair_tests_cover_every_kind_of_fault_that_the_storage_check_reports(self) -> None:
+    def test_every_fault_that_the_storage_check_can_report_has_a_test(self) -> None:
         self.assertEqual(set(BREAKS), set(REPAIRABLE) | NOT_REPAIRABLE | {"staged-late"})

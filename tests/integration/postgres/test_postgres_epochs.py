@@ -48,7 +48,7 @@ class EpochTests(FlagTests):
         self.assertEqual(opened.recent_from, opened.mailbox.uid_next)
         self.assertEqual(self.sql(ROW_VERSIONS), versions)
 
-    async def test_modseqs_known_to_clients_stay_valid_after_many_failovers(self) -> None:
+    async def test_client_can_resync_from_an_old_modseq_even_after_many_database_failovers(self) -> None:
         known, skipped = [], []
         for is_written in (True, False, False, True, True, False):
             known.append((await self.read_inbox()).highest_modseq)
@@ -109,7 +109,7 @@ class EpochTests(FlagTests):
         self.fail_over()
         self.assertEqual((await self.read_inbox()).uid_next, before.uid_next + 200_000)
 
-    async def test_older_release_sees_the_raised_uidnext_after_a_failover(self) -> None:
+    async def test_uidnext_is_updated_in_the_database_after_a_failover_so_that_older_releases_see_it(self) -> None:
         known = (await self.read_inbox()).highest_modseq
         self.fail_over(2)
         present = await self.read_inbox()

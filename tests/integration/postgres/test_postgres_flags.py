@@ -179,7 +179,7 @@ class BatchedFlagTests(FlagTests):
         await second
         self.assertEqual(self.flags(self.inbox)[1], (2, SEEN))
 
-    async def test_flag_changes_share_a_database_round_trip_unless_they_affect_many_messages(self) -> None:
+    async def test_small_flag_changes_are_batched_but_large_ones_get_a_database_round_trip_each(self) -> None:
         single = [(self.boxes[n % 3], (1,), n % 2) for n in range(BATCH_MAX * IN_FLIGHT_MAX)]
         self.assertEqual(
             await self.count_round_trips(lambda: [self.store_flags(*one) for one in single]), IN_FLIGHT_MAX
@@ -305,13 +305,13 @@ class CrashTests(FlagTests):
         self.assertEqual((await again.mailboxes.find(self.account, "INBOX")).uid_next, inserted.uid + 1)
 
     # Covers P3 of docs/develop/promises.md.
-    async def test_failover_does_not_skip_uids_in_a_mailbox_that_has_almost_run_out_of_them(self) -> None:
+    async def test_failover_leaves_uidnext_unchanged_if_it_is_close_to_the_32_bit_maximum(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967000 WHERE id = %s", (self.inbox,))
         self.sql("TRUNCATE unbroken")
         other = await self.open()
         self.assertEqual((await other.mailboxes.find(self.account, "INBOX")).uid_next, 4294967000)
 
-    async def test_mailbox_cache_drops_flag_changes_that_a_database_crash_has_lost(self) -> None:
+    async def test_mailbox_cache_forgets_a_flag_change_that_was_lost_in_a_database_crash(self) -> None:
         before = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
         mailbox_states = MailboxStateCache(self.store.mailboxes, self.store.feed)
         mailbox = await mailbox_states.open(self.account, "INBOX", claim_recent=True)

@@ -48,7 +48,7 @@ class InboxLocksTests(DatabaseTests):
         await self.one.unlock(ANN)
         self.assertTrue(await self.other.lock(ANN))
 
-    async def test_pop3_lock_is_released_when_its_process_stops_or_disconnects(self) -> None:
+    async def test_pop3_lock_is_released_when_the_holder_stops_or_loses_its_database_connection(self) -> None:
         self.assertTrue(await self.one.lock(ANN))
         self.sql("SELECT pg_terminate_backend(pid) FROM pg_locks WHERE locktype = 'advisory'")
         self.assertTrue(await self.other.lock(ANN))

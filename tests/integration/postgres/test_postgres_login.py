@@ -119,7 +119,7 @@ class LoginTests(unittest.TestCase):
             await self.assert_connects(settings)
         return str(caught.exception)
 
-    async def test_tls_to_postgresql_needs_no_settings_if_the_system_trusts_its_certificate(self) -> None:
+    async def test_database_client_trusts_the_ca_certificates_of_the_system_by_default(self) -> None:
         settings = await self.start_tls_front()
         self.patch(trust, "BUNDLES", (str(self.authority.file),))
         await self.assert_connects(settings)

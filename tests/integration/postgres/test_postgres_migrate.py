@@ -149,7 +149,7 @@ class MigrateTests(unittest.TestCase):
             [(["$Important"], 8), (["b", "$Important"], 8), (["$Important", "$I"], 7), (None, 7)],
         )
 
-    async def test_older_release_still_reads_only_the_main_password_after_a_schema_migration(self) -> None:
+    async def test_older_sora_version_can_still_read_the_main_password_after_a_schema_migration(self) -> None:
         await self.run_with(migrate.load_deltas()[:19], *definitions.load_functions())
         self.sql("INSERT INTO accounts (id) VALUES (1)")
         self.sql(OLDER_ADD, ("first",))
@@ -199,7 +199,7 @@ class MigrateTests(unittest.TestCase):
         # They were created without body checks, because they call each other.
         self.sql("\n".join(function.sql for function in definitions.load_functions()))
 
-    async def test_sql_function_is_recreated_only_when_its_text_changed(self) -> None:
+    async def test_schema_migration_recreates_an_sql_function_only_if_its_definition_has_changed(self) -> None:
         await self.run_with(STEPS, make_function("one"), make_function("kept", name="other"))
         [before] = self.sql("SELECT xmin::text FROM pg_proc WHERE proname = 'other'")
         await self.run_with(STEPS, make_function("two"), make_function("kept", name="other"))
@@ -226,7 +226,7 @@ class MigrateTests(unittest.TestCase):
         self.assertEqual(sorted(self.bodies()), ["other"])
         self.assertEqual(self.sql("SELECT name, version FROM schema_functions"), [("other", 4)])
 
-    async def test_failed_sql_function_update_keeps_the_old_functions(self) -> None:
+    async def test_schema_migration_keeps_the_old_sql_functions_if_a_new_one_is_invalid(self) -> None:
         await self.run_with(STEPS, make_function("one"))
         [broken] = definitions.parse_functions(
             "CREATE FUNCTION other() RETURNS nothing LANGUAGE sql AS $$ SELECT 1 $$;"

@@ -107,7 +107,7 @@ class KeptPlanTests(DatabaseTests):
             await self.store.mailboxes.read_changes(MailboxId(number), ModSeq(1))
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
 
-    async def test_lookups_of_several_addresses_reuse_their_query_plans(self) -> None:
+    async def test_postgresql_reuses_the_query_plan_when_several_addresses_are_looked_up_at_once(self) -> None:
         self.create_many_accounts()
         for number in range(1, 21):
             known = [f"u{number}@example.org", f"u{number + 100}@example.org"]
@@ -127,7 +127,7 @@ class KeptPlanTests(DatabaseTests):
             await messages.fetch(small, [uid], FetchWant.HEADER)
         self.assertEqual(await self.read_plan_counts(), [(15, 5)] * 3)
 
-    async def test_fetch_returns_the_same_rows_if_the_uid_list_is_padded_with_nonexistent_uids(self) -> None:
+    async def test_nonexistent_uids_in_a_fetch_do_not_change_the_result(self) -> None:
         self.create_many_accounts()
         messages, mailbox = self.store.messages, MailboxId(1)
         await messages.insert([new_message(box) for box in (mailbox, MailboxId(2)) for _ in range(9)])

@@ -79,7 +79,7 @@ class PoolerTests(DatabaseTests):
         store = await self.store_behind(Mode.SESSION)
         self.assertEqual({connection.statement_count for connection in store.pool.connections}, {2})
 
-    async def test_sql_statement_can_be_cancelled_although_the_pooler_hides_the_backend_pid(self) -> None:
+    async def test_sql_statement_can_be_cancelled_through_a_database_pooler(self) -> None:
         store = await self.store_behind(Mode.SESSION)
         waiting = start(store.database.fetch("SELECT pg_sleep(30)"))
         sleeping = "SELECT count(*) FROM pg_stat_activity WHERE wait_event = 'PgSleep'"

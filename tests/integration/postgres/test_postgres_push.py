@@ -38,7 +38,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
             await self.subscriptions.record_pushed_states(due.subscription.id, {}, due.change_count, pause=0.0)
         return [due.account for due in claimed]
 
-    async def test_push_notifications_stop_when_the_password_used_to_subscribe_expires(self) -> None:
+    async def test_push_subscription_ends_when_the_password_expires(self) -> None:
         self.sql("UPDATE secrets SET expires_at = now()")
         self.assertEqual(await self.claim_accounts(), [])
 
@@ -47,7 +47,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
             self.sql("UPDATE accounts SET status = %s", (status,))
             self.assertEqual(await self.claim_accounts(), expected, status)
 
-    async def test_enabling_totp_keeps_the_push_subscriptions_of_app_passwords_and_the_current_session(self) -> None:
+    async def test_enabling_totp_does_not_end_web_push_for_app_passwords_or_for_the_current_session(self) -> None:
         app = await self.store.credentials.add(self.account, NewCredential(hash="hash", name="phone"), count_max=9)
         await self.subscribe("app", app, None)
         await self.subscribe("page", self.credential, "enrolling")
@@ -55,7 +55,7 @@ class PushSubscriptionLifeTests(DatabaseTests):
         await self.store.second_factors.add_factors(self.account, [factor], are_first=True, session="enrolling")
         self.assertEqual(await self.claim_ids(), ["app", "page"])
 
-    async def test_requiring_a_second_factor_ends_push_subscriptions_that_were_made_without_one(self) -> None:
+    async def test_push_subscriptions_end_when_the_domain_starts_to_require_a_second_factor(self) -> None:
         await self.subscribe("page", self.credential, "without a factor")
         await self.store.second_factors.set_required("example.net", is_required=True)
         self.assertEqual(await self.claim_ids(), [SUBSCRIPTION.id, "page"])

@@ -153,7 +153,7 @@ class ScriptUploadTests(StoreTests):
         self.assertEqual(self.store.pool.counters.round_trips - before, 1)
         self.assertEqual(await scripts.read_scripts(list(texts)), texts)
 
-    async def test_refusing_the_sieve_script_of_one_account_does_not_fail_simultaneous_uploads(self) -> None:
+    async def test_refused_sieve_upload_does_not_affect_simultaneous_uploads_of_other_accounts(self) -> None:
         scripts, (full, *others) = self.store.scripts, await self.create_accounts(3)
         refused = scripts.store_script(full, "a", b"keep;", count_max=0)
         await gather([scripts.store_script(account, "a", b"keep;", count_max=1) for account in others])
@@ -169,7 +169,7 @@ class ScriptUploadTests(StoreTests):
             await broken
         self.assertEqual(await self.store.scripts.read_script(self.account, "a"), b"keep;")
 
-    async def test_two_sieve_scripts_of_one_account_are_stored_in_separate_transactions(self) -> None:
+    async def test_concurrent_uploads_of_sieve_scripts_to_one_account_use_separate_transactions(self) -> None:
         scripts = self.store.scripts
         before = self.store.pool.counters.round_trips
         await gather([scripts.store_script(self.account, name, b"keep;", count_max=2) for name in "ab"])
@@ -279,7 +279,7 @@ class ParallelTests(StoreTests):
         await self.assert_consistent()
 
     # Covers V12 of docs/develop/promises.md.
-    async def test_concurrent_moves_in_opposite_directions_neither_deadlock_nor_lose_mail(self) -> None:
+    async def test_moving_messages_both_ways_between_two_mailboxes_at_once_causes_no_deadlock_or_loss(self) -> None:
         await self.fill(20)
         stores = await self.open_stores(3)
         everything = list(range(1, 200))
@@ -361,7 +361,7 @@ class ReadingTests(StoreTests):
         )
         self.assertEqual(list(found.uids), first)
 
-    async def test_mailbox_changes_since_any_modseq_are_listed_completely(self) -> None:
+    async def test_database_lists_exactly_the_messages_that_changed_after_a_given_modseq(self) -> None:
         await self.fill(3)
         await self.store.messages.store_flags(self.inbox, [FlagChange((2,), FlagChangeMode.ADD, SEEN, ())])
         await self.fill(2)
@@ -391,7 +391,7 @@ class ReadingTests(StoreTests):
         self.assertLess(rows[0][0], 8 * 20)
         self.assertEqual(self.sql(look), [(5001,)])
 
-    async def test_reading_the_changes_since_a_modseq_returns_all_100_new_messages(self) -> None:
+    async def test_database_returns_all_messages_that_were_added_after_a_given_modseq(self) -> None:
         await self.fill(3)
         since = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
         await self.fill(100)
@@ -418,7 +418,7 @@ class ReadingTests(StoreTests):
         self.assertIsInstance((await delivery)[0], NoSuchMailbox)
         self.assertEqual(self.sql("SELECT FROM bodies WHERE condemned_at IS NULL"), [])
 
-    async def test_postgresql_stores_message_text_either_lz4_compressed_or_uncompressed(self) -> None:
+    async def test_postgresql_uses_no_compression_other_than_lz4_for_message_text(self) -> None:
         text = "The same words again and again. " * 1_000
         await self.store.messages.insert([new_message(self.inbox, body=new_body(message("Long", text=text)))])
         rows = await self.store.pool.query("SELECT pg_column_compression(body_text), length(body_text) FROM body_texts")

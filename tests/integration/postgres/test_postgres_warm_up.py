@@ -34,7 +34,7 @@ class WarmUpTests(DatabaseTests):
         self.assertEqual(len(listed.envelopes), 1)
         self.assertEqual([(await one.query(PREPARED))[0][0] for one in store.pool.connections], before)
 
-    async def test_warming_up_the_database_connections_changes_no_data_and_ignores_sql_errors(self) -> None:
+    async def test_database_warmup_changes_no_data_and_ignores_sql_errors(self) -> None:
         account, _ = await self.account()
         await self.store.warm_up()
         self.assertEqual((await self.store.mailboxes.find(account, "INBOX")).recent, 1)

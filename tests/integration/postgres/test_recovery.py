@@ -50,7 +50,7 @@ class ConcurrentRestoreTests(PostgresStoreSetup, unittest.TestCase):
         self.assertEqual(len(await self.read_uids()) + len(await self.read_uids("Work")), 3 * MESSAGES)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_deleted_view_shows_exactly_the_restorable_messages_after_concurrent_restores(self) -> None:
+    async def test_message_count_of_the_deleted_view_stays_correct_after_concurrent_restores(self) -> None:
         deleted_mail = PostgresDeletedMail(self.store.database, StoragePolicy(), self.store.audit_trail)
         deleted_mail.step = 3
         for number in range(ROUNDS // 2):

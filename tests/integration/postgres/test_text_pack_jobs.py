@@ -60,7 +60,7 @@ class PackJobCase(test_text_packs.TextPackCase):
 
 
 class SecondNodeTests(PackJobCase):
-    async def test_only_one_text_pack_keeps_the_text_of_a_message_that_was_queued_twice(self) -> None:
+    async def test_packing_a_message_again_removes_it_from_the_old_text_pack(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.sql("INSERT INTO waiting_texts SELECT min(body_id), 0, now() FROM packed_texts")
@@ -122,7 +122,7 @@ class RaceTests(PackJobCase):
         await self.settle()
         self.assertEqual(await self.list_packed_texts(), [b"secret word1."])
 
-    async def test_search_finds_the_new_text_if_a_message_is_reparsed_while_a_text_pack_is_written(self) -> None:
+    async def test_text_pack_job_does_not_overwrite_the_newer_text_of_a_concurrently_reparsed_message(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=False)
         self.sql("UPDATE bodies SET description = 0; UPDATE body_texts SET body_text = 'outdated'")
         [(body,)] = self.sql("SELECT min(id) FROM bodies")
@@ -135,7 +135,7 @@ class RaceTests(PackJobCase):
         await self.settle(converts=True)
         self.assertEqual([await self.search_word(word) for word in ("secret", "outdated")], [([1], []), ([2], [])])
 
-    async def test_database_does_not_record_a_new_text_pack_that_is_already_due_for_deletion(self) -> None:
+    async def test_new_text_pack_is_not_recorded_if_garbage_collection_is_about_to_delete_it(self) -> None:
         await self.add_uploaded(2)
 
         async def expire_announcement() -> None:
@@ -180,7 +180,7 @@ class CheckTests(PackJobCase):
 
 
 class UnreadableTests(PackJobCase):
-    async def test_server_keeps_a_text_pack_that_it_cannot_decrypt(self) -> None:
+    async def test_text_pack_is_not_deleted_if_the_server_lacks_the_key_to_decrypt_it(self) -> None:
         unsealed = self.objects
         self.objects = SealedObjectStore(unsealed, KeyRing([bytes(32)]), reactor=reactor)
         self.open_reader()
@@ -193,7 +193,7 @@ class UnreadableTests(PackJobCase):
             await self.settle()
             self.assertEqual(self.sql("SELECT object_key FROM text_packs"), packs)
 
-    async def test_text_pack_gets_the_other_messages_if_the_parser_crashes_on_one(self) -> None:
+    async def test_parser_crash_on_one_message_does_not_keep_other_messages_out_of_the_text_pack(self) -> None:
         await self.add_uploaded(3)
         self.empty_caches()
         self.reader.run_parsing = lambda parse, raw: (
@@ -242,7 +242,7 @@ class LoadTests(PackJobCase):
         self.stop_object_store()
         self.assertEqual(await self.search_word("secret"), ([1, 2], []))
 
-    async def test_slow_search_in_a_text_pack_lets_other_work_run_between_search_terms(self) -> None:
+    async def test_slow_search_in_a_text_pack_is_split_into_short_time_slices(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.patch(text_reader, "_SLICE_SECONDS", -1.0)

@@ -217,7 +217,7 @@ class AnswerTests(TextPackCase):
         await self.settle()
         self.assertEqual([await self.search_word(word) for word in ("better", "secret")], [([], []), ([1, 2], [])])
 
-    async def test_expunged_message_is_listed_with_its_envelope_even_if_its_header_is_in_a_text_pack(self) -> None:
+    async def test_list_of_expunged_messages_shows_the_envelope_even_if_the_header_is_in_a_text_pack(self) -> None:
         await self.add(self.inbox, MAIL[:2], packed=True)
         await self.change([1], FlagChangeMode.ADD, DELETED)
         await self.store.messages.expunge(self.inbox, None, self.actor)

@@ -99,7 +99,7 @@ class ClusterTests(unittest.TestCase):
             [["node-1"], ["stranger"], ["staging"]],
         )
 
-    async def test_nodes_stay_connected_during_key_rotation(self) -> None:
+    async def test_nodes_connect_to_each_other_even_if_they_list_the_cluster_keys_in_different_orders(self) -> None:
         self.start("node-1", keys=(KEY, OTHER))
         self.start("node-2", keys=(OTHER, KEY))
         self.start("node-3", keys=(KEY, OTHER))

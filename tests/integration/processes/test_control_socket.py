@@ -55,7 +55,7 @@ class ControlSocketTests(unittest.TestCase):
             with client.makefile("rb") as answer:
                 return answer.readline()
 
-    async def test_cli_lists_each_throttled_login_with_its_longest_delay_among_all_processes(self) -> None:
+    async def test_cli_lists_throttled_logins_and_shows_how_long_each_is_delayed_or_blocked(self) -> None:
         listed = await self.admin("list", "--json")
         self.assertEqual(json.loads(listed.output), [ENTRY, WAITING])
         lines = (await self.admin("list", "192.0.2.0/24")).output.splitlines()
@@ -90,7 +90,7 @@ class ControlSocketTests(unittest.TestCase):
             await deferToThread(send_control_request, self.state, "a bug")
         self.assertEqual(len(self.flushLoggedErrors(KeyError)), 1)
 
-    async def test_admin_socket_answers_a_malformed_request_with_an_error_or_disconnects(self) -> None:
+    async def test_control_socket_refuses_malformed_and_overlong_requests(self) -> None:
         for line in (b"nonsense\n", b"[]\n", b'"\xff"\n'):
             self.assertIn("error", json.loads(await deferToThread(self.send_raw_line, line)))
         self.assertEqual(await deferToThread(self.send_raw_line, b"x" * (LINE_MAX + 1)), b"")

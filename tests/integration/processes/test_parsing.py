@@ -170,7 +170,7 @@ class ParsingTests(unittest.TestCase):
 
     # ------------------------------------------------------------ results
 
-    async def test_subprocess_and_worker_parse_a_message_identically(self) -> None:
+    async def test_parsing_process_returns_the_same_description_as_parsing_inside_the_worker(self) -> None:
         for raw in (b"", b"Subject: x", LARGE, b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\nx" * 500):
             examined = await self.pool.run(describe_body, raw)
             self.assertEqual(examined, describe_body(raw))
@@ -226,7 +226,7 @@ class ParsingTests(unittest.TestCase):
 
     # ------------------------------------------------------------ limits
 
-    async def test_parsing_job_over_time_limit_is_aborted_and_next_job_runs(self) -> None:
+    async def test_parsing_job_is_aborted_at_the_time_limit_and_the_next_job_still_runs(self) -> None:
         pool, given_up = self.make(max_time=0.1), metrics.PARSING_GIVEN_UP.labels("time")
         before = read_value(given_up)
         waiting = pool.run(loop, LARGE)
@@ -245,7 +245,7 @@ class ParsingTests(unittest.TestCase):
     async def test_parsing_job_is_retried_after_its_process_is_killed(self) -> None:
         self.assertEqual(await self.pool.run(die_until, LARGE, 1, self.mktemp()), len(LARGE))
 
-    async def test_parsing_job_fails_as_too_costly_if_every_attempt_crashes_the_parsing_process(self) -> None:
+    async def test_parser_pool_raises_toocostly_if_a_message_crashes_the_parsing_process_every_time(self) -> None:
         with self.assertRaisesRegex(TooCostly, "the end of its process"):
             await self.pool.run(die_until, LARGE, 9, self.mktemp())
 
@@ -293,7 +293,7 @@ class ParsingTests(unittest.TestCase):
         await self.assertFailure(waiting, CancelledError)
         await self.wait_for_exit(pid)
 
-    async def test_stopping_the_parsing_pool_ends_all_processes_and_starts_none(self) -> None:
+    async def test_stopping_the_parsing_pool_ends_its_processes_without_starting_replacements(self) -> None:
         pid = await self.pool.run(process_of, LARGE)
         waiting = self.pool.run(wait, LARGE, self.reading)
         self.pool.stop()

@@ -269,7 +269,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         _end(process)
         self.assertEqual(self.log.read_text(), "")
 
-    def test_twistd_plugin_for_one_protocol_listens_only_for_that_protocol(self) -> None:
+    def test_twistd_plugins_for_lmtp_and_for_imap_each_open_only_their_own_port(self) -> None:
         make_state(self.state)
         process = self.twistd("sora-lmtp", ports=(self.lmtp,))
         self.assertRaises(OSError, socket.create_connection, ("127.0.0.1", self.imap), 2)
@@ -357,11 +357,11 @@ class FailureTests(ProcessTests):
         self.config.unlink()
         self.assertIn("cannot be read: No such file or directory", self.complaint())
 
-    def test_server_fails_to_start_if_a_ja4_filter_is_combined_with_the_twisted_transport(self) -> None:
+    def test_server_refuses_to_start_with_a_ja4_fingerprint_filter_on_the_stock_transport(self) -> None:
         self.configure('[process]\ntransport = "stock"\n[[server.client_filters]]\nja4_fingerprint = "^t13"\n')
         self.assertIn('ja4_fingerprint cannot be used with process.transport = "stock"', self.complaint())
 
-    def test_twistd_plugin_fails_to_start_if_its_server_is_not_configured(self) -> None:
+    def test_twistd_sora_lmtp_fails_to_start_if_the_config_has_no_lmtp_server(self) -> None:
         self.config.write_text('[servers.imap]\naddr = "127.0.0.1:0"\n')
         self.assertIn("there is no server of type lmtp to start", self.complaint("sora-lmtp"))
 

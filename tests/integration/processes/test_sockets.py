@@ -80,7 +80,7 @@ class SharedTests(unittest.TestCase):
         remove_socket_file(self.path)
         self.assertFalse(Path(self.path.path).exists())
 
-    def test_bind_fails_if_another_program_holds_the_port_with_reuseport(self) -> None:
+    def test_server_refuses_to_share_a_port_with_another_program_that_uses_reuseport(self) -> None:
         with bind_socket(ANY_LOCAL_PORT, shared=True) as stranger:
             taken = get_bound_address(stranger, ANY_LOCAL_PORT)
             error = self.assertRaises(ConfigurationInvalid, check_address_free, taken)

@@ -51,7 +51,7 @@ class StateDirectoryTests(ProcessTests):
         self.assertTrue((self.directory / "var" / "demo-password").exists())
         self.assertEqual(os.listdir(self.work), [])
 
-    def test_server_warns_if_it_falls_back_to_a_state_directory_in_the_working_directory(self) -> None:
+    def test_server_warns_if_it_uses_the_var_folder_of_the_working_directory_for_its_state(self) -> None:
         kept = self.work / "var"
         make_state(kept)
         self.stop(self.serve(self.directory, "--state", str(kept)))

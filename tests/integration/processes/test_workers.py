@@ -181,7 +181,7 @@ class ServingTests(WorkerTests):
         inside[0].logout()
         self.until(lambda: try_login("1") is not None)
 
-    def test_idling_client_is_notified_of_delivery_on_another_worker(self) -> None:
+    def test_client_in_imap_idle_is_told_of_mail_that_another_worker_delivered(self) -> None:
         process = self.serve()
         idler = self.idler_in(process, "0")
         sender = self.sender_in(process, "1")
@@ -371,7 +371,7 @@ class TemplateTests(WorkerTests):
         os.kill(worker, signal.SIGKILL)
         self.wait_for_log("child 0 serves again")
 
-    def test_fork_server_and_child_processes_share_exactly_one_socket(self) -> None:
+    def test_fork_server_and_its_children_have_exactly_one_socket_in_common(self) -> None:
         process = self.serve()
         [template] = templates(process.pid)
         found = [sockets_of(pid) for pid in (template, *children(process.pid).values())]

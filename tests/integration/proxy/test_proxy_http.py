@@ -53,7 +53,7 @@ class HttpProxyTests(ProxyTests):
         self.assertTrue(told.startswith(b"data:"))
         await self.wait_until_disconnected(sora)
 
-    async def test_jmap_websocket_with_a_login_ticket_works_through_the_http_proxy(self) -> None:
+    async def test_jmap_client_can_open_a_websocket_through_the_http_proxy_with_a_one_time_ticket(self) -> None:
         backend = await self.backend(TABLE)
         _, port = await self.proxy("user_api_proxy", backend.ports["http_user_api"])
 

@@ -312,7 +312,7 @@ class ImapProxyTests(ProxyTests):
             )
             self.assertTrue((await in_thread(talk, port)).endswith(large))
 
-    async def test_imap_proxy_answers_a_half_closed_connection_when_using_the_twisted_transport(self) -> None:
+    async def test_imap_proxy_still_answers_after_a_half_close_on_the_stock_twisted_transport(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], transport="stock")
 

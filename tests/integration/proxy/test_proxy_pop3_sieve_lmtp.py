@@ -37,7 +37,7 @@ class Pop3ProxyTests(ProxyTests):
             self.assertTrue(lines[-3].startswith(b"+OK 1 "), lines)
         await self.wait_until_disconnected(sora)
 
-    async def test_pop3_proxy_adds_stls_to_capa_and_hides_some_capabilities_of_the_backend(self) -> None:
+    async def test_pop3_proxy_adds_the_stls_capability_and_hides_the_lang_and_xsignout_capabilities(self) -> None:
         backend = await self.backend(POP3)
         _, port = await self.proxy("pop3_proxy", backend.ports["pop3"], settings="tls_use_starttls = true")
 

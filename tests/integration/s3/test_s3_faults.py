@@ -60,7 +60,7 @@ class OperationTests(S3Case):
     """Operations without faults."""
 
     @aio.returns_deferred
-    async def test_s3_client_reads_the_content_a_byte_range_and_the_size_of_a_stored_object(self) -> None:
+    async def test_s3_client_can_read_a_whole_object_or_a_byte_range_of_it(self) -> None:
         store = self.store()
         await store.put(MEMBER, b"0123456789")
         self.assertEqual(await store.get(MEMBER), b"0123456789")
@@ -262,7 +262,7 @@ class FaultTests(S3Case):
         self.assertEqual([verb for verb, _ in self.s3.requests], ["GET"])
 
     @aio.returns_deferred
-    async def test_s3_upload_reported_as_successful_is_complete_despite_random_faults(self) -> None:
+    async def test_s3_client_never_reports_success_for_an_incomplete_upload_under_random_faults(self) -> None:
         among = (Fault.UNAVAILABLE, Fault.INTERNAL, Fault.THROTTLED, Fault.RESET, Fault.WRONG_TAG, Fault.DROPPED)
         for seed in (1, 2, 3):
             self.s3.faults = Chaos(seed, 0.4, among)

@@ -71,7 +71,7 @@ class UploadTests(StoreCase):
         await store.put("a", DATA)
         self.assertEqual(await store.get("a"), DATA)
 
-    async def test_s3_client_reports_an_unknown_400_error_and_tries_no_workaround(self) -> None:
+    async def test_s3_client_passes_an_unknown_400_error_on_to_the_caller(self) -> None:
         self.s3.refuse = lambda _: Refusal(400, "KMS.DisabledException")
         store = self.store()
         error = await self.refused(store.put("a", DATA), S3Refused)
@@ -195,7 +195,7 @@ class DeletionTests(StoreCase):
             await self.store().delete(keys)
             self.assertEqual((self.s3.objects, len(self.verbs())), ({}, 2))
 
-    async def test_s3_delete_in_a_missing_bucket_fails_as_unavailable(self) -> None:
+    async def test_deleting_from_a_missing_s3_bucket_raises_object_store_unavailable(self) -> None:
         await self.refused(self.store(bucket="other").delete(["a"]), ObjectStoreUnavailable)
 
 

@@ -186,7 +186,7 @@ class LdapDirectoryTests(DirectoryCase):
         former = await self.accounts.read_account(f"former-{old.id}@example.org")
         self.assertEqual((former.id, former.status, former.aliases), (old.id, AccountStatus.SUSPENDED, ()))
 
-    async def test_ldap_user_cannot_log_in_to_the_account_of_the_previous_owner_of_their_address(self) -> None:
+    async def test_reassigning_an_address_in_ldap_gives_the_new_owner_no_access_to_the_old_account(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
         old = await self.sign_in_with_token(BEN, "first")
@@ -224,7 +224,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(await self.sign_in_with_token(ANNA, "second"), self.account)
         self.assertNotIn("127.0.0.1", await self.assert_deferred(self.sign_in_with_token(BEN, "third")))
 
-    async def test_ldap_password_works_only_in_the_webmail_once_the_domain_requires_a_second_factor(self) -> None:
+    async def test_ldap_password_is_refused_outside_the_webmail_if_the_domain_requires_a_second_factor(self) -> None:
         self.add_person("ben")
         await self.attach(self.make_text())
         account = await self.sign_in(BEN, "ben's wörd")
@@ -339,7 +339,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).changed, 1)
         self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
 
-    async def test_forwarding_to_an_ldap_group_makes_the_sync_create_accounts_for_its_members(self) -> None:
+    async def test_ldap_sync_creates_accounts_for_the_members_of_a_group_that_is_a_forward_target(self) -> None:
         for name, uid in (("sales", "ben"), ("other", "cy")):
             self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
         await self.attach(self.make_text(group_base=self.base))
@@ -441,7 +441,7 @@ class SqlDirectoryTests(DirectoryCase):
 class OtherCellDirectoryTests(CellTests):
     """Postfix and verifying proxies sign in the accounts of all cells."""
 
-    async def test_sql_user_directory_confirms_the_owner_of_an_address_in_another_cell(self) -> None:
+    async def test_sql_user_directory_can_check_who_owns_an_address_even_across_cells(self) -> None:
         name = self.databases["directory"]
         self.sql("directory", f"CREATE TABLE people AS SELECT text '1' AS id, text '{BEN}' AS address")
         self.addCleanup(self.sql, "directory", "DROP TABLE people")

@@ -170,7 +170,7 @@ class ListTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_warns_if_messages_vanish_during_a_bulk_action(self) -> None:
+    async def test_webmail_warns_if_another_client_expunges_messages_while_they_are_being_archived(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
 

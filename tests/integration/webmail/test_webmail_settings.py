@@ -86,7 +86,7 @@ class SettingsTests(WebmailTests):
         await self.until(lambda: bool(sink.taken))
         self.assertEqual(list(sink.taken), ["Auto: Meeting"])
 
-    async def test_webmail_reads_its_filter_rules_back_from_the_sieve_script_that_it_wrote(self) -> None:
+    async def test_webmail_converts_filter_rules_to_a_sieve_script_and_back_without_loss(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.click("Settings")

@@ -221,7 +221,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_sends_pasted_addresses_images_and_tables(self) -> None:
+    async def test_webmail_sends_a_message_with_pasted_recipients_pasted_images_and_a_pasted_table(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.click("Write")
@@ -551,7 +551,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_list_shows_the_recipient_for_mail_that_the_user_sent(self) -> None:
+    async def test_webmail_lists_a_message_from_the_users_own_address_under_the_name_of_the_recipient(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.browser.run(ADD_IDENTITY)

@@ -117,7 +117,7 @@ class UsageTests(CliTestCase):
                 self.assertEqual(result.exit_code, 2)
                 self.assertIn(hint, result.stderr)
 
-    def test_cli_does_not_suggest_the_email_option_for_unrelated_usage_errors(self) -> None:
+    def test_cli_does_not_suggest_the_email_option_if_no_address_is_given_as_a_bare_argument(self) -> None:
         for words in (("accounts", "show"), ("accounts", "show", "--email", USER, "more"), ("none",)):
             self.assertNotIn("the account as", self.admin(*words).stderr)
 
@@ -186,7 +186,7 @@ class AccountsTests(CliTestCase):
         self.assertIn("accounts update", result.stderr)
         self.assertTrue(verify_password(b"first", self.hash_of()))
 
-    def test_accounts_create_refuses_an_empty_or_overlong_password(self) -> None:
+    def test_cli_refuses_to_create_an_account_with_an_empty_or_overlong_password(self) -> None:
         for password, reason in (("", "empty"), ("x" * 73, "longer than 72")):
             result = self.admin("accounts", "create", "--email", USER, "--password-stdin", stdin=password + "\n")
             self.assertEqual(result.exit_code, 1)
@@ -328,7 +328,7 @@ class CheckTests(CliTestCase):
         self.assertEqual({one["repaired"] for one in found}, {False})
 
     # Covers D14 of docs/develop/promises.md.
-    def test_storage_check_detects_a_wrong_hash_only_with_the_contents_option(self) -> None:
+    def test_storage_check_verifies_the_hashes_of_bodies_only_if_asked_to_check_the_contents(self) -> None:
         self.put("right")
         self.put("wrong", b"bodY")
         self.put("short", b"bod")

@@ -29,7 +29,7 @@ class PortsTests(unittest.SynchronousTestCase):
             error = self.assertRaises(ConfigurationInvalid, apply_ports, parse_configuration(text), {name: 5})
             self.assertEqual(error.complaints, [f"there is no server {name} with a port; there are a"])
 
-    def test_invalid_entry_in_the_ports_option_is_refused_and_shown_in_the_error(self) -> None:
+    def test_ports_option_refuses_an_invalid_port_and_quotes_it_in_the_error(self) -> None:
         for wrong in ("1144", "imap=", "imap=0", "imap=65536", "=5", "imap=x"):
             error = self.assertRaises(usage.UsageError, Options().parseOptions, ["--ports", f"lmtp=5 {wrong}"])
             self.assertIn(f"--ports: {wrong} is not a server name with a port", str(error))

@@ -73,7 +73,7 @@ class SignInTests(LoginTestCase):
             )
         )
 
-    def test_client_certificate_login_uses_the_first_name_that_matches_an_account(self) -> None:
+    def test_certificate_login_skips_an_unknown_address_in_the_certificate_and_uses_the_next_one(self) -> None:
         for login in ("", USER.upper(), "alias-" + USER):
             user = self.successResultOf(self.sign_in_by_certificate("nobody@example.org", "alias-" + USER, login=login))
             self.assertEqual((user.account, user.address, user.expires_at), (self.account, USER, END.timestamp()))

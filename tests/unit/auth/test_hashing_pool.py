@@ -129,7 +129,7 @@ class PoolTests(unittest.TestCase):
 
         await deferToThread(event.wait, 5)
 
-    async def test_authenticator_built_from_the_config_accepts_a_valid_login(self) -> None:
+    async def test_login_succeeds_with_the_real_thread_pool_for_password_hashing(self) -> None:
         store = MemoryStore(reactor)  # type: ignore[arg-type]
         await store.accounts.create("a@example.org", hash_password("pw", cost=4), ())
         configured = make_authenticator(AuthSection(bcrypt_cost=10), store.accounts, reactor)

@@ -290,7 +290,7 @@ class CacheTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 3)
 
-    def test_logout_restarts_the_ttl_of_the_users_entry_in_the_login_cache(self) -> None:
+    def test_login_stays_cached_for_five_minutes_after_the_user_logs_out(self) -> None:
         user = self.successResultOf(self.sign_in())
         self.clock.advance(86_400)
         self.authenticator.remember_sign_out(user)
@@ -355,7 +355,7 @@ class AppPasswordTests(LoginTestCase):
         self.assertEqual(self.refusal(), REFUSAL_TEXT)
         self.successResultOf(self.sign_in(password="app"))
 
-    def test_login_with_an_app_password_for_the_wrong_protocol_still_computes_a_hash(self) -> None:
+    def test_refused_login_computes_a_dummy_hash_if_the_only_app_password_is_for_another_protocol(self) -> None:
         self.add(protocols=("smtp",))
         self.successResultOf(self.store.accounts.set_password(self.account, None))
         self.refusal(password="app")
@@ -631,7 +631,7 @@ class ProcessesTests(LoginTestCase):
         self.hashing.release()
         self.successResultOf(second)
 
-    def test_stopping_a_worker_gives_a_busy_error_to_a_login_that_waits_for_another_worker(self) -> None:
+    def test_login_gets_a_busy_error_if_the_worker_stops_while_another_worker_checks_the_password(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(), self.sign_in_there()
         self.successResultOf(start(self.there.stop()))
@@ -695,7 +695,7 @@ class DelayTests(LoginTestCase):
             self.successResultOf(self.sign_in("alias-" + USER))
         self.successResultOf(self.sign_in())
 
-    def test_login_with_the_right_password_is_delayed_once_after_failed_logins(self) -> None:
+    def test_wrong_passwords_delay_only_the_first_correct_login_that_follows(self) -> None:
         self.successResultOf(self.sign_in())
         self.refusal(password="wrong")
         self.refusal(password="wrong too")
@@ -724,7 +724,7 @@ class DelayTests(LoginTestCase):
         self.clock.advance(1.0)
         self.failureResultOf(waiting, AuthenticationFailed)
 
-    def test_cancelled_login_no_longer_counts_towards_the_limit_of_delayed_logins(self) -> None:
+    def test_throttle_frees_the_waiting_slot_when_a_delayed_login_is_cancelled(self) -> None:
         self.refusal(password="wrong")
         self.refusal(password="wrong too")
         for _ in range(WAITING_MAX * 2):
@@ -768,7 +768,7 @@ class DelayTests(LoginTestCase):
             [HashingPriority.NEXT, HashingPriority.NEXT, HashingPriority.LAST, HashingPriority.FIRST],
         )
 
-    def test_login_is_refused_at_once_if_password_hashing_is_busy_and_the_client_failed_before(self) -> None:
+    def test_client_with_a_failed_login_is_refused_at_once_while_password_hashing_is_overloaded(self) -> None:
         self.refusal(password="wrong")
         self.patch(self.store.accounts, "find_login_account", None)
         self.hashing.busy = True
@@ -803,15 +803,15 @@ class UnfinishedGuessTests(LoginTestCase):
         self.abandon_guesses([self.OTHER] * 20)
         self.assert_needs_hash(self.OTHER)
 
-    def test_login_cache_is_bypassed_after_clients_from_many_addresses_cancel_their_logins(self) -> None:
+    def test_login_cache_is_bypassed_after_20_cancelled_password_guesses_from_different_ips(self) -> None:
         self.abandon_guesses([f"203.0.113.{number}" for number in range(20)])
         self.assert_needs_hash(self.OTHER)
 
-    def test_login_cache_is_bypassed_after_20_abandoned_logins_even_on_a_known_network(self) -> None:
+    def test_login_cache_is_bypassed_after_20_cancelled_password_guesses_from_the_same_ip(self) -> None:
         self.abandon_guesses([PEER] * 20)
         self.assert_needs_hash(PEER)
 
-    def test_cached_password_does_not_bypass_a_full_hashing_queue_after_20_wrong_guesses(self) -> None:
+    def test_login_cache_is_not_used_after_20_guesses_have_hit_a_full_hashing_queue(self) -> None:
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "secret"):
             self.failureResultOf(self.sign_in(password=password, peer=self.OTHER), Busy)
@@ -884,11 +884,11 @@ class SimultaneousGuessTests(LoginTestCase):
             self.failureResultOf(guess, AuthenticationFailed)
         return right
 
-    def test_right_password_is_refused_if_it_is_queued_behind_20_wrong_guesses(self) -> None:
+    def test_correct_password_is_refused_while_20_wrong_guesses_are_queued_before_it(self) -> None:
         right = self.sign_in_behind([self.sign_in(password=f"guess {number}") for number in range(20)])
         self.failureResultOf(right, AuthenticationFailed)
 
-    def test_correct_password_is_refused_if_100_guesses_from_the_same_network_are_queued_first(self) -> None:
+    def test_correct_password_is_refused_if_the_same_network_has_100_guesses_in_the_queue(self) -> None:
         right = self.sign_in_behind([self.sign_in(f"user{number}@example.org") for number in range(100)])
         self.failureResultOf(right, AuthenticationFailed)
 
@@ -905,11 +905,11 @@ class SimultaneousGuessTests(LoginTestCase):
         for guess in guesses:
             self.failureResultOf(guess, AuthenticationFailed)
 
-    def test_queued_guesses_of_a_blocked_client_are_not_hashed_even_if_it_logged_in_before(self) -> None:
+    def test_earlier_successful_login_does_not_exempt_queued_password_guesses_from_a_block(self) -> None:
         self.successResultOf(self.sign_in_behind([]))
         self.test_queued_password_guesses_are_not_hashed_once_the_client_is_blocked()
 
-    def test_user_can_log_in_even_if_a_blocked_attacker_guesses_the_password_at_the_same_time(self) -> None:
+    def test_user_can_log_in_while_an_attacker_is_guessing_passwords_from_another_ip_address(self) -> None:
         guesses = [*(self.sign_in(password=f"guess {number}") for number in range(20)), self.sign_in()]
         owner = self.sign_in(peer="198.51.100.9")
         self.hashing.release_wanted()
@@ -951,7 +951,7 @@ class SimultaneousGuessTests(LoginTestCase):
         self.guess_from_many_networks()
         self.successResultOf(self.sign_in())
 
-    def test_password_guesses_from_many_networks_do_not_delay_another_user(self) -> None:
+    def test_distributed_password_guessing_against_one_user_does_not_delay_other_users(self) -> None:
         self.create("other@example.org", "secret")
         self.guess_from_many_networks()
         other = self.sign_in("other@example.org")

@@ -62,14 +62,14 @@ class MasterTests(LoginTestCase):
             self.clock.advance(15 * 3_600)
         self.assertEqual(self.hashing.verified, 1)
 
-    def test_cached_master_login_is_refused_after_20_wrong_guesses_while_the_hashing_pool_is_busy(self) -> None:
+    def test_login_cache_is_bypassed_after_20_wrong_guesses_of_a_master_password(self) -> None:
         self.authenticator = self.make(self.throttle)
         self.successResultOf(self.open())
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "sesame"):
             self.failureResultOf(self.open(password=password), Busy)
 
-    def test_network_restriction_of_a_master_user_applies_to_the_proxy_address_not_the_client(self) -> None:
+    def test_allowed_networks_of_a_master_user_are_checked_against_the_proxy_and_not_the_client(self) -> None:
         self.add_master("proxy", networks=(ip_network("198.51.100.0/24"),))
         name = f"{USER}*proxy"
         self.successResultOf(self.open(name, hop="198.51.100.1"))
@@ -81,7 +81,7 @@ class MasterTests(LoginTestCase):
         self.failureResultOf(self.open(), DatabaseUnavailable)
 
     # Covers A6 of docs/develop/promises.md.
-    def test_login_as_a_master_user_fails_with_the_same_error_whatever_the_reason(self) -> None:
+    def test_every_failed_login_of_a_master_user_gets_the_same_error_text(self) -> None:
         self.create("suspended@example.org", "secret")
         row = self.successResultOf(self.store.accounts.read_account("suspended@example.org"))
         self.successResultOf(self.store.accounts.set_status(row.id, AccountStatus.SUSPENDED))

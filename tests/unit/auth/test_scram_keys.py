@@ -73,7 +73,7 @@ class ProofsTests(SynchronousTestCase):
             salts.add(found.keys.salt)
         self.assertEqual(len(salts), 5)
 
-    def test_scram_finds_no_credential_if_the_stored_scram_keys_are_malformed(self) -> None:
+    def test_malformed_scram_keys_of_an_account_are_treated_as_missing(self) -> None:
         self.create(scram="{SCRAM-SHA-256}nonsense")
         self.assertIsNone(self.claimant().credential)
 
@@ -125,7 +125,7 @@ class GuessingTests(LoginTestCase):
         self.patch(self.store.accounts, "read_former_scrams", read)
         return queries
 
-    def test_blocking_a_user_also_fails_a_scram_login_in_progress(self) -> None:
+    def test_correct_scram_login_fails_if_concurrent_wrong_guesses_get_the_user_blocked(self) -> None:
         queries = self.hold_queries()
         attempts = [self.send_proof(password) for password in (*"abcde", "first")]
         for query in queries:
@@ -133,7 +133,7 @@ class GuessingTests(LoginTestCase):
         for attempt in attempts:
             self.failureResultOf(attempt, AuthenticationFailed)
 
-    def test_correct_scram_proof_is_accepted_only_after_the_database_has_answered(self) -> None:
+    def test_scram_login_waits_for_the_database_even_if_the_proof_is_correct(self) -> None:
         queries = self.hold_queries()
         right = self.send_proof("first")
         self.assertNoResult(right)

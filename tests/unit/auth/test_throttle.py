@@ -118,13 +118,13 @@ class ThrottleTests(unittest.SynchronousTestCase):
         self.throttle.record_success(USER, PEER)
         self.assertEqual(self.throttle.find_delay(USER, PEER), 0.0)
 
-    def test_failed_logins_do_not_delay_other_peers_or_users(self) -> None:
+    def test_failed_logins_delay_neither_other_ip_addresses_nor_other_users(self) -> None:
         for _ in range(5):
             self.throttle.record_failure(USER, PEER)
         self.assertEqual(self.throttle.find_delay(USER, "192.0.2.8"), 0.0)
         self.assertEqual(self.throttle.find_delay("other@example.org", PEER), 0.0)
 
-    def test_failed_logins_for_many_users_delay_the_whole_network(self) -> None:
+    def test_failed_logins_under_many_user_names_delay_all_logins_from_that_network(self) -> None:
         for number in range(FREE_FAILURES_PER_NETWORK + 2):
             self.throttle.record_failure(f"user{number}@example.org", PEER)
         self.assertEqual(self.throttle.find_delay("fresh@example.org", PEER), 2.0)
@@ -244,7 +244,7 @@ class BlockTests(unittest.SynchronousTestCase):
             self.clock.advance(60)
         self.assertEqual(self.throttle.find_delay(USER, PEER, "new"), 0.0)
 
-    def test_user_can_log_in_from_a_blocked_network_after_an_earlier_successful_login_there(self) -> None:
+    def test_blocking_a_network_does_not_affect_a_user_who_has_logged_in_from_there_before(self) -> None:
         self.throttle.record_success("resident@example.org", PEER)
         names = [f"user{number}@example.org" for number in range(30)]
         blocks = [block for name in names for block in self.throttle.record_failure(name, PEER, "spring2026")]
@@ -253,7 +253,7 @@ class BlockTests(unittest.SynchronousTestCase):
         self.assertEqual(self.throttle.find_delay("resident@example.org", PEER), 0.0)
         self.assertFalse(self.blocked("fresh@example.org", "192.0.2.8"))
 
-    def test_throttle_still_accepts_connections_from_a_blocked_network_that_had_a_successful_login(self) -> None:
+    def test_blocked_ip_address_may_still_connect_if_a_user_has_logged_in_from_it(self) -> None:
         for peer in (PEER, "2001:db8::1"):
             for number in range(30):
                 self.throttle.record_failure(f"user{number}@example.org", peer, "spring2026")
@@ -327,7 +327,7 @@ class BlockTests(unittest.SynchronousTestCase):
         self.assertEqual(self.throttle.find_delay(USER, PEER, rules=strict), math.inf)
         self.assertLess(self.throttle.find_delay(USER, PEER, rules=off), math.inf)
 
-    def test_login_blocks_and_delays_can_be_listed_and_cleared_by_user_or_network(self) -> None:
+    def test_throttle_lists_its_entries_and_clears_them_by_user_or_network(self) -> None:
         def listed() -> list[tuple[str, str]]:
             return [(entry.name, entry.network) for entry in self.throttle.list_entries()]
 
@@ -356,7 +356,7 @@ class BlockTests(unittest.SynchronousTestCase):
             [len(table) for table in (self.throttle._failed_passwords, self.throttle._failed_attempts)], [0, 0]
         )
 
-    def test_login_throttle_limits_how_many_blocks_and_successful_logins_it_remembers(self) -> None:
+    def test_login_throttle_remembers_a_limited_number_of_blocked_clients_and_successful_logins(self) -> None:
         throttle = SignInThrottle(
             clock=self.clock.seconds, rules=ThrottleRules(max_attempts_per_ip_username=1), entries_max=10
         )
@@ -394,7 +394,7 @@ class PrivacyTests(unittest.SynchronousTestCase):
     def test_insecure_auth_setting_permits_plaintext_passwords_from_any_peer(self) -> None:
         self.assertTrue(permits_plaintext(False, PEER, insecure_auth=True))
 
-    def test_ipv6_zones_and_mapped_addresses_are_normalized(self) -> None:
+    def test_ip_address_parser_strips_the_ipv6_zone_and_converts_mapped_addresses_to_ipv4(self) -> None:
         self.assertEqual(str(parse_ip("fe80::1%eth0")), "fe80::1")
         self.assertEqual(str(parse_ip("::ffff:192.0.2.7")), PEER)
         self.assertEqual(
@@ -434,7 +434,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "new"), 0)
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1", "old"), 1)
 
-    def test_blocking_and_unblocking_a_login_take_effect_in_other_processes(self) -> None:
+    def test_throttle_tells_other_processes_when_a_user_is_blocked_or_unblocked(self) -> None:
         for number in range(ThrottleRules().max_attempts_per_ip_username):
             self.here.record_failure("anna@example.org", "192.0.2.1", str(number))
         self.assertEqual(self.other.find_delay("anna@example.org", "192.0.2.1"), math.inf)
@@ -459,7 +459,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.assertEqual(later.find_delay("bert@example.org", "192.0.2.2"), math.inf)
         self.assertEqual(later.find_delay("carl@example.org", "192.0.2.3"), 2.0)
 
-    def test_throttle_tells_other_processes_about_a_users_successful_logins_only_once_a_day(self) -> None:
+    def test_login_throttle_reports_repeated_logins_of_a_user_to_other_processes_only_once_a_day(self) -> None:
         self.here.record_failure("anna@example.org", "192.0.2.1", "old")
         for _ in range(3):
             self.here.record_success("bert@example.org", "192.0.2.1")

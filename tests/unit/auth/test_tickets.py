@@ -23,7 +23,7 @@ class TicketTests(UserApiTestCase):
         self.assertEqual(self.redeem(ticket), self.holder)
         self.failureResultOf(self.tickets.redeem_ticket(ticket, path="/x", peer=""), AuthenticationFailed)
 
-    def test_login_ticket_expires_after_a_minute_or_earlier_if_its_session_ends(self) -> None:
+    def test_login_ticket_expires_after_a_minute_and_never_outlives_its_session(self) -> None:
         late = self.successResultOf(self.tickets.issue_ticket(self.holder))
         short = TokenHolder(self.ids[ANN], ANN, REQUEST_SESSION, self.clock.seconds() + 1, is_owner=False)
         ended = self.successResultOf(self.tickets.issue_ticket(short))

@@ -92,7 +92,7 @@ class LoadDriverTests(unittest.SynchronousTestCase):
         self.assertEqual(result.latencies, [])
         self.assertLess(result.seconds, 5)
 
-    def test_benchmark_calls_a_function_at_regular_intervals_while_it_generates_load(self) -> None:
+    def test_benchmark_runs_a_periodic_callback_while_it_generates_load(self) -> None:
         calls: list[int] = []
         connection = ScriptedConnection(("127.0.0.1", 1), reconnects=True)
         periodic_call = PeriodicCall(0.02, lambda: calls.append(1))

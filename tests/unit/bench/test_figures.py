@@ -83,15 +83,15 @@ class CompareRoundsTests(unittest.SynchronousTestCase):
 class FitSlopeTests(unittest.SynchronousTestCase):
     """The slope per hour and its standard error."""
 
-    def test_linear_regression_reports_zero_error_for_points_on_a_straight_line(self) -> None:
+    def test_benchmark_fits_a_slope_with_zero_error_to_points_on_a_straight_line(self) -> None:
         slope = fit_slope([0.0, 10.0, 20.0, 30.0], [5.0, 6.0, 7.0, 8.0])
         self.assertAlmostEqual(slope.per_hour, 360.0)
         self.assertAlmostEqual(slope.error, 0.0)
 
-    def test_benchmark_computes_a_slope_of_zero_for_values_that_rise_and_then_fall(self) -> None:
+    def test_benchmark_computes_a_flat_trend_for_values_that_rise_and_fall_symmetrically(self) -> None:
         slope = fit_slope([0.0, 1.0, 2.0, 3.0], [1.0, 2.0, 2.0, 1.0])
         self.assertAlmostEqual(slope.per_hour, 0.0)
         self.assertGreater(slope.error, 100.0)
 
-    def test_benchmark_reports_infinite_uncertainty_for_a_slope_fitted_to_only_two_samples(self) -> None:
+    def test_benchmark_reports_infinite_uncertainty_for_a_trend_with_only_two_samples(self) -> None:
         self.assertEqual(fit_slope([0.0, 1.0], [0.0, 9.0]).error, float("inf"))

@@ -26,7 +26,7 @@ class ParserTests(unittest.SynchronousTestCase):
     def test_benchmark_converts_memory_sizes_from_proc_to_octets(self) -> None:
         self.assertEqual(parse_size("Rss:   99 kB\nPss:   12 kB\nPss_Dirty:   3 kB\n", "Pss"), 12 * 1024)
 
-    def test_benchmark_assumes_zero_memory_if_the_proc_file_has_no_pss_line(self) -> None:
+    def test_benchmark_reads_the_memory_usage_as_zero_from_an_empty_proc_file(self) -> None:
         self.assertEqual(parse_size("", "Pss"), 0)
 
     def test_benchmark_finds_the_inode_of_a_socket_by_its_local_and_remote_port(self) -> None:
@@ -48,7 +48,7 @@ class ProcessTreeTests(unittest.SynchronousTestCase):
     def test_benchmark_finds_no_descendants_of_an_exited_process(self) -> None:
         self.assertEqual(find_descendants({1: 0}, [7]), set())
 
-    def test_benchmark_counts_zero_cpu_time_if_the_second_reading_is_lower_than_the_first(self) -> None:
+    def test_benchmark_reports_zero_instead_of_a_negative_cpu_time(self) -> None:
         used = subtract_cpu({"a": 1.5, "b": 1.5, "c": 0.5}, {"a": 2.0, "b": 1.0})
         self.assertEqual(used, {"a": 0.0, "b": 0.5, "c": 0.5})
 

@@ -13,15 +13,15 @@ class CompareRunsTests(unittest.SynchronousTestCase):
         dovecot = RoundFigures(items=100, seconds=1.0, latencies=[0.1], cpu={"server": 0.2})
         return {"append": {"sora": [sora], "dovecot": [dovecot]}}
 
-    def test_benchmark_reports_no_difference_between_two_runs_within_the_tolerance(self) -> None:
+    def test_benchmark_ignores_a_5_percent_difference_between_runs_if_the_tolerance_is_10_percent(self) -> None:
         self.assertEqual(compare_runs([self.make_run(100), self.make_run(105)], 0.1)[1], [])
 
-    def test_benchmark_comparison_names_each_workload_whose_results_differ(self) -> None:
+    def test_benchmark_reports_which_workloads_differ_between_two_runs(self) -> None:
         table, differing = compare_runs([self.make_run(100), self.make_run(150)], 0.1)
         self.assertEqual(differing, ["append on sora: rate of 2 runs, 50 % apart"])
         self.assertIn("1.00 1.50", table)
 
-    def test_comparing_two_benchmark_runs_reports_a_workload_that_one_of_them_lacks(self) -> None:
+    def test_benchmark_comparison_reports_a_workload_that_is_missing_from_one_run(self) -> None:
         self.assertEqual(len(compare_runs([self.make_run(100), {}], 0.1)[1]), 2)
 
 
@@ -73,7 +73,7 @@ class ReportTests(unittest.SynchronousTestCase):
         self.assertEqual(ratios, [("dovecot-mdbox", 0.25), ("dovecot", 2.0)])
         self.assertIsNone(workloads["store"]["dovecot"]["rate_ratio"])
 
-    def test_benchmark_summary_has_a_separate_row_for_workloads_that_repeat_a_query(self) -> None:
+    def test_benchmark_summarizes_repeated_queries_separately_from_the_other_workloads(self) -> None:
         rates = {"store": 50, "append": 90, "copy": 300, "sort": 20_000}
         results = {name: self.make_rounds(sora=rate, dovecot=100) for name, rate in rates.items()}
         table = format_overview({**results, "size": self.make_rounds(sora=0, dovecot=0)}, ["sort"])

@@ -11,7 +11,7 @@ from tests.memory.store import MemoryStore
 class SharedAnswersTests(unittest.TestCase):
     """Answers that every node gives."""
 
-    async def test_answer_to_an_acme_challenge_stays_in_the_database_until_it_is_withdrawn(self) -> None:
+    async def test_answer_to_an_acme_challenge_can_be_stored_in_the_database_and_removed_again(self) -> None:
         certificates = MemoryStore(reactor).certificates
         proof = SharedChallengeAnswers(HTTP, certificates)
         challenge = AcmeChallenge("", "token", "token.digest", True)

@@ -37,12 +37,12 @@ class SealingTests(unittest.TestCase):
         self.assertEqual(await self.vault("first", "first").get(key), {"key": "secret"})
         self.assertEqual(await self.vault("first", "first", enabled=False).get(key), {"key": "secret"})
 
-    async def test_unencrypted_private_key_of_a_certificate_stays_readable_after_encryption_is_enabled(self) -> None:
+    async def test_enabling_encryption_keeps_the_existing_private_keys_of_certificates_readable(self) -> None:
         key = await self.vault("first", "first", enabled=False).put({"key": "secret"})
         for vault in (self.vault(), self.vault("first", "first"), self.vault("first", "first", enabled=False)):
             self.assertEqual(await vault.get(key), {"key": "secret"})
 
-    async def test_certificate_key_stays_readable_after_the_encryption_key_changes(self) -> None:
+    async def test_tls_private_key_stays_readable_after_the_encryption_key_is_rotated(self) -> None:
         key = await self.vault("first", "first").put({"key": "secret"})
         self.assertEqual(await self.vault("second", "first", "second").get(key), {"key": "secret"})
 

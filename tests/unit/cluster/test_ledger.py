@@ -88,7 +88,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         sync_ledger(self.two, self.one)
         self.assertEqual(self.two.keys(), [str(number) for number in range(3 * FACTS_PER_MESSAGE)])
 
-    def test_expired_gossip_entries_are_dropped_by_all_nodes(self) -> None:
+    def test_all_nodes_drop_a_cluster_fact_when_it_expires(self) -> None:
         self.one.ledger.add_fact(KICK, "a", 1)
         sync_ledger(self.two, self.one)
         self.clock.advance(KICK.life)
@@ -98,7 +98,7 @@ class LedgerTests(unittest.SynchronousTestCase):
         self.assertEqual([len(one.ledger) for one in (self.one, self.two, self.three)], [0, 0, 0])
         self.assertEqual(self.three.reported, [])
 
-    def test_node_drops_a_cluster_fact_that_was_revoked_while_it_was_disconnected(self) -> None:
+    def test_reconnected_node_drops_a_cluster_fact_that_was_revoked_in_the_meantime(self) -> None:
         for number in range(2 * FACTS_PER_MESSAGE):
             self.one.ledger.add_fact(CONNECTIONS, str(number), 1)
         self.one.ledger.add_fact(KICK, "kick", 1, life=9_999.0)

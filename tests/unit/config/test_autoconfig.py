@@ -20,7 +20,7 @@ class AutoconfigTests(SynchronousTestCase):
         (complaint,) = error.complaints
         return str(complaint)
 
-    def test_autoconfig_offers_only_public_tls_servers(self) -> None:
+    def test_autoconfig_omits_listeners_that_are_on_localhost_or_lack_tls(self) -> None:
         text = f"""
             [process]
             hostname = "mail.example.org"

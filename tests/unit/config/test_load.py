@@ -221,7 +221,7 @@ class MistakesTests(unittest.SynchronousTestCase):
             (told,) = list_complaints(text.format(settings))
             self.assertIn(f"tls.letsencrypt{'.' if ': ' in wrong else ': '}{wrong}", told)
 
-    def test_certificate_names_include_autoconfig_hosts_without_duplicates(self) -> None:
+    def test_letsencrypt_certificate_lists_each_autoconfig_host_name_once(self) -> None:
         section = LetsEncryptSection(
             domains=("b.example", "Autoconfig.A.example", "c.example"),
             default_domain="c.example",
@@ -414,7 +414,7 @@ class ValuesTests(unittest.SynchronousTestCase):
             error = self.assertRaises(ConfigurationInvalid, parse_configuration, text % line, None, {})
             self.assertEqual([one[: len(complaint)] for one in error.complaints], [complaint])
 
-    def test_database_write_endpoint_can_be_set_in_its_own_toml_table(self) -> None:
+    def test_config_accepts_separate_tables_for_the_write_database_and_the_read_database(self) -> None:
         database = parse_configuration(
             '[database]\nquery_timeout = "5s"\n[database.write]\nhosts = ["db1", "db2"]\nuser = "me"\n'
             '[database.read]\nhosts = ["db3"]\n',
@@ -543,7 +543,7 @@ class SecretsTests(unittest.SynchronousTestCase):
         [told] = list_complaints('[backup]\nkey = "hunter2"\n')
         self.assertIn("backup.key: is not a key of 32 octets", told)
 
-    def test_secret_from_the_config_can_be_compared_but_not_pickled_or_printed(self) -> None:
+    def test_secret_config_value_supports_comparison_but_cannot_be_pickled_or_printed(self) -> None:
         import pickle
 
         self.assertEqual(Secret("a"), Secret("a"))

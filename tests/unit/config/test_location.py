@@ -30,13 +30,13 @@ class LocationTests(unittest.SynchronousTestCase):
         defaults = load_configuration(None).with_state_directory(None)
         self.assertEqual(locate_server(None, None), ServerLocation(defaults.embedded.state, defaults.digest))
 
-    def test_cli_does_not_use_a_local_server_if_the_config_is_invalid_or_names_a_remote_one(self) -> None:
+    def test_cli_uses_no_local_server_if_the_config_is_invalid_or_points_to_a_remote_server(self) -> None:
         for text in ("[", "embedded = 1", "[embedded]\nstate = 1", '[admin_cli]\naddr = "https://mail.example.org"'):
             self.file.write_text(text)
             self.assertIsNone(locate_server(self.file, None), text)
         self.assertIsNone(locate_server(self.folder / "none", None))
 
-    def test_cli_ignores_the_system_config_file_if_the_working_directory_contains_a_mail_store(self) -> None:
+    def test_cli_ignores_the_config_in_etc_if_the_working_directory_has_a_local_object_store(self) -> None:
         self.assertIsNone(find_host_file())
         self.file.write_text("")
         self.assertEqual(find_host_file(), self.file)

@@ -72,7 +72,7 @@ class RecipientTests(SynchronousTestCase):
     def test_recipient_lookup_tries_the_exact_address_before_the_catch_all(self) -> None:
         self.assertEqual(parse_recipient("Ann+x@Example.org").account_candidates, ("ann@example.org", "*@example.org"))
 
-    def test_recipient_with_an_invalid_local_part_can_match_only_the_catch_all_address(self) -> None:
+    def test_only_the_catch_all_can_match_a_recipient_whose_local_part_is_invalid(self) -> None:
         for text in ('"(shared)"@example.org', '"two words"@example.org', "a..b@example.org", "+x@example.org"):
             self.assertEqual(parse_recipient(text).account_candidates, ("*@example.org",), text)
 
@@ -84,7 +84,7 @@ class CostTests(SynchronousTestCase):
             parse_recipient(f"ann+{number}{'x' * ADDRESS_MAX}@example.org")
         self.assertEqual(_parse_recipient_cached.cache_info().currsize, before)
 
-    def test_hostile_address_is_parsed_quickly(self) -> None:
+    def test_address_with_thousands_of_quotes_or_backslashes_is_parsed_quickly(self) -> None:
         for text in (
             '"' * 4_000,
             '"\\' * 2_000,

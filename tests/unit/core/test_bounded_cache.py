@@ -16,12 +16,12 @@ class BoundedCacheTests(SynchronousTestCase):
         self.cache.put("c", "123")
         self.assertEqual((list(self.cache), self.cache.weight), (["a", "c"], 8))
 
-    def test_cache_counts_only_the_size_of_the_new_value_after_a_value_is_replaced(self) -> None:
+    def test_replacing_a_cache_entry_frees_the_space_of_the_old_value(self) -> None:
         for value in ("1234567", "12345678", "1"):
             self.cache.put("a", value)
         self.assertEqual((self.cache.get("a"), self.cache.weight, len(self.cache)), ("1", 1, 1))
 
-    def test_cache_stores_a_value_larger_than_its_capacity_only_with_the_keeps_newest_option(self) -> None:
+    def test_cache_stores_an_oversized_value_only_if_configured_to_keep_the_newest_entry(self) -> None:
         self.cache.put("a", "x" * 11)
         self.assertEqual((self.cache.get("a"), self.cache.weight), (None, 0))
         cache = BoundedCache[str, str](10, len, keeps_newest=True)

@@ -47,7 +47,7 @@ class BreakerTests(unittest.SynchronousTestCase):
             self.breaker.enter()
             self.breaker.record_failure()
 
-    def test_circuit_breaker_allows_another_probe_if_the_previous_probe_was_abandoned(self) -> None:
+    def test_circuit_breaker_allows_a_new_trial_request_if_the_previous_one_was_abandoned(self) -> None:
         self.fail_times(3)
         self.clock.advance(10)
         self.breaker.enter()

@@ -44,7 +44,7 @@ class SignatureTests(unittest.SynchronousTestCase):
                 left_out += len(texts) - len(found)
         self.assertGreater(left_out, 10_000)
 
-    def test_search_index_gives_few_false_positives(self) -> None:
+    def test_text_index_gives_few_false_positives(self) -> None:
         chance = random.Random(7)  # noqa: S311  the same each time
         texts = [" ".join(f"{chance.randrange(10**6):06}" for _ in range(100)) for _ in range(64)]
         bits = build_bits(list(texts))

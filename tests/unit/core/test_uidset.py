@@ -50,7 +50,7 @@ class RunsTests(unittest.SynchronousTestCase):
 
     @settings(deadline=None)
     @given(st.lists(st.integers(1, 40), max_size=60))
-    def test_uid_ranges_for_sql_contain_each_uid_once(self, uids):
+    def test_uid_list_is_converted_to_ranges_for_sql_without_losing_or_repeating_a_uid(self, uids):
         bounds = [int(word) for word in format_runs(uids)[1:-1].split(",") if word]
         told = [uid for low, high in zip(bounds[::2], bounds[1::2], strict=True) for uid in range(low, high + 1)]
         self.assertEqual(told, sorted(set(uids)))

@@ -28,7 +28,7 @@ class LdapEntryTests(unittest.SynchronousTestCase):
         person = read_person(objectGUID=[b"\0 *\xff%"])
         self.assertEqual(make_id_filter(SECTION, person.id), r"(&(a=b)(objectGUID=\00\20\2a\ff\25))")
 
-    def test_addresses_of_an_ldap_user_are_ignored_if_malformed_or_in_another_domain(self) -> None:
+    def test_ldap_directory_ignores_malformed_aliases_and_aliases_in_another_domain(self) -> None:
         values = [b"smtp:a@example.org", b"sip:s@example.org", b"SMTP:Z@example.org", b"smtp:*@example.org"]
         person = read_person(proxyAddresses=[*values, b"smtp:a@example.net", b"smtp:@example.org", b"smtp:\xff"])
         self.assertEqual(person.addresses, ("z@example.org", "a@example.org"))

@@ -30,7 +30,7 @@ def filtered(dump: str) -> str:
 class DumpTests(unittest.TestCase):
     """Minor releases of November 2026 give each column an option that servers from before do not know."""
 
-    def test_postgres_upgrade_removes_statements_that_set_pg_attver_from_the_dump(self) -> None:
+    def test_postgres_upgrade_filters_the_column_option_pg_attver_out_of_the_dump(self) -> None:
         for column in ("id", '"a name"', '"SET (x"'):
             with self.subTest(column=column):
                 statement = f"ALTER TABLE ONLY public.notes ALTER COLUMN {column} SET (pg_attver=22228488);\n"
@@ -86,7 +86,7 @@ class FailedUpgradeTests(unittest.TestCase):
         with self.assertRaisesRegex(moves.VersionMoveFailed, "has 4096 MB"):
             self.move._check_free_space(4 << 30)
 
-    def test_postgresql_upgrade_can_be_retried_after_the_error_unrecognized_parameter_pg_attver(self) -> None:
+    def test_postgresql_upgrade_may_be_retried_if_it_failed_on_the_column_option_pg_attver(self) -> None:
         self.move._record_failure('ERROR:  unrecognized parameter "pg_attver"')
         self.move._check_former_failure()
         self.assertEqual(list(self.home.iterdir()), [])

@@ -112,7 +112,7 @@ class RelayTests(RelayTestCase):
         )
         self.assertEqual((letter.dsn_options.notify, self.queue()), ("NEVER", []))
 
-    def test_metrics_count_how_many_outgoing_messages_were_sent_postponed_or_refused(self) -> None:
+    def test_sent_postponed_and_refused_outgoing_messages_are_counted_in_a_metric(self) -> None:
         name = "sora_relay_queue_operations_total"
         for answer, done in (
             (lambda _: succeed(CarrierAccepted("smtp.example.net")), "mark_success"),
@@ -125,7 +125,7 @@ class RelayTests(RelayTestCase):
             now = [read_metric(name, operation=one, result="success") for one in ("acquire", done)]
             self.assertTrue(all(map(gt, now, before)), done)
 
-    def test_metric_for_the_age_of_the_oldest_outgoing_message_keeps_growing_between_retries(self) -> None:
+    def test_metrics_show_a_growing_age_for_outgoing_mail_that_waits_for_a_retry(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
         self.add()
         self.clock.advance(250.0)
@@ -392,7 +392,7 @@ class RelayTests(RelayTestCase):
         limits = [one.dsn_options.by for one in self.carrier.letters]
         self.assertEqual(limits, ["100;R", "100;N", "39;R", "39;N"])
 
-    def test_outgoing_queue_sends_one_delay_report_when_a_deliverby_deadline_in_notify_mode_passes(self) -> None:
+    def test_sender_gets_one_delay_report_when_the_deliverby_deadline_passes_in_notify_mode(self) -> None:
         self.successResultOf(self.relay.stopService())
         self.make(max_attempts=9, max_age=100_000.0)
         self.carrier.answer = lambda letter: (

@@ -60,7 +60,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.indexes.calls, ["claim_mailbox", "read_texts", "read_texts", "add_segment"])
         self.assertEqual(self.segments(), [[1, 2, 3, 4]])
 
-    def test_text_indexer_waits_for_more_mail_if_too_few_messages_remain_after_an_expunge(self) -> None:
+    def test_text_indexer_postpones_indexing_if_an_expunge_leaves_too_few_messages(self) -> None:
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         self.indexes.holding.add("claim_mailbox")

@@ -162,7 +162,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.pump([30] * 4)
         self.assertEqual(self.bodies.releases, 2)
 
-    def test_uploader_waits_at_most_two_seconds_for_the_search_text_to_be_cached(self) -> None:
+    def test_uploader_starts_the_upload_after_two_seconds_even_if_text_extraction_hangs(self) -> None:
         async def parse_for_ever(_: object) -> None:
             await Deferred()
 
@@ -255,7 +255,7 @@ class UploaderTests(unittest.SynchronousTestCase):
             self.settle()
         self.assertEqual(len(self.bodies.log), 12)
 
-    def test_uploader_sends_a_body_alone_if_the_body_exceeds_the_memory_limit(self) -> None:
+    def test_uploader_runs_no_other_upload_while_it_sends_a_body_larger_than_its_memory_limit(self) -> None:
         self.bodies.stage(1, b"x" * 5000)
         self.bodies.stage(2, b"y")
         self.uploader.startService()

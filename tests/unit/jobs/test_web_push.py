@@ -117,7 +117,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.client.sent), CODE_ATTEMPTS_MAX)
         self.assertEqual(self.successResultOf(self.store.push_subscriptions.list_subscriptions(self.owner)), [])
 
-    def test_web_push_does_not_resend_a_refused_verification_code(self) -> None:
+    def test_web_push_does_not_resend_a_verification_code_after_the_push_service_answers_400(self) -> None:
         self.client.error = PushFailed("400", was_received=True)
         self.subscribe(is_verified=False)
         self.clock.pump([600] * 10)
@@ -132,7 +132,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.clock.pump([100] * 2)
         self.assertEqual(len(self.client.sent), 2)
 
-    def test_web_push_reports_no_new_delivery_when_the_newest_email_is_deleted(self) -> None:
+    def test_deleting_the_newest_email_does_not_push_a_jmap_emaildelivery_change(self) -> None:
         self.states["EmailDelivery"] = "d10"
         self.subscribe()
         for number, newest in enumerate(("d9", "d11")):

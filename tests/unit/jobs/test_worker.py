@@ -58,7 +58,7 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.job.wake()
         self.assertEqual(self.job.rounds, 2)
 
-    def test_waking_a_running_job_five_times_causes_only_one_more_run(self) -> None:
+    def test_background_job_reruns_only_once_if_it_is_woken_five_times_during_a_run(self) -> None:
         gate: Deferred[bool] = Deferred()
         self.job.act = lambda: gate
         self.job.startService()
@@ -72,7 +72,7 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.clock.advance(1)
         self.assertEqual(self.job.rounds, 2)
 
-    def test_job_with_remaining_work_runs_again_immediately(self) -> None:
+    def test_background_job_runs_again_immediately_if_work_remains(self) -> None:
         self.job.act = lambda: self.job.rounds < 3
         self.job.startService()
         self.clock.pump([0, 0, 0, 0])

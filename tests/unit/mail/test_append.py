@@ -30,7 +30,7 @@ class AppendTests(DeliverCase):
             self.appender.append(target, raw, account=self.owner, address="a@example.org", flags=1)
         )
 
-    def test_small_message_body_is_stored_in_the_database_first(self) -> None:
+    def test_small_message_body_is_staged_in_the_database_instead_of_being_uploaded_at_once(self) -> None:
         body = self.run_now(prepare_body(self.appender, SMALL, account=AccountId(7), address="a@example.org"))
         self.assertEqual((body.data, body.size, body.scope), (SMALL, 1000, "domain/example.org"))
         self.assertEqual(self.objects.objects, {})
@@ -94,7 +94,7 @@ class AppendTests(DeliverCase):
             self.failureResultOf(self.append(LARGE), type(trouble))
             self.assertEqual(len(self.objects.objects), 1)
 
-    def test_append_succeeds_after_a_lost_commit_response_if_the_message_was_stored(self) -> None:
+    def test_append_succeeds_if_the_message_was_stored_but_the_reply_to_the_commit_was_lost(self) -> None:
         """D5: the message is there, so the answer is its UID."""
         insert = self.messages.insert
         self.successResultOf(self.append(b"another"))

@@ -303,7 +303,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.held["key/1"] = b"one"
 
     # Covers U8 of docs/develop/promises.md.
-    def test_body_reader_allows_a_callback_to_read_the_same_body_again(self) -> None:
+    def test_body_can_be_read_again_from_inside_the_callback_of_its_first_read(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)
         one = ref(1, b"large")
@@ -323,7 +323,7 @@ class ConcurrentReadTests(ReaderCase):
             self.assertEqual(self.successResultOf(wait), {1: b"one"})
         self.assertEqual(self.objects.calls, ["key/1"])
 
-    def test_cancelling_one_of_two_reads_of_a_body_lets_the_other_finish(self) -> None:
+    def test_read_of_a_body_finishes_even_if_a_concurrent_read_of_it_is_cancelled(self) -> None:
         leaving, staying = (self.reader.read_bodies([ref(1, b"one")]) for _ in range(2))
         leaving.cancel()
         self.failureResultOf(leaving, CancelledError)

@@ -45,7 +45,7 @@ class LabelTests(unittest.SynchronousTestCase):
         self.assertEqual(catalogue.encode_label([make_location(mailbox="ü" * 500)]), "")
         self.assertEqual(catalogue.encode_label([]), "")
 
-    def test_object_label_preserves_the_addresses_of_the_accounts_that_own_the_body(self) -> None:
+    def test_owner_addresses_in_an_object_label_survive_encoding_and_decoding(self) -> None:
         self.assertEqual(
             catalogue.decode_label(catalogue.encode_owners(["a@b.example", "ü@b.example"])),
             ([], ["a@b.example", "ü@b.example"]),

@@ -23,13 +23,13 @@ class FlagAnswerCacheTests(SynchronousTestCase):
     def get_answer(self, which, seen, text, part=ALL):
         return self.kept.get_or_write(which, seen, part, lambda: text)
 
-    def test_response_to_fetch_flags_is_cached_until_a_message_changes(self):
+    def test_imap_server_reuses_the_cached_flags_response_for_an_unchanged_mailbox(self):
         words = {2: ("Work",)}
         self.assertEqual(self.get_answer("inbox", version(keywords=words), b"first"), b"first")
         self.assertEqual(self.get_answer("inbox", version(keywords={2: ("Work",)}), b"second"), b"first")
         self.assertEqual(self.get_answer("other", version(keywords=words), b"second"), b"second")
 
-    def test_any_change_to_a_message_invalidates_the_cached_fetch_flags_response(self):
+    def test_cached_response_to_fetch_flags_is_discarded_when_any_message_changes(self):
         self.get_answer("inbox", version(), b"before")
         changes = (
             {"uids": (1, 2, 4)},
@@ -58,13 +58,13 @@ class FlagAnswerCacheTests(SynchronousTestCase):
         found = [self.get_answer(which, version(), b"") != b"" for which in ("first", "third", "second")]
         self.assertEqual(found, [True, True, False])
 
-    def test_cache_of_fetch_flags_responses_does_not_grow_when_an_entry_is_replaced(self):
+    def test_replacing_a_cached_imap_flags_response_does_not_increase_the_cache_size(self):
         self.get_answer("inbox", version(), b"text")
         before = self.kept.octets
         self.get_answer("inbox", version(flags=(1, 1, 1)), b"text")
         self.assertEqual(self.kept.octets, before)
 
-    def test_cache_of_fetch_flags_responses_stores_nothing_if_its_size_limit_is_zero(self):
+    def test_responses_to_fetch_flags_are_not_cached_if_the_cache_size_is_zero(self):
         self.kept = FlagAnswerCache(0)
         self.get_answer("inbox", version(), b"first")
         self.assertEqual((self.get_answer("inbox", version(), b"second"), self.kept.octets), (b"second", 0))

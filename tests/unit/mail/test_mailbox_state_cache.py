@@ -134,7 +134,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.assertEqual(list(opened.opened_version.uids), uids[2:])
         self.assertIsNone(self.successResultOf(self.opened_since(since + 9)).vanished_uids)
 
-    def test_qresync_select_discards_prefetched_vanished_uids_after_a_concurrent_expunge(self):
+    def test_qresync_does_not_use_a_list_of_vanished_uids_that_was_read_before_an_expunge(self):
         fixture = self.fixture
         uids = fixture.deliver(None, None, flags=DELETED)
         mailbox = fixture.open()
@@ -147,7 +147,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertIsNone(opened.vanished_uids)
         self.assertEqual(list(opened.opened_version.uids), uids[1:])
 
-    def test_listing_vanished_uids_needs_no_query_if_the_modseq_is_current(self):
+    def test_listing_uids_that_vanished_since_the_newest_modseq_needs_no_database_query(self):
         fixture = self.fixture
         fixture.deliver(flags=DELETED)
         mailbox = fixture.open()
@@ -307,7 +307,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(fixture.mailboxes.calls, [])
         self.assertEqual((list(mailbox.version.flags), mailbox.version.keywords), ([SEEN, 0], {1: ("Work",)}))
 
-    def test_changing_a_flag_also_loads_new_mail_whose_notification_was_missed(self):
+    def test_cached_mailbox_catches_up_with_missed_new_mail_when_a_flag_is_changed(self):
         fixture = self.fixture
         fixture.deliver(None, None)
         mailbox = fixture.open()
@@ -368,7 +368,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.successResultOf(reaching)
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), (["read_changes"], [1]))
 
-    def test_imap_session_sees_the_message_it_appended_without_a_database_query(self):
+    def test_imap_session_needs_no_database_query_to_see_a_message_that_it_appended(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.calls.clear()
@@ -389,7 +389,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             fixture.get_result(mailbox.absorb_inserted(attrs.evolve(inserted, same_modseq=came)))
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), (["read_changes"], [1, 2]))
 
-    def test_opening_a_mailbox_notices_if_the_mailbox_is_deleted_at_the_same_time(self):
+    def test_mailbox_state_is_marked_as_deleted_if_the_mailbox_is_deleted_while_being_opened(self):
         fixture = self.fixture
         fixture.mailboxes.holding.add("open")
         opening = start(fixture.mailbox_states.open(fixture.account, "Junk", claim_recent=True))
@@ -428,7 +428,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIsNot(self.first.version, self.owners.version)
         self.assertEqual((self.owners.reader, self.first.reader), (None, self.bob))
 
-    def test_setting_a_private_seen_flag_does_not_reload_the_mailbox_for_its_owner(self):
+    def test_owner_of_a_shared_mailbox_is_not_notified_when_a_reader_sets_a_private_seen_flag(self):
         before, heard = self.owners.version, []
         self.owners.listen(lambda: heard.append("owner"))
         self.second.listen(lambda: heard.append("reader"))
@@ -437,7 +437,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIs(self.owners.version, before)
         self.assertEqual((self.second.version.flags[0], self.owners.version.flags[0]), (SEEN, 0))
 
-    def test_owner_of_a_shared_mailbox_sees_that_another_user_flagged_a_message_as_deleted(self):
+    def test_owner_of_a_shared_mailbox_sees_when_another_user_sets_the_deleted_flag(self):
         self.add_flags(self.first, SEEN | DELETED)
         self.assertEqual(self.fixture.mailboxes.calls, ["read_changes"])
         self.assertEqual((self.first.version.flags[0], self.owners.version.flags[0]), (SEEN | DELETED, DELETED))
@@ -448,7 +448,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertEqual(self.owners.version.flags[0], DELETED)
         self.assertEqual(self.first.version.flags[0], SEEN | DELETED)
 
-    def test_users_of_a_shared_mailbox_use_one_cached_version_if_the_seen_flag_is_not_private(self):
+    def test_owner_and_reader_share_one_cached_mailbox_version_if_seen_flags_are_not_private(self):
         mailbox_states = MailboxStateCache(
             self.fixture.mailboxes,
             self.fixture.store.feed,
@@ -461,7 +461,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertIs(owners.version, readers.version)
         self.assertIsNone(readers.reader)
 
-    def test_stopping_the_mailbox_cache_also_discards_cached_shared_mailboxes(self):
+    def test_mailbox_cache_discards_both_personal_and_shared_mailboxes_when_it_stops(self):
         for one in (self.first, self.second, self.owners):
             one.close()
         self.successResultOf(start(self.mailbox_states.stop()))

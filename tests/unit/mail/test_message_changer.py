@@ -31,7 +31,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual((gone, list(self.mailbox.version.uids)), ([1], [2, 3]))
         self.assertEqual(self.fixture.mailboxes.calls, [])
 
-    def test_selected_mailbox_shows_every_flag_change_of_a_batch(self):
+    def test_cached_mailbox_shows_both_flag_changes_when_two_are_stored_in_one_call(self):
         self.disconnect_feed()
         changes = [
             FlagChange((1,), FlagChangeMode.ADD, DELETED, ()),
@@ -57,7 +57,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.failureResultOf(start(self.changer.expunge(self.mailbox, None, self.fixture.actor)), CommitUnknown)
         self.assertEqual(list(self.mailbox.version.uids), [2, 3])
 
-    def test_copy_into_the_selected_mailbox_appears_in_it_at_once(self):
+    def test_message_is_visible_at_once_after_it_is_copied_into_the_selected_mailbox(self):
         self.disconnect_feed()
         copied = self.fixture.get_result(self.changer.copy(self.mailbox, [2], self.mailbox.row.id))
         self.assertEqual((copied.target_uids, list(self.mailbox.version.uids)), ((4,), [1, 2, 3, 4]))
@@ -80,21 +80,21 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["copy"])
         self.assertEqual(list(self.fixture.open("Sent").version.uids), [1])
 
-    def test_mailbox_is_reloaded_if_it_is_unknown_whether_a_move_was_committed(self):
+    def test_mailbox_is_reloaded_after_a_move_of_messages_with_an_unknown_commit_outcome(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
         self.assertEqual(list(self.mailbox.version.uids), [2, 3])
 
-    def test_moving_a_message_reports_an_unknown_commit_outcome_even_if_the_database_stays_down(self):
+    def test_moving_a_message_raises_commit_unknown_if_the_database_goes_down_during_the_commit(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
 
-    def test_moving_a_message_succeeds_even_if_the_mailbox_cannot_be_refreshed_afterwards(self):
+    def test_moving_a_message_succeeds_even_if_the_database_goes_down_right_after_the_commit(self):
         self.disconnect_feed()
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
         moved = self.fixture.get_result(

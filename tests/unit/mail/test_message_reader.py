@@ -32,7 +32,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual([[one.row.uid for one in page] for page in pages], [[1, 2], [3, 4], [5]])
         self.assertEqual(self.bodies.calls, [])
 
-    def test_message_reader_returns_message_sizes_in_pages_of_limited_length(self):
+    def test_message_reader_splits_a_list_of_messages_into_pages_of_the_configured_length(self):
         uids = [*self.fixture.deliver(*[None] * 5), 9]
         reader = MessageReader(self.fixture.messages, self.bodies, listing_page=2)
 
@@ -135,7 +135,7 @@ class ReadTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["fetch", "fetch"])
         self.fixture.get_result(pages.aclose())
 
-    def test_message_reader_prefetches_exactly_one_batch_of_message_sizes(self):
+    def test_message_reader_reads_exactly_one_batch_ahead_when_fetching_sizes(self):
         uids = self.fixture.deliver(*[None] * 8)
         self.fixture.messages.calls.clear()
         reader = MessageReader(self.fixture.messages, self.bodies, listing_page=2)

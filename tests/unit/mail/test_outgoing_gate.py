@@ -39,7 +39,7 @@ class QueuedMailTests(RelayTestCase):
             sent = self.send(reason, b'From: a@example.org("<boss@example.org>)\r\n\r\n')
             self.assertEqual(sent, [b'From: "(boss at example.org)" <a@example.org>\r\n\r\n'], reason)
 
-    def test_outgoing_mail_fails_if_its_sender_address_is_not_the_accounts_own(self) -> None:
+    def test_outgoing_mail_is_not_sent_if_the_account_does_not_own_the_sender_address(self) -> None:
         for reason in (*WRITTEN_BY_ACCOUNTS, OutgoingReason.REPORT):
             for head in (b"From: boss@example.org\r\n\r\n", b"X: y\rFrom: boss@example.org\r\r\n" + OWN):
                 self.assertEqual(self.send(reason, head), [], reason)
@@ -55,7 +55,7 @@ class QueuedMailTests(RelayTestCase):
                 self.assertEqual(self.send(reason), [], reason)
         self.assertEqual({mail.error for mail in self.queue()}, {"the account is not active"})
 
-    def test_suspending_an_account_stops_its_queued_mail(self) -> None:
+    def test_queued_outgoing_mail_is_not_sent_after_the_account_is_suspended(self) -> None:
         self.carrier.answer = lambda _: fail(CarrierPostponed("451 later"))
         self.send(OutgoingReason.SUBMISSION)
         self.send(OutgoingReason.REDIRECT, sender="stranger@example.net")
@@ -85,7 +85,7 @@ class QueuedMailTests(RelayTestCase):
         self.clock.pump([60.0] * 70)
         self.assertEqual((self.queue(), self.send(OutgoingReason.VACATION)), ([], [OWN]))
 
-    def test_bounce_is_sent_only_if_its_envelope_sender_is_empty(self) -> None:
+    def test_outgoing_gate_refuses_a_bounce_with_a_non_empty_envelope_sender(self) -> None:
         report = b"From: postmaster@mx.example.org\r\n\r\n"
         self.assertEqual(self.send(OutgoingReason.REPORT, report), [])
         self.assertEqual(self.send(OutgoingReason.REPORT, report, sender=""), [report])

@@ -16,7 +16,7 @@ ANN, BOB, EVE = "ann@example.org", "bob@example.org", "eve@example.net"
 class FilledTests(unittest.SynchronousTestCase):
     """core/quota.py"""
 
-    def test_quota_threshold_is_reported_only_at_the_moment_when_usage_crosses_it(self) -> None:
+    def test_quota_warning_is_triggered_only_when_usage_rises_past_a_threshold(self) -> None:
         for before, after, reached in (
             (0, 799, None),
             (799, 800, 80),

@@ -20,12 +20,12 @@ class ReadAheadTests(unittest.SynchronousTestCase):
         self.assertEqual([len(beside) for beside in found], [0, 0, 2, 4, 8])
         self.assertEqual(found[2], [1_009, 1_010])
 
-    def test_fetching_messages_in_descending_order_prefetches_lower_uids(self):
+    def test_server_prefetches_lower_uids_if_a_client_fetches_messages_in_descending_order(self):
         self.assertEqual(self.read(199, 198, 197)[2], [1_197, 1_196])
         self.assertEqual(self.read(3, 2, 1)[2], [1_001])
         self.assertEqual(self.read(2, 1, 0)[2], [])
 
-    def test_imap_fetch_prefetches_a_limited_number_of_messages_and_none_past_the_last(self):
+    def test_imap_fetch_reads_ahead_only_up_to_the_limit_or_the_end_of_the_mailbox(self):
         found = self.read(*range(200))
         self.assertEqual(max(map(len, found)), limits.IMAP_READ_AHEAD)
         self.assertEqual(found[-1], [])

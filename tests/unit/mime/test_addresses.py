@@ -66,6 +66,6 @@ class AddressSearchTests(unittest.SynchronousTestCase):
             self.assertIn(sought, described.fields["from"])
             self.assertIn(sought, described.header_text)
 
-    def test_search_text_does_not_repeat_a_recipient_address_that_is_well_formed(self) -> None:
+    def test_well_formed_to_address_appears_only_once_in_the_searchable_text(self) -> None:
         value = b'Ann Bell <ann@example.org>, ben@example.org, "C, D" <c@example.org>, e@example.org (Eve)'
         self.assertEqual(make_description(b"To: " + value + b"\r\n\r\n").fields["to"], value.decode().lower())

@@ -70,7 +70,7 @@ class FoldedDescriptionTests(unittest.SynchronousTestCase):
                 raw = message % (*fields[:index], value.replace(b"\n", b"\r\n"), *fields[index + 1 :])
                 self.assertEqual(make_description(raw).body_text, "köln", value)
 
-    def test_imap_envelope_rejoins_header_values_that_were_folded_inside_a_word(self) -> None:
+    def test_imap_envelope_repairs_a_header_that_was_folded_in_the_middle_of_a_word(self) -> None:
         described = make_description(
             b"Date: Mon, 1 Jun 20\r\n 26 10:00:00 +0200\r\nSubject: two\r\n words =?utf-8?q?Gr=C3=BC\r\n =C3=9Fe?=\r\n"
             b"Message-ID: <a\r\n b@example.org>\r\n"

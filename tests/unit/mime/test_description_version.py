@@ -15,7 +15,7 @@ ENCODED_TYPES = (
 
 
 class DescriptionVersionTests(SynchronousTestCase):
-    def test_output_of_the_mime_parser_does_not_change_without_a_new_version_number(self) -> None:
+    def test_version_number_of_the_mime_parser_must_be_raised_whenever_its_output_changes(self) -> None:
         digest = hashlib.sha256()
         for raw in (*ENCODED_TYPES, *corpus(300)):
             found = make_description(raw)

@@ -65,7 +65,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.assertEqual(parts[-1].end, len(raw))
 
     # Covers L7 of docs/develop/promises.md.
-    def test_million_mime_boundary_lines_are_parsed_in_bounded_time_and_memory(self) -> None:
+    def test_mime_parser_handles_a_million_boundary_lines_in_bounded_time_and_memory(self) -> None:
         self.assert_bounded_memory(MIXED + b"--b\r\n" * 1_000_000)
 
     # Covers L7 of docs/develop/promises.md.

@@ -19,7 +19,7 @@ BODY = b"--b\r\n\r\nGr\xc3\xbc\xc3\x9fe\r\n" + b"--b\r\n\r\nx\r\n" * 5_000
 
 
 class OutlineTests(unittest.SynchronousTestCase):
-    def test_minimal_description_of_a_message_has_the_same_envelope_and_header_as_the_full_one(self) -> None:
+    def test_fallback_mime_parser_returns_the_same_envelope_and_header_as_the_full_parser(self) -> None:
         raw = HEADER + b"\r\n" + BODY
         found, whole = make_minimal_description(raw), make_description(raw)
         for name in ("envelope", "header", "subject", "sort_from", "message_id", "thread"):
@@ -36,7 +36,7 @@ class OutlineTests(unittest.SynchronousTestCase):
         self.assertLessEqual(len(found.body_text), TEXT_READ_MAX)
         self.assertTrue(found.text_complete, "no search parses it again")
 
-    def test_fallback_mime_parser_keeps_the_bodystructure_that_it_is_given(self) -> None:
+    def test_fallback_mime_parser_reuses_a_bodystructure_that_was_already_computed(self) -> None:
         raw = HEADER + b"\r\n" + BODY
         self.assertEqual(make_minimal_description(raw, make_structures(raw)).structure, make_description(raw).structure)
 

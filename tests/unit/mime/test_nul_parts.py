@@ -12,7 +12,7 @@ PART = b"Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: bi
 
 
 class NulPartTests(unittest.SynchronousTestCase):
-    def test_part_with_nul_bytes_is_fetched_as_base64_of_the_stated_size(self) -> None:
+    def test_mime_part_with_nul_bytes_is_fetched_as_base64_and_bodystructure_shows_that_size(self) -> None:
         for length in (1, 2, 3, 56, 57, 58, 114, 115, 1_000):
             data = (b"\0\1\2" * length)[:length]
             raw = PART + data
@@ -41,6 +41,6 @@ class NulPartTests(unittest.SynchronousTestCase):
                 raw[raw.index(b"--b") :],
             )
 
-    def test_bodystructure_describes_a_text_part_as_base64_if_it_contains_nul_bytes(self) -> None:
+    def test_bodystructure_reports_base64_encoding_for_a_text_part_with_nul_bytes(self) -> None:
         raw = b"\r\n" + b"\0\n" * 60
         self.assertIn(b'"text" "plain" NIL NIL NIL "base64" 164 2 ', make_description(raw).structure + b" ")

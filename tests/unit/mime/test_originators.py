@@ -163,7 +163,7 @@ class PlainFormTests(SynchronousTestCase):
             self.assertNotEqual(self.rewrite(f"{name} <{ANN}>"), f"{name} <{ANN}>")
             self.assert_plain(f"{name} <{ANN}>")
 
-    def test_rewriting_the_from_header_leaves_no_address_inside_an_encoded_display_name(self) -> None:
+    def test_normalizing_a_from_header_leaves_no_address_hidden_in_an_encoded_display_name(self) -> None:
         for name in (
             "=?iso-8859-1?q?=FF=FE_=3Cboss=40example=2Eorg=3E_?=",
             "=?UTF-8?B?/v8gPGJvc3NAZXhhbXBsZS5vcmc+IA==?=",
@@ -196,6 +196,6 @@ class PlainFormTests(SynchronousTestCase):
         expected = b"From: A <a@b>, c@d\r\nTo: a@b (A)\r\nSender: A <a@b>\r\nResent-From: a@b\r\n\r\n"
         self.assertEqual(rewrite_originators(header), expected)
 
-    def test_header_names_count_towards_the_size_limit_for_from_and_resent_from_headers(self) -> None:
+    def test_size_limit_for_originator_headers_includes_the_header_names(self) -> None:
         header = b"From: a@b\r\n" + b"Resent-From:%b@b\r\n" % (b"a" * (limits.ORIGINATOR_FIELDS_MAX // 80 - 8)) * 80
         self.assertIn("octets", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))

@@ -50,7 +50,7 @@ class DelimiterTests(unittest.SynchronousTestCase):
                 leaves(b"Content-Type: multipart/mixed" + named + b"\r\n\r\n" + body), [b"one", b"two"], named
             )
 
-    def test_multipart_without_its_boundary_is_not_split_at_other_lines_of_dashes(self) -> None:
+    def test_mime_parser_does_not_guess_a_missing_boundary_from_lines_of_dashes(self) -> None:
         text = b"yes\r\n-----Original Message-----\r\n\r\nSubject: x\r\n-- \r\n\r\nme\r\n"
         for named in (b"", b"; boundary=other"):
             self.assertEqual(leaves(b"Content-Type: multipart/mixed" + named + b"\r\n\r\n" + text), [text], named)
@@ -79,7 +79,7 @@ class MultipartWithoutPartsTests(unittest.SynchronousTestCase):
         self.assertEqual(described.preview, "Grüße")
         self.assertIn(b'(("text" "plain" ("charset" "iso-8859-1") NIL NIL "quoted-printable" 11 1', described.structure)
 
-    def test_mime_parser_finds_the_text_of_an_attached_multipart_message_that_has_no_parts(self) -> None:
+    def test_mime_parser_finds_the_text_of_an_attached_message_despite_missing_multipart_boundaries(self) -> None:
         raw = b"Content-Type: message/rfc822\r\n\r\nSubject: inner\r\n" + MIXED + b"The text.\r\n"
         self.assertEqual(leaves(raw), [b"The text.\r\n"])
 

@@ -167,7 +167,7 @@ class RtfTests(unittest.SynchronousTestCase):
 class SignedDataTests(unittest.SynchronousTestCase):
     """RFC 5652 5."""
 
-    def test_content_of_an_smime_signed_message_is_extracted_from_der_and_from_streamed_ber(self) -> None:
+    def test_smime_parser_extracts_the_signed_content_in_both_der_and_ber_encoding(self) -> None:
         for is_streamed in (False, True):
             data = write_signed(ENTITY, is_streamed=is_streamed)
             self.assertEqual((is_wrapped_message(data), unwrap_message(data)), (True, ENTITY))
@@ -193,6 +193,6 @@ class SignedDataTests(unittest.SynchronousTestCase):
         ):
             self.assertIsNone(unwrap_message(data))
 
-    def test_mime_parser_does_not_mistake_encrypted_or_plain_mail_for_winmail_dat_or_signed_data(self) -> None:
+    def test_mime_parser_does_not_treat_encrypted_or_plain_content_as_a_wrapped_message(self) -> None:
         for data in (write_element(0x30, ENVELOPED_DATA), ENTITY, b""):
             self.assertFalse(is_wrapped_message(data))

@@ -93,7 +93,7 @@ class ConversationTests(SynchronousTestCase):
         self.echo.resumeProducing()
         self.assertEqual(self.echo.seen, [b"a", b"b"])
 
-    def test_disconnect_cancels_the_connection_handler_wherever_it_waits(self) -> None:
+    def test_disconnect_cancels_the_coroutine_of_a_connection_even_while_it_is_waiting(self) -> None:
         for octets in (b"", b"w"):
             echo = Echo(self.wheel)
             echo.makeConnection(StringTransport())
@@ -107,7 +107,7 @@ class ConversationTests(SynchronousTestCase):
         slow.connectionLost(Failure(ConnectionDone()))
         self.assertTrue(slow.has_ended)
 
-    def test_connection_closes_and_ignores_further_input_once_its_coroutine_returns(self) -> None:
+    def test_connection_closes_and_ignores_further_input_when_the_protocol_handler_returns(self) -> None:
         self.echo.dataReceived(b"aqb")
         self.assertTrue(self.transport.disconnecting)
         self.echo.dataReceived(b"c")
@@ -120,7 +120,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertTrue(self.transport.disconnecting)
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_connection_passes_a_locally_generated_event_to_its_protocol_handler(self) -> None:
+    def test_connection_passes_an_event_from_push_event_to_its_protocol_handler(self) -> None:
         self.echo.push_event(b"p")
         self.assertEqual(self.transport.value(), b"p")
 
@@ -163,7 +163,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertEqual(self.echo.expires_at, math.inf)
 
     # Covers L10 of docs/develop/promises.md.
-    def test_server_does_not_disconnect_an_idle_client_as_a_slow_reader(self) -> None:
+    def test_timeout_for_slow_readers_does_not_disconnect_an_idle_client(self) -> None:
         self.echo.dataReceived(b"a")
         self.clock.pump([60.0] * 100)
         self.assertFalse(self.transport.disconnecting)
@@ -238,7 +238,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertLessEqual(max(after - before for before, after in pairwise(turns)), 2)
 
     # Covers L12 of docs/develop/promises.md.
-    def test_client_disconnect_ends_a_coroutine_that_has_yielded_to_other_connections(self) -> None:
+    def test_client_disconnect_ends_a_protocol_handler_that_is_paused_for_fairness(self) -> None:
         self.echo.dataReceived(b"w")
         self.clock.rightNow += 2 * limits.TURN_TIME_MAX
         self.echo.gate.callback(None)

@@ -375,7 +375,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.lose(connections[0][0])
         self.assertEqual(self.exchange(connections[1], b"pass ann secret"), [b"ok pass"])
 
-    def test_plaintext_password_from_a_remote_peer_is_refused(self) -> None:
+    def test_remote_client_may_not_send_a_password_without_tls(self) -> None:
         far = self.connect(IPv4Address("TCP", "192.0.2.1", 1))
         self.assertEqual(self.exchange(far, b"pass ann secret\nplain"), [b"no PrivacyRequired", b"no PrivacyRequired"])
         self.assertEqual(self.authenticator.asked, [])
@@ -479,7 +479,7 @@ class ClientConnectionTests(SynchronousTestCase):
         self.pass_time(101)
         self.assertEqual(toy[1].value(), b"bye IDLE\n")
 
-    def test_running_command_may_finish_when_its_session_reaches_the_maximum_duration(self) -> None:
+    def test_session_timeout_waits_for_the_running_command_before_closing_the_connection(self) -> None:
         self.factory = self.server(absolute_session_timeout=5_000.0)
         active, busy = self.connect(), self.connect()
         self.exchange(active, b"pass ann secret")

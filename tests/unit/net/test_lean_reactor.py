@@ -86,7 +86,7 @@ class ReactorTests(SynchronousTestCase):
         self.reactor.doIteration(0.5)
         return poller
 
-    def test_our_replacement_for_reactor_doiteration_supports_the_installed_twisted_version(self) -> None:
+    def test_optimized_event_loop_supports_the_installed_twisted_version(self) -> None:
         self.assertTrue(lean_reactor.is_supported(self.reactor))
         self.assertTrue(lean_reactor.install(self.reactor))
         own = self.reactor.doIteration
@@ -102,7 +102,7 @@ class ReactorTests(SynchronousTestCase):
         self.turn(*[(7, select.EPOLLIN)] * 50, _7=talkative)
         self.assertEqual(len(talkative.calls), lean_reactor.CLOCK_CHECK_EVERY)
 
-    def test_lean_event_loop_is_not_installed_on_a_poll_reactor_or_an_epoll_subclass(self) -> None:
+    def test_optimized_event_loop_is_installed_only_on_the_unmodified_epoll_reactor(self) -> None:
         class Other(EPollReactor):  # type: ignore[misc]
             """A subclass, which may behave differently."""
 
@@ -160,7 +160,7 @@ class ReactorTests(SynchronousTestCase):
         self.reactor.doIteration(None)
         self.assertEqual(poller.asked[-1], (-1, lean_reactor.EVENTS_PER_POLL))
 
-    def test_reactor_keeps_polling_sockets_until_there_is_a_timer_a_thread_call_or_a_shutdown(self) -> None:
+    def test_reactor_leaves_the_epoll_loop_when_a_callback_is_scheduled_or_shutdown_begins(self) -> None:
         self.reactor.running = True
         self.assertEqual([wait for wait, _ in self.turn((7, select.EPOLLIN), _7=Selectable()).asked], [0.5, -1])
         for does in (
@@ -198,7 +198,7 @@ class ReactorTests(SynchronousTestCase):
             self.turn((7, event), _7=one)
             self.assertEqual((one.calls[-1], one.reason), ("lost", reason))
 
-    def test_protocol_exception_is_logged_and_closes_only_its_connection(self) -> None:
+    def test_reactor_logs_an_exception_from_one_connection_and_keeps_serving_the_others(self) -> None:
         for event in (select.EPOLLIN, select.EPOLLOUT):
             for error in (ValueError, SystemExit):
                 bad, good = Selectable(error), Selectable()

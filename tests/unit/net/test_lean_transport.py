@@ -104,7 +104,7 @@ class LeanTests(SynchronousTestCase):
         self.assertEqual(connection.fileno(), -1)
         self.assertRaises(OSError, connection.getHost)
 
-    def test_lean_transport_closes_without_a_timer_if_it_is_closed_while_handling_input(self) -> None:
+    def test_lean_transport_disconnects_at_once_if_the_protocol_closes_it_while_handling_input(self) -> None:
         connection = self.connect()
         lost: list[Failure] = []
         self.protocol.dataReceived = lambda data: connection.loseConnection()  # type: ignore[method-assign]

@@ -30,7 +30,7 @@ class UnixSocketTests(SynchronousTestCase):
         (told,) = error.complaints
         self.assertIn(f"cannot listen on unix:{file}/run/lmtp: the folder {file}/run cannot be made", told)
 
-    def test_listener_removes_a_unix_socket_if_it_cannot_set_the_group(self) -> None:
+    def test_listener_deletes_the_new_unix_socket_if_chown_fails(self) -> None:
         def refused(*_: object) -> None:
             raise PermissionError(1, "Operation not permitted")
 

@@ -66,7 +66,7 @@ class MeterTests(unittest.SynchronousTestCase):
         counter.labels("known").inc()
         self.assertIn('t_other_total{result="success"} 3.0', self.lines())
 
-    def test_setting_a_lower_value_decreases_a_gauge_but_not_a_counter(self) -> None:
+    def test_gauge_can_be_set_to_a_lower_value_but_a_counter_never_decreases(self) -> None:
         meters = self.registry.add_gauge("t_open", "Open ones."), self.registry.add_counter("t_total", "All.")
         for meter in meters:
             set_total(meter, 5)

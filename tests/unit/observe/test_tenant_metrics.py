@@ -19,7 +19,7 @@ class TenantTests(unittest.SynchronousTestCase):
         counting.count_user_sign_in("t1", "a@example.org")
         self.assertNotIn("t1", str(tenant_metrics.DOMAIN_CONNECTIONS.collect()))
 
-    def test_metrics_put_all_domains_beyond_the_limit_under_one_shared_label(self) -> None:
+    def test_metrics_use_one_shared_label_for_further_domains_once_the_domain_limit_is_reached(self) -> None:
         self.patch(tenant_metrics, "DOMAINS_MAX", 2)
         counting = TenantMetrics(TenantMetricSettings(enable_domain_metrics=True))
         for domain in ("a.example", "b.example", "c.example", "d.example", "a.example"):

@@ -80,7 +80,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertEqual(self.count() - self.before, 1)
         self.assertEqual((self.lines, self.levels), (["the reactor was busy for 80 ms"], [LogLevel.debug]))
 
-    def test_watchdog_warns_of_a_long_stall_that_directly_follows_a_short_stall(self) -> None:
+    def test_watchdog_warns_of_a_long_reactor_stall_even_directly_after_a_short_one(self) -> None:
         self.turn(0.08)
         self.turn(WARN_LIMIT)
         self.assertEqual(self.levels, [LogLevel.debug, LogLevel.warn])
@@ -151,7 +151,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         watchdog.startService()
         watchdog.stopService()
 
-    def test_watchdog_detects_a_stall_when_the_reactor_runs_our_replacement_for_doiteration(self) -> None:
+    def test_watchdog_detects_a_stall_in_the_optimized_epoll_reactor_too(self) -> None:
         from twisted.internet.epollreactor import EPollReactor
 
         reactor = EPollReactor()

@@ -81,7 +81,7 @@ class WriterTests(unittest.SynchronousTestCase):
         made.finish(LIMIT)
         self.assertEqual(sorted(gate.taken), [b"2 were lost", b"aa", b"bb"])
 
-    def test_log_writer_loses_no_lines_if_the_output_accepts_only_some_of_them_at_once(self) -> None:
+    def test_log_writer_loses_no_lines_after_a_partial_write(self) -> None:
         self.patch(writer, "RETRY_DELAY", 0.0)
         gate, made = self.writer()
         gate.most = 2

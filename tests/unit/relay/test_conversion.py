@@ -43,7 +43,7 @@ class ConversionTests(SynchronousTestCase):
         error = self.assertRaises(ConversionImpossible, convert, raw, **{"eight_bit": False, "utf8": False, **offered})
         self.assertEqual(error.status, status)
 
-    def test_relay_leaves_a_message_unchanged_if_it_needs_no_7bit_conversion(self) -> None:
+    def test_message_is_relayed_unchanged_if_it_needs_no_7bit_conversion(self) -> None:
         self.assertEqual(convert(TEXT, eight_bit=True, utf8=True), TEXT)
         self.assertEqual(convert(b"Subject: x\r\n\r\ny", eight_bit=False, utf8=False), b"Subject: x\r\n\r\ny")
 
@@ -61,7 +61,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertEqual(people, [("Jürgen Müller", "j@example.org"), ("Ädam", "a@xn--exmple-cua.net")])
         self.assertEqual(cast(Any, message["to"]).groups[0].display_name, "Café")
 
-    def test_only_the_header_is_converted_to_ascii_for_a_relay_with_8bitmime_but_no_smtputf8(self) -> None:
+    def test_smtp_client_keeps_an_8bit_body_but_converts_the_header_if_the_relay_lacks_smtputf8(self) -> None:
         converted = convert(TEXT, eight_bit=True, utf8=False)
         head, _, body = converted.partition(b"\r\n\r\n")
         self.assertTrue(head.isascii())
@@ -113,7 +113,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertTrue(converted.isascii())
         self.assertIn(f"--b\r\n{signed}A\r\n--b".encode(), converted)
 
-    def test_conversion_to_7bit_handles_each_subtype_of_attached_message(self) -> None:
+    def test_conversion_to_7bit_encodes_message_global_parts_but_refuses_message_partial(self) -> None:
         message = self.convert_to_7bit(mixed("Content-Type: message/global\r\n\r\nFrom: jürgen@example.org\r\n\r\nÄ"))
         (part,) = cast(Any, message).iter_parts()
         self.assertEqual(part["content-transfer-encoding"], "quoted-printable")

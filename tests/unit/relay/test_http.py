@@ -90,7 +90,7 @@ class PostingTests(TestCase):
         with self.assertRaises(CarrierUnreachable):
             await carrier.send(OutgoingLetter("", "b@example.net", MAIL))
 
-    async def test_relaying_over_http_refuses_mail_that_must_bounce_after_a_deliverby_deadline(self) -> None:
+    async def test_http_relay_client_refuses_mail_that_has_a_deliverby_deadline_in_return_mode(self) -> None:
         carrier = HttpCarrier(self.url, None, reactor)
         with self.assertRaises(CarrierRefused):
             await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DsnOptions(by="600;R")))

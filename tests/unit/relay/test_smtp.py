@@ -128,7 +128,7 @@ class DialogTests(SynchronousTestCase):
         self.answer("250 ok")
         self.assertEqual(self.sent_lines(), ["RCPT TO:<b@xn--exmple-cua.net> NOTIFY=FAILURE,DELAY"])
 
-    def test_smtp_client_sends_plain_ascii_to_a_server_without_extensions(self) -> None:
+    def test_smtp_client_converts_mail_to_ascii_if_the_server_offers_no_extensions(self) -> None:
         dsn_options = DsnOptions(notify="NEVER", by="1;N")
         self.begin(OutgoingLetter("", "b@exämple.net", "Subject: ü\r\n\r\nGrüße".encode(), dsn_options))
         self.assertEqual(self.sent_lines(), ["MAIL FROM:<>"])
@@ -150,7 +150,7 @@ class DialogTests(SynchronousTestCase):
             self.assertEqual((type(self.outcome()), self.outcome().status), (_LacksExtension, status))
             self.assertEqual(self.sent_lines(), [])
 
-    def test_smtp_client_reports_4_3_2_if_7bit_conversion_is_busy_and_5_6_3_if_it_is_too_costly(self) -> None:
+    def test_smtp_client_treats_a_busy_7bit_converter_as_a_temporary_failure(self) -> None:
         for error, kind, status in (
             (Busy("wait"), CarrierPostponed, "4.3.2"),
             (TooCostly("no"), _LacksExtension, "5.6.3"),
@@ -285,7 +285,7 @@ class SeveralServersTests(SynchronousTestCase):
         self.carrier.send(OutgoingLetter("a@example.org", "b@example.net", b"x")).addBoth(result.append)
         return getattr(result[0], "value", result[0])
 
-    def test_unreachable_relay_has_the_lowest_priority_for_one_minute(self) -> None:
+    def test_smtp_client_prefers_other_relays_for_a_minute_after_one_was_unreachable(self) -> None:
         away = CarrierUnreachable("away")
         self.assertEqual((self.send(one=away).host, self.asked), ("two", ["one", "two"]))
         self.assertEqual((self.send().host, self.asked), ("two", ["two"]))
@@ -300,7 +300,7 @@ class SeveralServersTests(SynchronousTestCase):
         self.assertIs(self.send(one=lacking, two=lacking), lacking)
         self.assertIs(type(self.send(one=lacking, two=CarrierUnreachable("away"))), CarrierPostponed)
 
-    def test_mail_is_not_sent_to_a_second_relay_if_the_first_never_answers_the_end_of_data(self) -> None:
+    def test_smtp_client_tries_no_second_relay_if_the_final_reply_to_data_is_missing(self) -> None:
         self.assertEqual(
             (type(self.send(one=_FinalReplyMissing("silence"))), self.asked), (_FinalReplyMissing, ["one"])
         )

@@ -248,7 +248,7 @@ class LimitTests(LmtpCase):
         self.assertTrue(transport.disconnecting)
         self.assertTrue(transport.value().endswith(b"421 4.4.2 idle for too long\r\n"))
 
-    def test_lmtp_aborts_an_idle_client_that_does_not_read(self) -> None:
+    def test_lmtp_server_aborts_the_connection_of_an_idle_client(self) -> None:
         _, transport = self.connect()
         aborted: list[bool] = []
         transport.abortConnection = lambda: aborted.append(True)  # type: ignore[method-assign]

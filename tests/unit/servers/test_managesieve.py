@@ -118,7 +118,7 @@ class SigningInTests(ManageSieveCase):
         self.assertEqual(self.talk(b"UNAUTHENTICATE\r\n"), 'OK "signed out"\r\n')
         self.assertEqual(self.talk(SIGN_IN), 'OK "signed in"\r\n')
 
-    def test_managesieve_login_mechanism_prompts_for_the_name_and_then_the_password(self) -> None:
+    def test_managesieve_prompts_for_the_name_and_then_the_password_in_sasl_login(self) -> None:
         self.assertEqual(self.talk(b'AUTHENTICATE "LOGIN"\r\n'), '"VXNlcm5hbWU6"\r\n')
         self.assertEqual(self.talk(b'"%b"\r\n' % b64encode(USER.encode())), '"UGFzc3dvcmQ6"\r\n')
         self.assertEqual(self.talk(b'"%b"\r\n' % b64encode(PASSWORD.encode())), 'OK "signed in"\r\n')
@@ -180,7 +180,7 @@ class ScriptTests(ManageSieveCase):
         self.assertRegex(self.talk(b'CHECKSCRIPT "if"\r\n'), '^NO "line 1')
         self.assertEqual(self.talk(b"LISTSCRIPTS\r\n"), "OK\r\n")
 
-    def test_managesieve_errors_carry_the_response_codes_quota_nonexistent_and_alreadyexists(self) -> None:
+    def test_failed_managesieve_commands_get_response_codes_such_as_nonexistent(self) -> None:
         for name in (b"a", b"b"):
             self.talk(b'PUTSCRIPT "%b" "keep;"\r\n' % name)
         for command, code in (

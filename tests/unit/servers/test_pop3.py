@@ -164,7 +164,7 @@ class ProxyTests(Pop3Case):
         self.assertTrue(answer.endswith("+OK 2 messages\r\n"), answer)
         self.assertEqual(self.protocol.peer, "192.0.2.10")
 
-    def test_only_a_trusted_proxy_may_reuse_a_pop3_connection(self) -> None:
+    def test_pop3_refuses_xsignout_from_a_client_that_is_not_a_trusted_proxy(self) -> None:
         refusal = "-ERR only proxies may say that\r\n"
         self.talk(SIGN_IN)
         self.assertEqual(self.talk(b"XSIGNOUT x\r\n"), refusal)
@@ -507,7 +507,7 @@ class LockingTests(Pop3Case):
         self.protocol, self.transport = self.connect()
         self.assertTrue(self.talk(SIGN_IN).endswith("+OK 2 messages\r\n"))
 
-    def test_metrics_count_granted_and_refused_pop3_inbox_locks(self) -> None:
+    def test_pop3_server_records_a_metric_when_it_grants_or_refuses_the_inbox_lock(self) -> None:
         name, which = "sora_mailbox_lock_duration_seconds", {"protocol": "pop3", "lock_type": "write"}
         for result in ("success", "refused"):
             before = read_metric(name, **which, result=result)

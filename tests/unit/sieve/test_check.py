@@ -39,24 +39,24 @@ class CheckTests(SynchronousTestCase):
             self.checker.check("".join(parts).encode())
         return [str(mistake) for mistake in caught.exception.mistakes]
 
-    def test_sieve_validation_does_not_recompile_rules_that_it_has_already_validated(self) -> None:
+    def test_sieve_validation_does_not_recompile_the_unchanged_parts_of_an_edited_script(self) -> None:
         self.assertEqual(self.check(HEAD, WORK, NEWS), [HEAD, WORK, NEWS])
         self.assertEqual(self.check(HEAD, NEWS, "keep;\n", WORK), [HEAD, "keep;\n" + WORK])
 
-    def test_sieve_syntax_check_notices_when_a_needed_require_line_is_removed_from_a_script(self) -> None:
+    def test_sieve_syntax_check_reports_a_script_after_its_require_line_is_removed(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(WORK),
             ['line 2, column 5: fileinto needs require "fileinto" at the beginning of the script'],
         )
 
-    def test_sieve_syntax_error_has_the_right_line_number_when_a_script_is_edited_and_rechecked(self) -> None:
+    def test_sieve_check_reports_the_right_line_number_for_an_error_in_an_edited_script(self) -> None:
         self.check(HEAD, WORK, NEWS)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, "if true {\n  fly;\n}\n", NEWS), ["line 6, column 3: fly is not a command"]
         )
 
-    def test_sieve_syntax_check_refuses_a_require_command_appended_to_an_already_checked_script(self) -> None:
+    def test_sieve_validation_refuses_a_late_require_even_if_the_rest_of_the_script_is_cached(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, 'require "copy";\n'),

@@ -32,7 +32,7 @@ class ScriptTests(ScriptTests):
 
     requires = "regex variables body"
 
-    def test_sieve_script_is_refused_if_its_regexes_are_too_large_together(self) -> None:
+    def test_sieve_script_is_refused_if_the_total_size_of_its_regexes_is_too_large(self) -> None:
         self.patch(compiling, "SIEVE_REGEX_SCRIPT_MAX", 1_000)
         self.assertTrue(self.holds('header :regex "subject" "pre.ent"'))
         self.assertIn("too large together", self.mistake('if header :regex "subject" ["a", "b", "c"] { discard; }'))

@@ -169,7 +169,7 @@ class DateTests(ScriptTests):
 
     requires = "date index relational variables fileinto"
 
-    def test_sieve_date_test_extracts_each_date_part(self) -> None:
+    def test_sieve_extracts_year_month_day_and_the_other_parts_of_a_date_header(self) -> None:
         for part, value in (
             ("year", "1997"), ("month", "04"), ("day", "01"), ("date", "1997-04-01"), ("julian", "50539"),
             ("hour", "09"), ("minute", "06"), ("second", "31"), ("time", "09:06:31"),
@@ -386,7 +386,7 @@ class VacationTests(ScriptTests):
             self.assertEqual(self.answer(f'vacation {option} "x";').seconds, seconds)
         self.assertIn("cannot be combined with", self.mistake('vacation :days 1 :seconds 2 "x";'))
 
-    def test_sieve_vacation_derives_its_handle_from_the_text_unless_one_is_given(self) -> None:
+    def test_sieve_derives_the_default_vacation_handle_from_the_text_of_the_reply(self) -> None:
         self.assertNotEqual(self.answer('vacation "x";').handle, self.answer('vacation "y";').handle)
         self.assertEqual(self.answer('vacation :handle "h" "x";').handle, "h")
 
@@ -495,7 +495,7 @@ class ExternalFactTests(ScriptTests):
         actions.ListExistsFact("tag:example.org,2026:all"): True,
     }
 
-    def test_sieve_can_test_for_mailboxes_metadata_and_members_of_external_lists(self) -> None:
+    def test_sieve_conditions_can_query_mailboxes_metadata_and_external_lists(self) -> None:
         self.assert_true(
             'mailboxexists "Lists"',
             'not mailboxexists ["Lists", "None"]',

@@ -13,7 +13,7 @@ class UnknownTests(ScriptTests):
         "environment enotify fcc mboxmetadata servermetadata relational comparator-i;ascii-numeric date duplicate"
     )
 
-    def test_sieve_environment_test_never_matches_an_unknown_item(self) -> None:
+    def test_unknown_environment_item_never_matches_in_a_sieve_script(self) -> None:
         given = {"name": "sora", "remote-host": ""}
         self.assert_true(
             'environment "NAME" "sora"',
@@ -40,7 +40,7 @@ class UnknownTests(ScriptTests):
             f'notify_method_capability {COUNTS} "nonsense" "fcc" "0"',
         )
 
-    def test_sieve_metadata_test_never_matches_a_missing_annotation(self) -> None:
+    def test_missing_mailbox_annotation_never_matches_in_a_sieve_script(self) -> None:
         self.assert_false(
             f'metadata {COUNTS} "INBOX" "/private/comment" "0"',
             f'servermetadata {COUNTS} "/shared/comment" "0"',

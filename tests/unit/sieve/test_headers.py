@@ -85,7 +85,7 @@ class AddressTests(ScriptTests):
     def test_sieve_address_test_compares_a_malformed_address_verbatim(self) -> None:
         self.assert_true('address "From" "boss@"', 'address "Cc" "@example.org"', 'address "To" "root"')
 
-    def test_sieve_address_test_extracts_localpart_and_domain_of_unusual_addresses(self) -> None:
+    def test_sieve_extracts_the_local_part_and_domain_of_unusual_addresses(self) -> None:
         self.assert_true(
             'address :localpart "To" "a b"',
             'address :domain "To" "[192.0.2.1]"',
@@ -94,7 +94,7 @@ class AddressTests(ScriptTests):
             f'address :count "eq" {NUMBER} "To" "3"',
         )
 
-    def test_sieve_address_test_accepts_rare_headers_that_hold_addresses(self) -> None:
+    def test_sieve_address_test_accepts_uncommon_headers_such_as_mail_copies_to(self) -> None:
         self.assert_true('address :domain "For-Approval" "example.org"')
         for name in [
             "Read-Receipt-To",
@@ -111,7 +111,7 @@ class AddressTests(ScriptTests):
         ]:
             self.assert_false(f'address "{name}" "nosy@example.net"')
 
-    def test_sieve_address_test_on_a_header_without_addresses_is_a_compile_error(self) -> None:
+    def test_sieve_compiler_refuses_to_look_for_an_address_in_headers_such_as_subject(self) -> None:
         for name in ("Subject", "In-Reply-To", "Date", "Followup-To"):
             self.assertIn("has no addresses", self.mistake(f'if address "{name}" "x" {{ discard; }}'))
 
@@ -137,7 +137,7 @@ class ValueTests(ScriptTests):
         self.assertFalse(self.holds('header "subject" "a b"', message))
         self.assertTrue(self.holds('header "subject" "a\tb"', message))
 
-    def test_sieve_numbers_the_fields_of_several_headers_consecutively_for_the_index_option(self) -> None:
+    def test_sieve_index_option_counts_across_all_listed_header_names(self) -> None:
         message = b"A: 1\r\nB: 2\r\nA: 3\r\n\r\n"
         for place, value in ((":index 1", 1), (":index 2", 3), (":index 3", 2), (":index 1 :last", 2)):
             self.assertTrue(self.holds(f'header {place} ["A", "B"] "{value}"', message), place)

@@ -47,7 +47,7 @@ class BodyTests(ScriptTests):
         for test in ('body :raw ""', 'body :contains ""', 'body :content "text" ""'):
             self.assertTrue(self.holds(test, b"Subject: x\r\n\r\n"), test)
 
-    def test_sieve_searches_only_the_preamble_and_epilogue_for_the_content_type_multipart(self) -> None:
+    def test_sieve_treats_only_the_preamble_and_epilogue_as_the_content_of_a_multipart(self) -> None:
         self.assert_true(
             'body :content "multipart" :contains "Words before."',
             'body :content "multipart/mixed" :matches "*behind.*"',
@@ -61,7 +61,7 @@ class BodyTests(ScriptTests):
             'body :content "multipart/alternative" :contains "Words"',
         )
 
-    def test_sieve_body_test_matches_the_empty_string_in_a_multipart_without_a_preamble(self) -> None:
+    def test_empty_search_string_in_sieve_matches_a_multipart_body_that_has_no_preamble(self) -> None:
         bare = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\nx\r\n--b--\r\n"
         self.assertTrue(self.holds('body :content "multipart" :contains ""', bare))
         self.assertFalse(self.holds('body :content "multipart" :contains "b"', bare))
@@ -77,7 +77,7 @@ class BodyTests(ScriptTests):
             raw = b"Content-Type: message/rfc822\n\nX-Ticket: 41\n\nText\n".replace(b"\n", end)
             self.assertTrue(self.holds(f'body :content "message/rfc822" :matches "X-Ticket: 41{"?" * len(end)}"', raw))
 
-    def test_sieve_body_test_searches_xhtml_as_text_without_its_tags(self) -> None:
+    def test_sieve_ignores_xhtml_tags_when_it_searches_the_body(self) -> None:
         raw = b"Content-Type: application/xhtml+xml\r\n\r\n<p>Two <b>words</b></p>"
         self.assertEqual([self.holds(f'body :contains "{key}"', raw) for key in ("Two words", "<b>")], [True, False])
 

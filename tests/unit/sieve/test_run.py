@@ -15,7 +15,7 @@ class WorkTests(ScriptTests):
     requires = "body regex variables fileinto"
     message = LARGE
 
-    def test_every_sieve_match_type_obeys_the_comparison_limit(self) -> None:
+    def test_sieve_limits_the_number_of_compared_characters_for_every_match_type(self) -> None:
         for test in (
             'body :contains "x"',
             'body :is "x"',
@@ -27,7 +27,7 @@ class WorkTests(ScriptTests):
             self.assertIsInstance(error, BudgetExceeded, test)
             self.assertIn("compared more than 150,000 characters", str(error))
 
-    def test_sieve_script_fails_if_it_compares_too_many_characters(self) -> None:
+    def test_sieve_script_fails_if_its_string_comparisons_exceed_the_work_limit(self) -> None:
         keys = ", ".join(f'"key{number}"' for number in range(5_000))
         message = b"Subject: " + b"x" * 20_000 + b"\r\n\r\n"
         script = f'if header :contains "subject" [{keys}] {{ discard; }}'
@@ -51,7 +51,7 @@ class WorkTests(ScriptTests):
         result = execute_scripts(programs, LARGE, make_run_context(max_compared_characters=500_000))
         self.assertEqual((len(result.failures), result.actions[0].mailbox.name), (1, "Next"))
 
-    def test_sieve_script_is_aborted_if_it_compares_too_much_text_in_the_event_loop(self) -> None:
+    def test_sieve_aborts_a_script_that_compares_too_many_characters_on_the_reactor_thread(self) -> None:
         program = compile_script(b'require "body"; if body :contains "x" { discard; }')
         with self.assertRaises(BudgetExceeded):
             execute_scripts([program], LARGE, make_run_context(max_compared_characters=500_000, at_once=True))

@@ -32,7 +32,7 @@ class WildcardTests(unittest.TestCase):
         self.assertEqual(self.parts(r"\*\?*\\", "*?x\\"), ["x"])
         self.assertIsNone(self.parts(r"\*", "x"))
 
-    def test_bit_parallel_sieve_wildcard_matcher_agrees_with_regular_expressions(self) -> None:
+    def test_sieve_wildcard_matching_by_bit_masks_agrees_with_regular_expressions(self) -> None:
         self.patch(wildcards, "_LITERAL_SEARCHES_MAX", 0)
         self.patch(wildcards, "_WINDOW_MIN", 4)
         texts = [

@@ -110,7 +110,7 @@ class SealedObjectStoreTests(unittest.TestCase):
         self.assertEqual(await lenient.get("key"), b"From: clear")
         self.assertEqual(await lenient.get_range("key", 6, 5), b"clear")
 
-    async def test_encrypted_objects_stay_readable_with_encryption_disabled(self) -> None:
+    async def test_sealed_objects_stay_readable_after_sealing_is_turned_off(self) -> None:
         await self.store.put("sealed", b"From: sealed")
         opener = SealedObjectStore(self.inner, KeyRing([NEW]), reactor=reactor, clear_allowed=True, is_sealing=False)
         await opener.put("clear", b"From: clear")

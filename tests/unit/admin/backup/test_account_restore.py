@@ -250,7 +250,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         _, inbox = self.wait(self.find("INBOX"))
         self.assertGreater(inbox.uid_next, 100_000)
 
-    def test_account_that_was_suspended_or_deleted_in_the_backup_is_restored_as_suspended(self) -> None:
+    def test_restore_suspends_an_account_if_the_backup_marks_it_as_suspended_or_deleted(self) -> None:
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for status in (AccountStatus.SUSPENDED, AccountStatus.DELETED):
             self.wait(self.backup.accounts.set_status(former, status))
@@ -369,7 +369,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
         self.assertIn("is an alias of bob@example.org", str(error.value))
 
-    def test_restore_refuses_by_default_to_write_into_a_new_account_that_reuses_the_address(self) -> None:
+    def test_restore_refuses_by_default_if_the_address_now_belongs_to_another_account(self) -> None:
         self.lose_everything()
         self.wait(self.live.accounts.create(ANN, HASH, [NewMailbox("INBOX")], created_at=DATE))
         error = self.failureResultOf(aio.start(self.start_restore(ANN)), BackupFailed)
@@ -382,7 +382,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.accounts.create("eve@example.org", HASH, [NewMailbox("INBOX")], created_at=DATE))
         self.assertEqual([self.restore("eve@example.org").created for _ in range(2)], [True, False])
 
-    def test_restoring_an_account_by_its_former_address_fails_and_names_the_new_address(self) -> None:
+    def test_restore_refuses_the_former_address_of_a_renamed_account_and_reports_the_new_one(self) -> None:
         account, work = self.wait(self.find("Work"))
         self.wait(self.live.accounts.make_primary(account, "a@example.org"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
@@ -407,14 +407,14 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         bob = self.wait(self.live.accounts.read_account(BOB)).id
         return [one.row.name for one in self.wait(self.live.grants.list_shared_mailboxes(bob)) if "r" in one.rights]
 
-    def test_restoring_an_account_keeps_a_negative_acl_that_denies_it_access_to_a_mailbox(self) -> None:
+    def test_restored_account_is_still_locked_out_of_a_mailbox_by_a_negative_acl_entry(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
             self.share(store, "INBOX", "anyone")
             self.share(store, "Work", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["INBOX"])
 
-    def test_restored_account_cannot_read_a_mailbox_that_an_acl_denies_to_its_group(self) -> None:
+    def test_negative_acl_rights_of_a_group_still_apply_to_a_member_restored_from_a_backup(self) -> None:
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group("$guests@example.org"))
             self.wait(store.grants.set_group_membership("$guests@example.org", BOB, member=True))
@@ -422,7 +422,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "Work", "$guests@example.org", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), [])
 
-    def test_restore_applies_negative_acl_rights_to_mailboxes_renamed_since_the_backup(self) -> None:
+    def test_restored_user_is_still_denied_access_to_a_mailbox_that_was_renamed_after_the_backup(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
             self.share(store, "Work/Open", "anyone")
@@ -431,7 +431,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Done/New", "anyone")
         self.assertEqual(self.restore_bob_and_list_readable(), ["Done/Open"])
 
-    def test_restore_renames_a_sieve_script_if_the_active_script_would_otherwise_include_it(self) -> None:
+    def test_restore_renames_a_sieve_script_so_that_the_active_script_does_not_include_it(self) -> None:
         for address in (ANN, BOB):
             account = self.wait(self.live.accounts.read_account(address)).id
             text = b'require "include"; include :optional "main";'
@@ -444,7 +444,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
                 scripts = [(row.name, row.active) for row in self.wait(self.live.scripts.list_script_rows(account))]
                 self.assertEqual(scripts, [("all", True), ("main (restored)", False)])
 
-    def test_restore_keeps_the_new_name_of_a_renamed_sieve_script_within_the_length_limit(self) -> None:
+    def test_restore_respects_the_name_length_limit_when_it_renames_a_sieve_script(self) -> None:
         former = self.wait(self.backup.accounts.read_account(ANN)).id
         for end in "ab":
             name = "\u00e4" * (NAME_MAX // 2 - 1) + end
@@ -479,7 +479,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "B", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["A", "C"])
 
-    def test_restore_into_another_account_does_not_leak_mail_to_a_public_mailbox(self) -> None:
+    def test_restore_into_another_account_skips_a_target_mailbox_that_anyone_can_read(self) -> None:
         former = self.import_mailbox(self.backup, "Team")
         self.wait(self.backup.messages.insert([new_message(former.id, message("secret"))]))
         self.share(self.backup, "Team")
@@ -514,7 +514,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(public, "anyone", "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_an_unrelated_public_mailbox_even_if_the_uidvalidity_matches(self) -> None:
+    def test_restore_does_not_write_into_an_unrelated_public_mailbox_with_the_same_uidvalidity(self) -> None:
         public = self.lose_imported_mailbox("News")
         self.assert_refused(self.restore(), public, "anyone")
 
@@ -530,7 +530,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         public = self.create_public_mailbox_in_other_domain("Work")
         self.assert_refused(self.restore(into="x@example.net"), public, "anyone")
 
-    def test_restore_into_another_domain_drops_the_acl_entry_for_the_identifier_anyone(self) -> None:
+    def test_restore_into_another_domain_drops_acl_entries_that_grant_access_to_everyone(self) -> None:
         self.share(self.backup, "Team/Plans", "anyone")
         self.create_public_mailbox_in_other_domain("Team")
         self.assertEqual(self.restore(into="x@example.net").problems, [])
@@ -543,14 +543,14 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         return work
 
-    def test_restore_skips_a_mailbox_that_is_shared_more_widely_than_in_the_backup(self) -> None:
+    def test_restore_skips_a_mailbox_if_more_users_can_read_it_now_than_at_backup_time(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work")
         work = self.empty_work()
         self.share(self.live, "Work", "anyone")
         self.assert_refused(self.restore(), work, "anyone")
 
-    def test_restore_skips_a_shared_mailbox_if_its_group_has_new_members(self) -> None:
+    def test_restore_skips_a_mailbox_if_a_group_in_its_acl_has_gained_a_member_since_the_backup(self) -> None:
         team = "$team@example.org"
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group(team))
@@ -561,21 +561,21 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.grants.set_group_membership(team, BOB, member=True))
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_shared_mailbox_if_an_address_in_its_acl_has_a_new_owner(self) -> None:
+    def test_restore_skips_a_shared_mailbox_if_a_different_account_now_has_access_to_it(self) -> None:
         for store, year in ((self.backup, 2021), (self.live, 2022)):
             self.wait(store.accounts.create("cy@example.org", HASH, [], created_at=DATE.replace(year=year)))
             self.share(store, "Work", "cy@example.org")
         work = self.empty_work()
         self.assert_refused(self.restore(), work, "cy@example.org")
 
-    def test_restore_does_not_skip_a_mailbox_that_is_shared_only_with_a_deleted_user(self) -> None:
+    def test_restore_recovers_mail_in_a_mailbox_whose_only_grantee_was_deleted(self) -> None:
         for store, address in ((self.backup, "cy@example.org"), (self.live, "(deleted-3)cy@example.org")):
             self.wait(store.accounts.create(address, HASH, [], created_at=DATE))
             self.share(store, "Work", address)
         self.empty_work()
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_shared_since_the_backup_even_if_the_grantee_is_deleted(self) -> None:
+    def test_restore_skips_a_newly_shared_mailbox_even_if_the_grantee_has_been_deleted(self) -> None:
         address = "(deleted-3)cy@example.org"
         reader = self.wait(self.live.accounts.create(address, HASH, [], created_at=DATE))
         self.share(self.live, "Work", address)
@@ -585,7 +585,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(work, parse_identifier(address), "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_shared_mailbox_if_a_negative_acl_entry_was_removed_since_the_backup(self) -> None:
+    def test_restore_skips_a_mailbox_if_the_backup_denies_access_to_a_user_who_now_has_access(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
         self.share(self.backup, "Work", negative=True)
@@ -594,7 +594,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Work", negative=True)
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_if_another_user_has_gained_the_acl_right_to_administer_it(self) -> None:
+    def test_restore_skips_a_mailbox_if_another_user_now_has_the_admin_right_on_it(self) -> None:
         _, work = self.wait(self.find("Work"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         self.grant(work, BOB, "la")

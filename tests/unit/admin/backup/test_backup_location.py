@@ -23,7 +23,7 @@ class PlaceTests(unittest.SynchronousTestCase):
         configuration = parse_configuration(text).with_state_directory(self.folder / "state")
         prepare_place(configuration, str(location), must_exist=must_exist)
 
-    def test_backup_location_on_another_host_or_url_is_refused(self) -> None:
+    def test_backup_location_must_be_a_local_path_or_an_s3_url(self) -> None:
         for text in ("ann@host:/srv", "host:backups", "sftp://host/a", "S3://a", "s3:/a", "//host/share", ""):
             self.assertRaises(ConfigurationInvalid, normalize_place, text)
         self.assertEqual([normalize_place(text) for text in ("/a/b:c/", "s3://a/b/")], ["/a/b:c", "s3://a/b"])

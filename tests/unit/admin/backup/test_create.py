@@ -108,7 +108,7 @@ class CreateTests(MemoryBackupCase):
         listed = self.wait(self.repository.list_backups()).backups
         self.assertEqual([backup.missing_files for backup in listed], [(), self.missing_files])
 
-    def test_cleanup_on_a_full_disk_keeps_the_last_backup_that_contains_all_key_files(self) -> None:
+    def test_last_complete_backup_is_kept_when_old_backups_are_deleted_on_a_full_disk(self) -> None:
         self.back_up(0)
         self.missing_files = ("a key cannot be saved",)
         self.back_up(1)
@@ -135,7 +135,7 @@ class CreateTests(MemoryBackupCase):
             repairs += self.place.objects[f"objects/{key}"] != damaged
         self.assertEqual(repairs, 1)
 
-    def test_backup_uses_the_spare_copy_to_repair_a_damaged_file_of_an_earlier_backup(self) -> None:
+    def test_next_backup_repairs_a_damaged_backup_file_from_the_spare_copy(self) -> None:
         name = self.back_up(0).backup.name
         flip_octet(self.place, f"backups/{name}", -5)
         self.back_up(1)
@@ -277,7 +277,7 @@ class BackupLeaseTests(MemoryBackupCase):
         self.confirm(2)
         self.assertEqual(self.released, [2])
 
-    def test_running_restore_blocks_another_restore_but_not_a_backup(self) -> None:
+    def test_restore_in_progress_blocks_a_second_restore_but_not_a_backup(self) -> None:
         leases: Any = SimpleNamespace(
             acquire=lambda name, *_, seconds: succeed(None if name == "restore" else 1),
             release=lambda *_: succeed(None),
@@ -299,7 +299,7 @@ class BackupLeaseTests(MemoryBackupCase):
 class ExistingLocationTests(MemoryBackupCase):
     """Locations with backups in an older format or with another key."""
 
-    def test_backup_refuses_a_location_used_by_another_database_even_in_the_old_backup_format(self) -> None:
+    def test_backup_refuses_a_location_that_holds_an_old_format_backup_of_another_database(self) -> None:
         backup = self.back_up(0).backup
         values = attrs.asdict(backup, filter=lambda field, _: field.name not in ("database", "files", "lost"))
         self.wait(self.place.delete([key for key in self.place.objects if key.startswith("spare-")]))

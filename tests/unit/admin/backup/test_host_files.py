@@ -67,7 +67,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual(planned.saved.list_dkim_keys(), {self.folder / "dkim/c.example.sora.key": b"k"})
         self.assertEqual(list(planned.find_obstacles(replace=True)), [])
 
-    def test_backup_parses_virtual_mailbox_domains_in_main_cf_as_postfix_does(self) -> None:
+    def test_backup_reads_the_list_of_mail_domains_from_main_cf_in_the_same_way_as_postfix(self) -> None:
         for text in (
             "virtual_mailbox_domains = a.example,\n# customers\n  b.example\nmydomain = c.example\n  d.example",
             "virtual_mailbox_domains = a.example\n\n  # c.example\n\tb.example\r\n",
@@ -76,7 +76,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             planned = plan_new_host(self.collect(STATE + POSTFIX, **{"main.cf": text}))
             self.assertEqual((planned.domains, list(planned.list_warnings())), (["a.example", "b.example"], []))
 
-    def test_restore_on_a_new_host_keeps_the_virtual_mailbox_domains_of_postfix(self) -> None:
+    def test_restore_on_a_new_host_restores_the_list_of_domains_that_postfix_accepts(self) -> None:
         calls: list[Any] = []
         told = SimpleNamespace(apply_changes=lambda main, _: calls.extend(change.new for change in main))
         self.patch(postfix, "Postfix", lambda: told)
@@ -171,7 +171,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         [problem] = self.collect(POSTFIX).problems
         self.assertIn("a.example.sora.key cannot be saved", problem)
 
-    def test_restore_renames_the_existing_backup_directory_if_it_uses_another_encryption_key(self) -> None:
+    def test_restore_renames_the_old_backup_directory_if_the_backup_key_has_changed(self) -> None:
         stores, clock = {}, InlineThreads()
         place = self.folder / "backups"
 
@@ -262,7 +262,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             [obstacle] = self.list_obstacles(STATE + text)
             self.assertIn("is not in the backup", obstacle)
 
-    def test_backup_does_not_copy_a_file_that_is_named_only_in_an_unused_setting(self) -> None:
+    def test_backup_does_not_copy_a_file_if_the_setting_that_names_it_has_no_effect(self) -> None:
         for text in (
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = { global_path = "secret" }',
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = [{ global_path = "." }]',
@@ -291,7 +291,7 @@ class HostFileTests(unittest.SynchronousTestCase):
                 self.assertIn("without a password", obstacle)
             self.assertEqual(self.list_obstacles(own) + self.list_obstacles(STATE), [])
 
-    def test_backup_warns_of_file_names_that_cannot_be_restored(self) -> None:
+    def test_backup_skips_a_file_with_an_unsupported_name_and_warns_about_it(self) -> None:
         self.patch(os, "environ", {"MY-TOKEN": "a"})
         names = [f"scripts/{name}.sieve" for name in ("a", "b\N{NO-BREAK SPACE}", os.fsdecode(b"\xfc"))]
         text = '[sieve]\nglobal_path = "scripts"\n[relay]\nauth_token = "env:MY-TOKEN"'
@@ -304,7 +304,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         planned = plan_new_host(HostFiles.decode(saved.encode()))
         self.assertEqual(planned.files[Path(f"/etc/sora/restored{self.folder}/token")], b"a")
 
-    def test_hostile_backup_cannot_set_environment_variables_for_root(self) -> None:
+    def test_restore_writes_ld_preload_from_a_backup_to_a_file_instead_of_the_environment(self) -> None:
         text = f'{STATE}[database]\nhosts = ["db"]\npassword = "env:LD_PRELOAD"\n[relay]\nauth_token = "env:EMPTY"'
         files = {HOST_FILE: text.encode(), ENVIRONMENT_FILE: b"id"}
         planned = plan_new_host(HostFiles(HOST_FILE, files, {"LD_PRELOAD": "/etc/sora/a.so", "EMPTY": ""}))
@@ -322,7 +322,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         saved = collect_host_files(parse_configuration(""), self.folder / "sora.toml")
         self.assertEqual(saved.warnings, ["the variable TOKEN is not set, so the backup lacks it"])
 
-    def test_restore_refuses_a_config_with_a_text_setting_that_is_not_on_the_allowlist(self) -> None:
+    def test_restore_refuses_a_config_if_a_string_setting_is_not_known_to_be_harmless(self) -> None:
         names, sections = set(), [Configuration, ServerSection]
         for section in sections:
             for name, (description, _) in list_settings(section).items():
@@ -335,7 +335,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         [obstacle] = self.list_obstacles(f'{STATE}[metadata]\ncomment = "a"')
         self.assertIn("sets metadata.comment", obstacle)
 
-    def test_restore_refuses_a_config_that_names_a_folder_of_another_program_for_backups(self) -> None:
+    def test_restore_refuses_a_config_whose_backup_folder_belongs_to_another_program(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
         text = f'{STATE}[backup]\nplace = "{self.folder}"'
         self.assertEqual(len(self.list_obstacles(text)), 1)
@@ -349,7 +349,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(len(self.list_obstacles(f'{setting} = "{self.folder}/copy"')), 1, setting)
             self.assertEqual(self.list_obstacles(f'{setting} = "{self.folder}/copy2"'), [])
 
-    def test_restore_refuses_to_store_mail_in_a_directory_that_belongs_to_another_program(self) -> None:
+    def test_restore_refuses_to_store_mail_in_a_directory_with_the_data_of_another_unix_user(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
         self.patch(host, "has_account", lambda: True)
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid() + 1, 0))
@@ -361,7 +361,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid(), 0))
         self.assertEqual(self.list_obstacles(state), [])
 
-    def test_restore_refuses_a_config_that_names_a_shared_library_as_the_database_key_file(self) -> None:
+    def test_restore_refuses_a_config_with_special_characters_in_the_path_of_the_database_key(self) -> None:
         database = '[database]\nhosts = ["db"]\n'
         for text in (
             f'{database}cert_file = "/etc/sora/a"\nkey_file = "/etc/sora/a.so:key"',
@@ -372,7 +372,7 @@ class HostFileTests(unittest.SynchronousTestCase):
 
 
 class CopiedPlaceTests(unittest.TestCase):
-    async def test_restore_accepts_a_config_if_the_configured_backup_directory_already_holds_backups(self) -> None:
+    async def test_restore_on_a_new_host_accepts_a_backup_directory_that_already_holds_backups(self) -> None:
         place = Path(self.mktemp()).absolute()
         place.mkdir()
         self.patch(new_host, "_is_data_folder", lambda _: True)

@@ -25,7 +25,7 @@ def split(text: bytes) -> list[bytes]:
 
 
 class ChunkTests(unittest.SynchronousTestCase):
-    def test_adding_a_line_to_the_database_dump_changes_only_one_backup_chunk(self) -> None:
+    def test_only_one_chunk_of_the_backup_changes_when_the_database_dump_gains_a_line(self) -> None:
         numbers = random.Random(1)  # noqa: S311
         lines = [b"%d\t%s\n" % (number, numbers.randbytes(60).hex().encode()) for number in range(60_000)]
         before = split(b"".join(lines))
@@ -35,7 +35,7 @@ class ChunkTests(unittest.SynchronousTestCase):
         self.assertGreater(len(before), 4)
         self.assertEqual(len(set(after) - set(before)), 1)
 
-    def test_backup_does_not_split_a_long_line_of_the_sql_dump(self) -> None:
+    def test_backup_never_splits_the_sql_dump_in_the_middle_of_a_line(self) -> None:
         long = b"x" * (CHUNK_MAX + 5) + b"\n"
         self.assertEqual(split(b"a\n" + long + b"b\n"), [b"a\n" + long, b"b\n"])
 
@@ -117,7 +117,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
             listing = self.wait(repository.list_backups())
             self.assertEqual((listing.backups, [one.name for one in listing.unreadable]), ([new], [old.name]))
 
-    def test_backup_repository_recreates_its_format_file_if_the_file_is_missing(self) -> None:
+    def test_backup_repository_recreates_the_missing_file_that_records_its_format(self) -> None:
         self.wait(self.make(self.open(KEY), 0, b"dump\n", {}))
         former, _ = self.objects.objects.pop("format")
         self.assertIn("backup.key", self.read_open_error(bytes(32)))
@@ -131,7 +131,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
             self.open()
             self.assertIn("format", self.objects.objects)
 
-    def test_opening_backups_with_a_wrong_location_or_key_fails_with_advice(self) -> None:
+    def test_backup_explains_what_is_wrong_if_the_location_or_the_encryption_key_is_wrong(self) -> None:
         self.assertIn("no backup in this place", self.read_open_error())
         self.wait(self.objects.put("pictures", b"x"))
         self.assertIn("other data", self.read_open_error(create=True))

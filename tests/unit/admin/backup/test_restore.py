@@ -126,7 +126,7 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.assertTrue(os.path.isdir(self.state))
         return self.owners[self.state]
 
-    def test_restore_gives_a_new_state_directory_the_owner_of_the_parent_directory(self) -> None:
+    def test_restore_creates_the_state_directory_with_the_same_owner_as_the_directory_above_it(self) -> None:
         self.owners[self.state.parent] = 1000
         self.assertEqual(self.find_owner(), 1000)
 

@@ -67,7 +67,7 @@ class AddressTests(CliTestCase):
             [(f"(deleted-1){USER}", "deleted"), (USER, "active")],
         )
 
-    def test_deleting_an_account_with_the_free_address_option_releases_all_its_addresses(self) -> None:
+    def test_cli_can_delete_an_account_and_free_all_its_addresses_at_once(self) -> None:
         self.create()
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", "info@example.com")
         result = self.admin("accounts", "delete", "--email", USER, "--yes", "--free-address")
@@ -111,7 +111,7 @@ class AddressTests(CliTestCase):
             self.assertEqual(result.exit_code, 2, result.output)
         self.assertEqual(self.admin("accounts", "create").exit_code, 2)
 
-    def test_creating_an_account_with_a_taken_address_fails_and_names_the_owner(self) -> None:
+    def test_cli_refuses_to_create_an_account_with_a_taken_address_and_says_who_has_it(self) -> None:
         self.create()
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", "info@example.com")
         result = self.admin("accounts", "create", "--email", "info@example.com", "--password-stdin", stdin="x\n")
@@ -146,7 +146,7 @@ class AddressTests(CliTestCase):
         self.assertEqual((result.exit_code, result.stdout), (0, f"unchanged {USER}\n"))
         self.assertIn(f"inof@example.com is no alias of {USER}", result.stderr)
 
-    def test_cli_can_remove_the_alias_that_was_used_to_select_the_account(self) -> None:
+    def test_cli_can_look_up_an_account_by_an_alias_and_remove_that_alias_in_one_command(self) -> None:
         self.create()
         alias = "info@example.com"
         self.run_ok("accounts", "update", "--email", USER, "--add-alias", alias)
@@ -172,7 +172,7 @@ class AddressTests(CliTestCase):
 class DomainResourceTests(CliTestCase):
     """Groups and shared mailboxes of a domain."""
 
-    def test_creating_a_group_or_shared_mailbox_warns_if_its_domain_has_no_accounts(self) -> None:
+    def test_cli_warns_when_a_group_or_shared_mailbox_is_created_in_a_domain_without_accounts(self) -> None:
         for command in (
             ("groups", "create", "--group", "$sales@exampel.com"),
             ("shared", "create", "--domain", "exampel.com", "--mailbox", "X"),
@@ -279,7 +279,7 @@ class QuotaTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--quota", "none")
         self.assertEqual(self.limits(), QuotaLimits(messages=200, mailboxes=20))
 
-    def test_zero_quota_limit_is_refused_with_hint_to_use_none(self) -> None:
+    def test_cli_refuses_a_quota_of_zero_and_suggests_the_value_none(self) -> None:
         self.create()
         for command in (
             ("quota", "set", "--email", USER, "--storage", "0"),
@@ -340,7 +340,7 @@ class RightsTests(CliTestCase):
             self.run_ok("shared", "delete", *place, "Shared/Sales", "--yes"), "deleted Sales of example.com\n"
         )
 
-    def test_cli_can_delete_a_shared_mailbox_whose_own_name_starts_with_shared(self) -> None:
+    def test_cli_can_delete_a_shared_mailbox_inside_a_folder_that_is_itself_named_shared(self) -> None:
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Shared/Shared/Old")
         place = ("--domain", "example.com", "--mailbox", "Shared/Old")
         self.assertEqual(self.run_ok("shared", "delete", *place, "--yes"), "deleted Shared/Old of example.com\n")

@@ -51,7 +51,7 @@ class AuditTests(CliTestCase):
         self.command("sieve", "put", "--email", USER, str(script))
         self.assertIn(f"file={script}", self.events()[0]["detail"])
 
-    def test_audit_command_can_filter_events_by_actor_ip_address_action_domain_and_date(self) -> None:
+    def test_cli_filters_the_audit_log_by_criteria_such_as_user_action_and_date(self) -> None:
         self.write(email=USER, peer="::1")
         self.write(email="x@example.org", action="sign in")
         self.assertEqual([one["action"] for one in self.events("--who", "bob")], ["sign in", "expunge"])
@@ -61,7 +61,7 @@ class AuditTests(CliTestCase):
         self.assertEqual(len(self.events("--limit", "1")), 1)
         self.assertEqual(self.events("--since", "2999-01-01"), [])
 
-    def test_audit_csv_output_escapes_formulas_and_control_characters(self) -> None:
+    def test_cli_escapes_formulas_and_control_characters_when_it_prints_the_audit_log_as_csv(self) -> None:
         for text in ("=1+1", "+1", "-1", "@x", 'a,b\n"c"', "\x1b[2J"):
             self.write(mailbox=text)
         header, *rows = csv.reader(io.StringIO(self.command("audit", "--csv", "--who", "bob")))

@@ -41,13 +41,13 @@ class ConfigTests(CliTestCase):
         self.assertEqual(said, {"weight": "info", "where": "", "text": "the configuration is valid"})
         self.assertEqual(self.opened, [])
 
-    def test_checking_the_config_with_the_connect_option_opens_the_database_and_the_object_store(self) -> None:
+    def test_config_check_can_also_test_the_connection_to_the_database_and_the_object_store(self) -> None:
         self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertEqual(len(self.opened), 1)
         self.storage.objects.is_unavailable = True
         self.assertEqual(self.admin("config", "check", "--connect", "--config", str(self.config)).exit_code, 75)
 
-    def test_config_check_with_connect_leaves_no_test_objects_in_the_object_store(self) -> None:
+    def test_checking_the_config_with_the_connect_option_leaves_nothing_in_the_object_store(self) -> None:
         text = self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertEqual(text, "the configuration is valid, and its stores can be reached\n")
         self.assertEqual(self.storage.objects.objects, {})
@@ -67,7 +67,7 @@ class ConfigTests(CliTestCase):
             self.assertEqual(result.exit_code, 75)
             self.assertIn(sentence, result.stderr)
 
-    def test_config_check_with_connect_prints_database_warnings(self) -> None:
+    def test_checking_the_config_with_the_connect_option_prints_warnings_about_the_database(self) -> None:
         self.storage.remarked = ("29 of 64 workers are used",)
         said = self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertIn("warning: database: 29 of 64 workers are used\n", said)
@@ -196,7 +196,7 @@ class ConfigTests(CliTestCase):
         self.config.write_text(shown)
         self.assertEqual(self.run_ok("config", "show", "--config", str(self.config)), shown)
 
-    def test_config_show_works_when_a_secret_variable_is_unset(self) -> None:
+    def test_cli_shows_the_config_even_if_the_environment_variable_for_a_password_is_unset(self) -> None:
         self.config.write_text('[database]\nhosts = ["db"]\npassword = "env:SORA_TEST_MISSING"\n')
         shown = tomllib.loads(self.run_ok("config", "show", "--config", str(self.config)))
         self.assertEqual(shown["database"]["password"], "(secret)")

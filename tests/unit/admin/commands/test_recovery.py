@@ -91,7 +91,7 @@ class RecoveryTests(CliTestCase):
         self.assertEqual([(part["mailbox"], part["made"]) for part in parts], [("INBOX", True), ("Work", False)])
         self.assertEqual(self.held("Back"), 2)
 
-    def test_restoring_deleted_messages_restores_none_if_they_would_exceed_the_quota(self) -> None:
+    def test_cli_restores_no_deleted_messages_if_not_all_of_them_fit_in_the_quota(self) -> None:
         self.deliver_and_expunge(self.inbox, "Lunch", "Dinner")
         self.successResultOf(self.storage.store.quotas.update_limits(self.account, {"messages": 1}))
         _, err = self.command("messages", "restore", USER, "--mailbox", "INBOX", code=1)

@@ -138,7 +138,7 @@ class MailboxTests(CliTestCase):
         self.assertNotIn("Job/2026", self.names())
         self.assertEqual(self.admin("mailboxes", "delete", "--email", USER, "--mailbox", "INBOX", "--yes").exit_code, 1)
 
-    def test_fix_utf7_command_renames_mailboxes_with_undecoded_names(self) -> None:
+    def test_cli_repairs_mailbox_names_that_were_stored_as_undecoded_utf7(self) -> None:
         self.create()
         self.mailboxes("create", "--mailbox", "Entw&APw-rfe/&AMQ-lter")
         self.mailboxes("create", "--mailbox", "R&D")

@@ -47,7 +47,7 @@ class SearchTests(StoredMailTestCase):
         self.assertEqual(self.search(USER, "--subject", "lunch", "--mailbox", "inbox"), ["INBOX"])
         self.assertEqual(self.search(USER, "dinner", code=1), [])
 
-    def test_admin_search_with_the_json_option_prints_one_object_per_message(self) -> None:
+    def test_cli_prints_one_json_object_for_each_message_that_a_search_finds(self) -> None:
         [line] = self.run_ok("messages", "search", USER, "lunch", "--mailbox", "Archive", "--json").splitlines()
         found = json.loads(line)
         self.assertEqual((found["subject"], found["mailbox_path"], len(found["from"])), ("Lunch of old", "Archive", 1))

@@ -62,7 +62,7 @@ class SieveTests(CliTestCase):
         wrong = self.admin("sieve", "rename", "--email", USER, "--old", "two", "--new", "three", "-c", str(self.config))
         self.assertEqual(wrong.exit_code, 1)
 
-    def test_cli_shows_a_failed_sieve_script_both_in_the_log_and_in_the_list_of_scripts(self) -> None:
+    def test_cli_commands_sieve_log_and_sieve_list_show_that_a_script_has_failed(self) -> None:
         self.sieve("put", self.file("keep;"))
         account = self.successResultOf(self.storage.store.accounts.read_account(USER)).id
         self.successResultOf(self.storage.store.scripts.save_failure(account, "main", "line 7: no"))

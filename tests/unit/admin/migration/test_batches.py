@@ -16,7 +16,7 @@ class BatchTests(unittest.SynchronousTestCase):
     def test_import_splits_an_empty_list_of_messages_into_zero_batches(self) -> None:
         self.assertEqual(list(split_batches([], int)), [])
 
-    def test_import_of_an_account_is_aborted_by_an_exceeded_quota_or_a_temporary_error(self) -> None:
+    def test_import_treats_a_full_quota_or_an_object_store_outage_as_fatal(self) -> None:
         errors = (OverQuota("full"), ObjectStoreUnavailable("down"), MailboxNameInvalid("empty"))
         self.assertEqual([is_fatal(error) for error in errors], [True, True, False])
 

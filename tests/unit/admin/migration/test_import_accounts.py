@@ -53,7 +53,7 @@ class TableTests(CliTestCase):
             self.assertEqual([row.email for row in found.rows if isinstance(row, AccountTableRow)], [ANN, BOB])
         self.assertEqual(read_account_table(TABLE.encode("cp1252"), encoding="cp1252"), expected)
 
-    def test_account_import_refuses_an_unreadable_csv_file_with_advice(self) -> None:
+    def test_account_import_explains_why_it_refuses_a_malformed_csv_file(self) -> None:
         for text, reason in (
             (TABLE.encode("cp1252"), "line 3 is not UTF-8 .* --encoding cp1252"),
             (f"{ANN},secret\n".encode(), "no line of headings with `email`"),

@@ -61,7 +61,7 @@ class RenewalHookTests(PackageHostCase):
         self.assertNotIn(hook.path, [file.path for file in planned.files])
         self.assertIn(f"{hook.path} stays as it is", "".join(planned.remarks))
 
-    def test_quickstart_saves_a_replaced_certbot_hook_as_a_non_executable_copy(self) -> None:
+    def test_quickstart_makes_its_backup_copy_of_a_certbot_hook_non_executable(self) -> None:
         hook = self.folder / "hook"
         hook.touch()
         hook.chmod(0o750)
@@ -83,7 +83,7 @@ class ChangedPostfixServiceTests(PackageHostCase):
             self.assertRegex(change.new or "", f" 20 smtpd .*11332.*{own}")
             self.assertEqual((change.new or "").count("smtpd_milters="), 1)
 
-    def test_quickstart_removes_leftover_options_from_the_postfix_submission_service(self) -> None:
+    def test_quickstart_removes_the_no_milters_option_from_the_postfix_submission_service(self) -> None:
         services = {"submission/inet": "submission inet n - y - - smtpd -o receive_override_options=no_milters"}
         changes = postfix.plan_services(make_postfix_settings(STOCK, SMTP | services))
         self.assertNotIn("no_milters", changes[-1].new or "no_milters")

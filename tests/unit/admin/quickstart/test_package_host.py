@@ -37,7 +37,7 @@ class HostProgramTests(CliTestCase):
         self.assertTrue(host.has_program("postconf"))
         self.assertEqual(host.read_postfix_list("mydestination"), ["example.org"])
 
-    def test_quickstart_finds_installable_packages_on_a_host_with_a_non_english_locale(self) -> None:
+    def test_quickstart_detects_that_apt_can_install_a_package_even_with_a_german_locale(self) -> None:
         language = "${LANGUAGE:-${LC_ALL:-$LANG}}"
         self.install_program("apt-cache", f'case {language} in C*) echo "Candidate: 1";; *) echo "Kandidat: 1";; esac')
         for name in ("LANG", "LC_ALL", "LANGUAGE"):
@@ -56,7 +56,7 @@ class ExistingAccountTests(CliTestCase):
             with mock.patch.object(pwd, "getpwnam", return_value=SimpleNamespace(pw_uid=uid, pw_shell=shell)):
                 self.assertEqual(len(host.list_account_remarks()), count, (uid, shell))
 
-    def test_quickstart_stops_if_the_service_account_exists_but_its_unix_group_does_not(self) -> None:
+    def test_quickstart_stops_if_the_unix_user_for_sora_exists_but_its_group_is_missing(self) -> None:
         for has_account in (True, False):
             self.patch(host, "has_account", mock.Mock(return_value=has_account))
             with mock.patch.object(grp, "getgrnam", side_effect=KeyError):
@@ -103,7 +103,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.patch(postgresql, "find_data_directory", mock.Mock(side_effect=PermissionError))
         self.assertFalse(self.make_plan().configuration.embedded.prefer_system)
 
-    def test_second_quickstart_run_does_not_rewrite_a_config_that_uses_the_system_postgresql(self) -> None:
+    def test_quickstart_keeps_an_existing_config_that_uses_the_system_postgresql(self) -> None:
         self.config.write_text(self.make_plan().files[0].text)
         self.store_data(15)
         self.assertNotIn(self.config, [file.path for file in self.make_plan().files])
@@ -177,7 +177,7 @@ class RestartTests(PackageHostCase):
         run._set_up(planned, unit.PACKAGE_PROGRAMS, converts_database=converts_database)
         return [call.split()[-1] for call in self.calls if " restart " in call]
 
-    def test_quickstart_restarts_all_services_after_an_interrupted_quickstart_run(self) -> None:
+    def test_quickstart_restarts_all_services_if_the_previous_run_was_interrupted(self) -> None:
         def interrupt() -> list[str]:
             raise InterruptedError
 
@@ -186,7 +186,7 @@ class RestartTests(PackageHostCase):
         self.assertEqual(self.list_restarts(is_complete=True), ["redis-server", "rspamd", "postsrsd", "sora"])
         self.assertEqual(self.list_restarts(is_complete=True), [])
 
-    def test_quickstart_stops_sora_only_if_the_database_still_has_to_be_converted(self) -> None:
+    def test_quickstart_stops_sora_only_if_it_has_to_convert_the_database(self) -> None:
         for answers, stops in (([False, True], True), ([True], False)):
             self.patch(postgresql, "is_converted", mock.Mock(side_effect=answers))
             self.list_restarts(is_complete=True, converts_database=True)
@@ -256,6 +256,6 @@ class PackagedUnitTests(PackageHostCase):
         self.assertEqual(planned.superseded, [])
         self.assertIn(f"{changed} stays as it is", planned.remarks[-1])
 
-    def test_quickstart_refuses_an_edited_systemd_unit_of_another_installation(self) -> None:
+    def test_quickstart_refuses_to_overwrite_the_systemd_unit_of_another_installation(self) -> None:
         Path(self.folder, unit.SERVICE).write_text(unit.make_unit(config=self.config) + "Nice=5\n")
         self.assertIn("another installation", str(self.assertRaises(ConfigurationInvalid, self.make_plan)))

@@ -151,7 +151,7 @@ class PostfixTests(CliTestCase):
         self.assertEqual(done["non_smtpd_milters"], "")
         self.assertEqual(postfix.plan_settings(SITE, make_postfix_settings(done), has_spam_filter=True), [])
 
-    def test_quickstart_keeps_custom_milters_on_submission_ports(self) -> None:
+    def test_quickstart_also_applies_the_existing_postfix_milters_to_the_submission_ports(self) -> None:
         settings = STOCK | {"smtpd_milters": "{ inet:a:1, default_action = accept } unix:b"}
         milters = f" -o smtpd_milters={postfix.GATE_MILTER},{{inet:a:1,default_action=accept}},unix:b"
         services = postfix.plan_services(make_postfix_settings(settings))
@@ -163,7 +163,7 @@ class PostfixTests(CliTestCase):
         changed = merge_changes(postfix.plan_settings(SITE, make_postfix_settings(STOCK | own)), {})
         self.assertFalse(own.keys() & changed.keys())
 
-    def test_quickstart_extends_existing_postfix_values_instead_of_replacing_them(self) -> None:
+    def test_quickstart_keeps_the_existing_domains_and_recipient_restrictions_of_postfix(self) -> None:
         settings = {
             **STOCK,
             "virtual_mailbox_domains": "example.net",
@@ -184,7 +184,7 @@ class PostfixTests(CliTestCase):
         changed = merge_changes(postfix.plan_settings(there, make_postfix_settings(STOCK)), {})
         self.assertEqual(changed["virtual_mailbox_domains"], "xn--bcher-kva.example, bücher.example")
 
-    def test_quickstart_does_not_change_postfix_virtual_mailbox_domains_if_set_to_the_socketmap(self) -> None:
+    def test_quickstart_leaves_virtual_mailbox_domains_unchanged_if_it_already_uses_the_socketmap(self) -> None:
         looked_up = {**STOCK, "virtual_mailbox_domains": "socketmap:unix:sora/socketmap:domains"}
         self.assertNotIn(
             "virtual_mailbox_domains", merge_changes(postfix.plan_settings(SITE, make_postfix_settings(looked_up)), {})
@@ -209,7 +209,7 @@ class FileTests(CliTestCase):
         self.assertIn("[servers.lmtp] at /var/spool/postfix/sora/lmtp", lacking)
         self.assertEqual(len(lacking), 8)
 
-    def test_quickstart_config_is_complete_for_every_combination_of_optional_services(self) -> None:
+    def test_quickstart_writes_all_required_settings_for_every_combination_of_optional_services(self) -> None:
         for parts in ServiceParts.list_all():
             with self.subTest(parts=parts):
                 text = configuration.make_text(SITE, SOCKETS, parts)
@@ -417,7 +417,7 @@ class CommandTests(QuickstartHostCase):
         self.assertIn("run `apt-get update`", shown)
         self.assertNotIn(spam_filter.MILTER, shown)
 
-    def test_quickstart_updates_a_generated_config_that_was_not_edited(self) -> None:
+    def test_quickstart_updates_its_generated_config_if_the_operator_has_not_edited_it(self) -> None:
         self.config.write_text(configuration.make_text(attrs.evolve(SITE, config=self.config), SOCKETS))
         shown = self.run_ok("quickstart", "example.org", "--dry-run", "-c", str(self.config))
         self.assertIn('    +provider = "letsencrypt"', shown)
@@ -444,7 +444,7 @@ class CommandTests(QuickstartHostCase):
             self.config.write_text(configuration.make_text(standing, SOCKETS, orders))
             self.assertIn(f"    +autoconfig_domains = {expected}\n", self.run_ok("quickstart", domain, *options))
 
-    def test_quickstart_adds_a_letsencrypt_domain_to_an_edited_config(self) -> None:
+    def test_quickstart_adds_a_new_autoconfig_domain_to_the_config_and_keeps_manual_edits(self) -> None:
         standing = attrs.evolve(SITE, config=self.config, autoconfig_domains=("example.org",))
         text = configuration.make_text(standing, SOCKETS, ServiceParts(has_letsencrypt=True)).replace("30d", "90d")
         self.config.write_text(text.replace('["example.org"]', "['example.org']  # mine"))
@@ -463,7 +463,7 @@ class CommandTests(QuickstartHostCase):
         self.assertIn("cert_file = ", shown)
         self.assertNotIn("letsencrypt", shown)
 
-    def test_quickstart_configures_a_custom_acme_directory_and_keeps_it_on_rerun(self) -> None:
+    def test_second_quickstart_run_keeps_the_custom_acme_url_of_the_first_run(self) -> None:
         ca_file = ensure_self_signed(self.folder, "ca.example.net")[0]
         options = ("example.org", "--dry-run", "-c", str(self.config))
         own = ("--acme-directory-url", "https://ca.example.net/dir", "--acme-ca-file", str(ca_file))

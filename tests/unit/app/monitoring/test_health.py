@@ -79,12 +79,12 @@ class BestHealthTests(unittest.SynchronousTestCase):
         told[0].callback(health.NO_WORKER_ANSWERS)
         self.assertEqual(self.successResultOf(best), "the database does not answer")
 
-    def test_server_without_workers_is_unhealthy(self) -> None:
+    def test_health_check_fails_if_no_worker_is_running(self) -> None:
         self.assertEqual(self.successResultOf(health.find_best_health([])), "no worker serves")
 
 
 class WorkerTests(unittest.SynchronousTestCase):
-    def test_worker_health_reply_carries_the_id_of_its_request(self) -> None:
+    def test_worker_answers_a_health_check_with_the_id_of_the_request(self) -> None:
         clock: Any = Clock()
         child = ChildServer(clock)
         told: list[tuple[bytes, bytes]] = []

@@ -98,7 +98,7 @@ class ChildMessageTests(unittest.SynchronousTestCase):
         self.child.handle_message(process_channel.FAILED, b'["servers.imap: wrong"]')
         self.assertEqual(self.failureResultOf(ready, ConfigurationInvalid).value.complaints, ["servers.imap: wrong"])
 
-    def test_request_for_metrics_completes_when_the_child_process_answers_or_exits(self) -> None:
+    def test_parent_waits_for_the_metrics_of_a_child_until_the_child_answers_or_exits(self) -> None:
         asked = self.child.request_metrics()
         self.assertNoResult(asked)
         self.child.handle_message(process_channel.METRICS, b"{}")

@@ -66,7 +66,7 @@ class RenewTests(unittest.SynchronousTestCase):
 class ModulesTests(unittest.SynchronousTestCase):
     """Modules that the fork server imports in advance."""
 
-    def test_modules_preloaded_for_the_background_job_process_exist(self) -> None:
+    def test_preload_list_of_the_jobs_process_contains_only_existing_modules(self) -> None:
         for name in JOBS_MODULES:
             self.assertIsNotNone(importlib.util.find_spec(name), name)
 

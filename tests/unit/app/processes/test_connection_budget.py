@@ -18,7 +18,7 @@ class ConnectionBudgetTests(unittest.SynchronousTestCase):
         self.assertIn("29 of 64 workers", str(fitted.remark))
         self.assertIn("97 more connections", str(fitted.remark))
 
-    def test_low_database_connection_limit_shrinks_the_pools_and_keeps_all_workers(self) -> None:
+    def test_server_uses_smaller_pools_instead_of_fewer_workers_if_database_connections_are_scarce(self) -> None:
         fitted = fit_into_database(2, 200, 97)
         self.assertEqual((fitted.workers, fitted.connections), (2, 58))
         self.assertIn("58 of 200 database connections", str(fitted.remark))

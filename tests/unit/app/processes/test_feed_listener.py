@@ -90,7 +90,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.announce_change(INBOX, 2)
         self.assertEqual((self.one.received, self.other.received), ([], ["7:2"]))
 
-    def test_both_workers_learn_the_latest_modseq_after_each_has_changed_the_same_mailbox(self) -> None:
+    def test_two_workers_both_learn_the_latest_modseq_after_both_change_one_mailbox(self) -> None:
         for process in (self.one, self.other):
             process.feed.subscribe(INBOX, process.events.append)
         self.one.change(INBOX, 2)
@@ -109,7 +109,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(self.one.received, ["7:0", "-3:0", "0:0", "7:5:-1", ""])
         self.assertEqual(self.one.received, self.other.received)
 
-    def test_only_subscribed_processes_are_notified_of_changes_to_account_data(self) -> None:
+    def test_process_is_notified_of_changed_jmap_objects_only_if_it_subscribed_to_the_account(self) -> None:
         objects = get_objects_feed_id(AccountId(3))
         self.one.feed.subscribe(objects, self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
@@ -148,7 +148,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
             self.announce_change(INBOX, modseq)
         self.assertEqual(len(self.one.received), 3)
 
-    def test_worker_misses_no_change_when_it_narrows_a_subscription_from_all_mailboxes_to_one(self) -> None:
+    def test_worker_misses_no_change_when_it_switches_from_watching_all_mailboxes_to_one(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         cancel()
         # No change is forwarded within one reactor turn, but another process may read the page.

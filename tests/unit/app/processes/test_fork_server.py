@@ -79,7 +79,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.answers.readline(), b"1 0\n")
         self.assertEqual((self.answers.read(), self.template.wait()), (b"", 0))
 
-    def test_fork_server_starts_a_parsing_process_without_telling_the_parent(self) -> None:
+    def test_fork_server_starts_a_parsing_process_without_notifying_the_parent_process(self) -> None:
         line = self.child(b"1 0")
         line.recv(4_096)
         line.sendall(b"parser")
@@ -120,7 +120,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
 
 
 class TriedModulesTests(unittest.SynchronousTestCase):
-    def test_fork_server_leaves_no_module_loaded_after_it_checks_that_imports_work(self) -> None:
+    def test_fork_server_checks_that_modules_can_be_imported_without_keeping_them_loaded(self) -> None:
         before = set(sys.modules)
         template._try_modules(["tests.unit.app.monitoring.test_metrics_servers"])
         self.assertEqual(set(sys.modules), before)

@@ -49,7 +49,7 @@ def describe_handover() -> list[str]:
 
 
 class HandoverTests(unittest.TestCase):
-    def test_fork_server_protocol_cannot_change_without_a_new_version_number(self) -> None:
+    def test_version_number_must_be_raised_whenever_the_protocol_of_the_fork_server_changes(self) -> None:
         description = describe_handover()
         self.assertIn("sora.config.secret.Secret", description)
         digest = hashlib.sha256("\n".join(description).encode()).hexdigest()[:16]

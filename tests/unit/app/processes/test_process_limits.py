@@ -88,7 +88,7 @@ class ShareTests(unittest.SynchronousTestCase):
         self.assertEqual({entry.name for entry in directory.iterdir()}, {"0", "1", "other", "notes"})
         process_limits.remove_unused_caches(directory / "missing", 2)
 
-    def test_cache_cleanup_keeps_unrelated_files(self) -> None:
+    def test_removing_unused_disk_caches_deletes_no_other_files_in_the_cache_directory(self) -> None:
         directory = Path(self.mktemp())
         others = {directory / name for name in ("1000/cur/mail", "2024/photo", "3/notes")}
         for path in (*others, directory / "3" / "000-a.bodies"):

@@ -151,7 +151,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.assertEqual(pauses[:4], [0.0, RESTART_DELAY_FIRST, 2 * RESTART_DELAY_FIRST, 4 * RESTART_DELAY_FIRST])
         self.assertEqual(pauses[-1], RESTART_DELAY_MAX)
 
-    def test_slow_startup_of_a_crashing_child_does_not_reset_its_restart_delay(self) -> None:
+    def test_parent_delays_the_restart_of_a_child_that_crashes_after_a_slow_startup(self) -> None:
         self.start_and_serve(0)
         self.children[0].end()
         self.clock.advance(0)
@@ -220,7 +220,7 @@ class SupervisorTests(unittest.SynchronousTestCase):
         self.assertIs(self.current("0"), self.children[2])
         self.assertEqual(first.commands, [])
 
-    def test_parent_process_replaces_a_worker_that_dies_during_a_failed_rolling_restart(self) -> None:
+    def test_parent_replaces_a_dead_worker_after_a_failed_rolling_restart(self) -> None:
         first, _ = self.start_and_serve()
         rolled = self.supervisor.restart_children()
         first.end()

@@ -54,20 +54,20 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
         self.assertEqual(fake_node.processes["a"].count_for_source(PLACE), 5)
         self.assertEqual(dict(fake_node.tally.list_other_counts("a")), {"b": {TEXT: 1}, "node node-2": {TEXT: 4}})
 
-    def test_connection_counts_of_an_ended_process_are_removed(self) -> None:
+    def test_node_stops_counting_the_connections_of_a_process_that_has_exited(self) -> None:
         fake_node = FakeNode()
         fake_node.tally.update_process("a", {TEXT: 2})
         fake_node.tally.remove_process("a")
         self.assertEqual((fake_node.read_counts(), fake_node.published[-1]), ([0, 0], (TEXT, None)))
 
-    def test_low_connection_counts_are_not_sent_to_other_nodes(self) -> None:
+    def test_node_shares_a_connection_count_with_other_nodes_only_above_a_threshold(self) -> None:
         fake_node = FakeNode(limit=100, others=4)
         for count in (1, 2, 3, 4, 5, 6, 4, 1, 0):
             fake_node.tally.update_process("a", {TEXT: count})
         self.assertEqual([value for _, value in fake_node.published], [5, 6, None])
 
     # Covers P4 of docs/develop/promises.md.
-    def test_connection_counts_return_to_zero_once_all_processes_and_nodes_are_removed(self) -> None:
+    def test_connection_counter_is_empty_after_all_processes_and_nodes_have_left(self) -> None:
         for seed in range(20):
             random = Random(seed)  # noqa: S311  a game
             fake_node = FakeNode(limit=random.choice([1, 30]))
@@ -104,7 +104,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
         clock.advance(1.0)
         self.assertEqual(reports, [{TEXT: 2}, {TEXT: 0}])
 
-    def test_worker_reports_a_low_connection_count_less_promptly_than_a_high_one(self) -> None:
+    def test_worker_reports_a_connection_count_of_90_with_less_delay_than_a_count_of_1(self) -> None:
         clock, reports = Clock(), list[ConnectionCounts]()
         news = ConnectionCountReporter(clock, reports.append)
         news.record_count(PLACE, 1, True)

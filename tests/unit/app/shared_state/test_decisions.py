@@ -58,7 +58,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.runs += 1
         return Node(self.clock, self.state / name, str(self.runs))
 
-    def test_all_nodes_follow_the_later_of_two_assignments_of_a_user_to_a_backend(self) -> None:
+    def test_nodes_agree_on_the_newer_backend_when_a_user_is_reassigned(self) -> None:
         one, two = self.node("one"), self.node("two")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)
@@ -81,7 +81,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.assertEqual(one.done, ["backends drain", "backends undrain"])
         self.assertEqual(two.done, ["backends undrain", "backends undrain"])
 
-    def test_proxy_treats_a_maintenance_request_as_a_drain_request_if_it_is_two_minutes_old(self) -> None:
+    def test_node_only_drains_a_backend_if_it_gets_the_maintenance_command_two_minutes_late(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("backends maintenance", backend="b1")
         two.sync_from(one)
@@ -89,14 +89,14 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         three.sync_from(one)
         self.assertEqual((two.done, three.done), (["backends maintenance"], ["backends drain"]))
 
-    def test_node_loads_drained_backends_and_user_assignments_from_disk_and_tells_another_node(self) -> None:
+    def test_node_sends_its_saved_decisions_about_proxy_backends_to_another_node(self) -> None:
         OperatorDecisions(self.state / "one" / "affinity.json").write({"ann": "b1"})
         OperatorDecisions(self.state / "one" / "drained.json").write(["b2"])
         one, two = self.node("one"), self.node("two")
         two.sync_from(one)
         self.assertEqual((two.homes, two.done), ({"ann": "b1"}, ["affinity set", "backends drain"]))
 
-    def test_user_stays_pinned_to_a_backend_after_the_node_that_set_the_pin_leaves_the_cluster(self) -> None:
+    def test_assignment_of_a_user_to_a_backend_outlives_the_node_that_made_it(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)

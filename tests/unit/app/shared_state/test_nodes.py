@@ -42,7 +42,7 @@ def nodes(configuration: Configuration) -> ClusterNodes:
 class NodesTests(unittest.SynchronousTestCase):
     """The section of the configuration."""
 
-    def test_config_provides_the_node_id_bind_address_peers_and_keys_for_the_cluster(self) -> None:
+    def test_cluster_settings_such_as_node_id_and_peers_are_read_from_the_config(self) -> None:
         settings = make_cluster_settings(parse_configuration(TEXT, None, {}).cluster, "host.example.org")
         self.assertEqual((settings.node_id, settings.bind_addr, settings.bind_port), ("node-1", "192.0.2.1", 7000))
         self.assertEqual(

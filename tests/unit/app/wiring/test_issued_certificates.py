@@ -42,7 +42,7 @@ class ReadinessTests(unittest.SynchronousTestCase):
         self.addresses = {}
         self.assertFalse(self.can_begin(name), "no DNS server answers")
 
-    def test_dns_check_before_an_acme_order_is_cached(self) -> None:
+    def test_acme_client_caches_the_dns_check_of_a_host_name(self) -> None:
         name = "autodiscover.example.org"
         self.assertFalse(self.can_begin(name))
         self.addresses[name] = self.addresses[MAIN]

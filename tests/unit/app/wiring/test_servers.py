@@ -16,14 +16,14 @@ class SieveServerTests(unittest.SynchronousTestCase):
             parse_configuration("".join(sections) or '[servers.imap]\naddr = ":143"\n'), "mail.example.org"
         )
 
-    def test_announced_managesieve_url_omits_the_default_port(self) -> None:
+    def test_url_of_the_managesieve_server_omits_the_default_port_4190(self) -> None:
         self.assertEqual(self.find_url('addr = ":4190"'), b"sieve://mail.example.org")
         self.assertEqual(self.find_url('addr = ":2000"'), b"sieve://mail.example.org:2000")
 
     def test_advertised_sieve_url_uses_the_configured_managesieve_hostname(self) -> None:
         self.assertEqual(self.find_url('addr = ":4190"\nhostname = "sieve.example.org"'), b"sieve://sieve.example.org")
 
-    def test_managesieve_listener_on_a_unix_socket_is_not_announced_as_a_sieve_url(self) -> None:
+    def test_server_advertises_no_sieve_url_if_managesieve_listens_only_on_a_unix_socket(self) -> None:
         self.assertEqual(self.find_url('addr = "unix:/run/sieve"'), b"")
         self.assertEqual(self.find_url('addr = "unix:/run/sieve"', 'addr = ":4190"'), b"sieve://mail.example.org")
 

@@ -46,7 +46,7 @@ class StateTests(unittest.SynchronousTestCase):
         self.assertIn(str(here), error.complaints[0])
         self.assertIn(str(beside), error.complaints[0])
 
-    def test_directory_counts_as_a_state_directory_only_if_it_holds_server_data(self) -> None:
+    def test_state_directory_is_recognized_by_the_server_data_in_it(self) -> None:
         self.assertFalse(has_state(self.here))
         self.assertFalse(has_state(self.here / "none"))
         self.assertFalse(has_state(self.file))

@@ -66,7 +66,7 @@ class SettingsTests(unittest.SynchronousTestCase):
         self.assertEqual(make_base_url(section), "http://minio.example.org:9000/mail/")
         self.assertEqual(find_s3_complaints(section), [])
 
-    def test_state_directory_is_marked_as_in_use_before_any_mail_arrives(self) -> None:
+    def test_server_marks_its_state_directory_as_used_even_before_any_mail_arrives(self) -> None:
         state, elsewhere = Path(self.mktemp()), Path(self.mktemp())
         mark_state(parse_configuration("").with_state_directory(state))
         self.assertTrue(has_state(state))
@@ -89,7 +89,7 @@ class SettingsTests(unittest.SynchronousTestCase):
 
 
 class CloseTests(unittest.SynchronousTestCase):
-    def test_failure_to_close_one_store_does_not_prevent_closing_the_others(self) -> None:
+    def test_shutdown_closes_the_remaining_storage_components_if_one_fails_to_close(self) -> None:
         closed: list[str] = []
 
         def closer(name: str, error: Exception | None = None) -> Any:

@@ -70,16 +70,16 @@ class ReferencesTests(unittest.SynchronousTestCase):
     def test_messages_with_empty_subjects_are_not_threaded_together(self) -> None:
         self.check("(1)(2)", ("a", [], 1, ""), ("b", [], 2, ""))
 
-    def test_threading_merges_threads_with_the_same_subject_if_their_parents_are_missing(self) -> None:
+    def test_threading_merges_orphaned_replies_that_have_the_same_subject(self) -> None:
         self.check(
             "((1)(2)(3)(4))", ("a", ["p"], 1, "x"), ("b", ["p"], 2, "x"), ("c", ["q"], 3, "x"), ("d", ["q"], 4, "x")
         )
         self.check("((1)(2)(3))", ("a", ["p"], 1, "x"), ("b", ["p"], 2, "x"), ("c", [], 3, "x"))
 
-    def test_threading_trusts_the_references_of_a_message_over_those_of_its_replies(self) -> None:
+    def test_threading_takes_the_parent_of_a_message_from_its_own_header_rather_than_from_a_reply(self) -> None:
         self.check("(1)(3 4 2)", ("x", [], 0, "1"), ("w", ["x", "a"], 1, "2"), ("y", [], 2, "3"), ("a", ["y"], 3, "4"))
 
-    def test_circular_references_create_no_cycle_in_a_thread(self) -> None:
+    def test_threading_creates_no_cycle_if_messages_refer_to_each_other(self) -> None:
         self.check("(1)", ("a", ["a"], 1, "x"))
         self.check("(2 1)", ("a", ["b"], 1, "x"), ("b", ["a"], 2, "y"))
         self.check("(3 2 1)", ("a", ["b"], 1, "x"), ("b", ["c"], 2, "y"), ("c", ["a"], 3, "z"))

@@ -185,7 +185,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
 
 
 class LargeMailboxTests(unittest.SynchronousTestCase):
-    def test_imap_session_gets_every_expunge_and_flag_update_after_a_bulk_change_of_its_mailbox(self):
+    def test_session_view_reports_all_changes_when_thousands_of_messages_are_flagged_or_expunged(self):
         first = version(*range(1, HISTORY_UIDS_MAX + 3))
         view = SessionView(first, recent_from=10**6)
         second = apply_changes(first, dict.fromkeys(range(1, HISTORY_UIDS_MAX + 2), SEEN), vanished=range(5, 15_000, 7))
@@ -227,7 +227,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN | FLAGGED}, modseq=12)
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
 
-    def test_session_is_not_told_twice_about_its_own_imap_store(self):
+    def test_imap_session_is_not_told_twice_about_flags_that_it_changed_itself(self):
         for steps, told in (
             ([{1: SEEN}], []),
             ([{2: FLAGGED}, {1: SEEN}], [(2, 2)]),
@@ -273,7 +273,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
             later = apply_changes(after, dict.fromkeys(range(20, 40), SEEN))
             self.assertEqual([uid for _, uid in view.update(later, ExpungePolicy.ALLOWED).changed], list(range(20, 40)))
 
-    def test_session_is_not_told_twice_about_its_own_imap_store_on_a_uid_range(self):
+    def test_session_is_not_told_twice_about_flags_that_it_set_on_a_range_of_uids(self):
         first, uids = version(*range(1, 41)), range(1, 31)
         for others, told in (({}, []), ({35: FLAGGED}, [(35, 35)])):
             for silent in (False, True):
@@ -284,7 +284,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
                 self.assertEqual(view.is_up_to_date(after), not told)
                 self.assertEqual(list(view.update(after, ExpungePolicy.FORBIDDEN).changed), told)
 
-    def test_session_is_told_of_flag_changes_that_other_sessions_make_after_its_store_command(self):
+    def test_session_still_sees_later_flag_changes_by_others_after_a_silent_imap_store(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN})
         self.stored(after, silent=True)
         later = apply_changes(after, {2: 0, 3: FLAGGED})

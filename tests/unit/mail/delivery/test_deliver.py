@@ -157,7 +157,7 @@ class RetryTests(DeliverCase):
         self.assertEqual(second.uid, first.uid)
         self.assertEqual(len(self.inbox("a@example.org")), 1)
 
-    def test_different_messages_with_one_message_id_are_both_stored(self) -> None:
+    def test_two_different_messages_are_both_stored_even_if_they_have_the_same_message_id(self) -> None:
         self.deliver("a@example.org", raw=b"Message-ID: <1@x>\r\n\r\none\r\n")
         self.deliver("a@example.org", raw=b"Message-ID: <1@x>\r\n\r\ntwo\r\n")
         self.assertEqual(len(self.inbox("a@example.org")), 2)

@@ -27,7 +27,7 @@ class QueueIdTests(unittest.SynchronousTestCase):
             raw = b"Return-Path: <b@y>\r\n" + RECEIVED % written + b"Received: by other id 7;\r\n\r\n"
             self.assertEqual(find_queue_id(raw).encode(), written.rpartition(b" ")[2])
 
-    def test_queue_id_of_a_message_is_empty_if_no_received_header_has_an_id_clause(self) -> None:
+    def test_delivery_log_finds_no_queue_id_if_the_received_header_has_no_id(self) -> None:
         for raw in (b"", MAIL, b"X-Received: by x id 7; now\r\n\r\n", b"Received: by x; id 7\r\n\r\n"):
             self.assertEqual(find_queue_id(raw), "")
 

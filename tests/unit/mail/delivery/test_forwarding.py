@@ -54,7 +54,7 @@ class ForwardingTests(FilingCase):
         self.assertEqual(self.count(ANN, BOB, INFO, TEAM), [1, 1, 0, 0])
         self.assertEqual([(one.sender, one.recipient) for one in self.list_queued()], [("sender@example.net", EVE)])
 
-    def test_large_message_to_a_mailing_list_is_queued_for_a_member_who_is_over_quota(self) -> None:
+    def test_mailing_list_queues_a_large_message_for_a_member_who_is_over_quota(self) -> None:
         self.forward(INFO, BOB)
         self.limit(BOB)
         self.assertIsInstance(self.send(MAIL + b"x" * 2000, to=INFO), HandledWithoutFiling)
@@ -88,14 +88,14 @@ class ForwardingTests(FilingCase):
         outcome = self.send(b"%bX-Sora-Member: 0 %b\r\n%b" % (fields, member.encode(), MAIL), to=member)
         self.assertNotIsInstance(outcome, Exception)
 
-    def test_list_member_gets_the_real_message_even_if_forged_copies_arrived_first(self) -> None:
+    def test_mailing_list_message_is_not_dropped_as_a_duplicate_of_an_earlier_forgery(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         for fields in (b"Content-Type: image/gif\r\n", b"Received: x\n\n", b"X-Padding: x\r\n" * 600):
             self.forge_copy(BOB, fields)
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [4])
 
-    def test_real_message_of_a_mailing_list_is_delivered_even_if_a_forged_copy_came_first(self) -> None:
+    def test_real_mailing_list_message_is_delivered_even_after_sieve_discarded_a_forged_copy(self) -> None:
         copy = self.queue_copy(INFO, ANN)
         self.script('require "imap4flags"; if exists "x-a" { discard; } if exists "x-b" { addflag "\\\\Seen"; }')
         for fields in (b"X-A: 1\r\n", b"X-B: 1\r\n"):
@@ -103,19 +103,19 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=ANN)
         self.assertEqual(self.count(ANN), [2])
 
-    def test_mailing_list_treats_a_message_and_a_forged_copy_as_different_messages(self) -> None:
+    def test_mailing_list_does_not_drop_a_message_as_a_duplicate_of_a_forged_copy(self) -> None:
         self.forward(TEAM, EVE)
         for fields in (b"Subject: other\r\n", b"X-Sora-Loop: 9\r\n", b"X-Spam-Flag: YES\r\n"):
             self.forge_copy(TEAM, fields)
         self.forge_copy(TEAM, b"Received: by relay\r\n")
         self.assertEqual(len(self.list_queued()), 2)
 
-    def test_forged_header_cannot_exclude_a_member_from_a_mailing_list(self) -> None:
+    def test_mailing_list_delivers_to_all_members_despite_a_forged_x_sora_member_header(self) -> None:
         self.forward(INFO, ANN, BOB)
         self.deliver(INFO, BOB, raw=b"X-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL))
         self.assertEqual(self.count(ANN, BOB), [1, 1])
 
-    def test_forged_x_sora_member_header_cannot_block_the_delivery_of_a_redirected_message(self) -> None:
+    def test_redirected_message_is_delivered_despite_a_forged_x_sora_member_header(self) -> None:
         self.script(f'redirect "{BOB}";')
         raw = b"Received: by mx\r\nX-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL)
         self.send(raw, to=ANN)
@@ -128,7 +128,7 @@ class ForwardingTests(FilingCase):
         self.send(b"X-Sora-Member: %d %b\r\n" % (self.ids[TEAM], TEAM.encode()) + MAIL, to=TEAM)
         self.assertEqual((self.count(ANN, TEAM), len(self.list_queued())), ([1, 0], 1))
 
-    def test_queued_list_mail_is_rejected_if_the_recipient_address_now_belongs_to_another_account(self) -> None:
+    def test_queued_mail_for_a_list_member_is_rejected_if_another_account_now_has_the_address(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         self.assertIsInstance(self.send(copy, to=BOB), Rejected)
@@ -146,7 +146,7 @@ class ForwardingTests(FilingCase):
         self.patch(accounts, "find_cached_recipient", lambda _: None)
         self.patch(accounts, "find_recipients", lambda names: fail(error) if address in names else find(names))
 
-    def test_forged_x_sora_loop_header_cannot_get_mail_delivered_to_a_deleted_list_member(self) -> None:
+    def test_mail_for_a_deleted_list_member_is_rejected_despite_a_forged_x_sora_loop_header(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         for field in (b'Received: for <"info+X-Sora-Loop: 1"@example.org>', b"X-Note: a\r\n X-Sora-Loop: 1"):
@@ -160,7 +160,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
 
-    def test_mailing_list_queues_only_one_copy_if_a_member_in_another_cell_is_listed_twice(self) -> None:
+    def test_mailing_list_queues_only_one_copy_for_a_duplicate_member_in_another_cell(self) -> None:
         deleted = self.ids[BOB]
         self.replace_account(BOB)
         row = ForwardRow(targets=(ForwardTarget(BOB, deleted), ForwardTarget(BOB, self.ids[BOB])))
@@ -181,7 +181,7 @@ class ForwardingTests(FilingCase):
         self.send(MAIL, to=INFO)
         self.assertEqual(self.count(ANN, BOB, INFO), [1, 1, 0])
 
-    def test_account_over_quota_forwards_a_message_only_once_despite_days_of_delivery_retries(self) -> None:
+    def test_message_is_forwarded_only_once_if_its_delivery_is_retried_after_a_quota_error(self) -> None:
         self.forward(BOB, ANN, EVE, keep_copy=True)
         self.limit(BOB)
         self.assertIsInstance(self.send(MAIL, to=BOB), OverQuota)
@@ -209,7 +209,7 @@ class ForwardingTests(FilingCase):
         self.deliver(INFO, TEAM, raw=MAIL)
         self.assertEqual(self.count(INFO, TEAM), [0, 1])
 
-    def test_mailing_list_does_not_deliver_to_a_new_account_that_reuses_a_members_address(self) -> None:
+    def test_mailing_list_does_not_deliver_to_the_new_owner_of_a_deleted_members_address(self) -> None:
         self.forward(INFO, BOB)
         self.replace_account(BOB)
         self.send(MAIL, to=INFO)

@@ -69,7 +69,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
             self.read_uids_and_flags(), {"INBOX": ([], []), "a": ([1], [SEEN]), "b": ([1, 2], [0, 0]), "c": ([], [])}
         )
 
-    def test_forced_refresh_of_an_account_view_finds_mail_that_the_change_feed_missed(self) -> None:
+    def test_account_view_finds_new_mail_on_a_forced_refresh_even_if_the_change_feed_is_silent(self) -> None:
         self.insert("a")
         # The feed is silent, and so says that nothing has changed.
         self.patch(self.store.mailboxes, "make_unchanged_check", lambda *_: lambda modseq: True)
@@ -89,7 +89,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.views._views), 1)
         self.assertEqual(self.read_uids_and_flags()["b"], ([1], [0]))
 
-    def test_account_cache_includes_mail_that_arrives_while_it_is_loading(self) -> None:
+    def test_account_view_includes_mail_that_arrives_while_the_view_is_being_built(self) -> None:
         waiting: list[Deferred[None]] = []
         original = self.store.mailboxes.read_listing
 

@@ -27,14 +27,14 @@ class ScriptTests(DeliverCase):
         self.run_now(self.scripts.put_script(self.owner, "roundcube", ROUNDCUBE))
         self.assertEqual(self.run_now(self.scripts.get_script(self.owner, "roundcube")), ROUNDCUBE)
 
-    def test_sieve_compiler_warns_if_the_from_address_does_not_belong_to_the_account(self) -> None:
+    def test_sieve_compiler_warns_if_a_notify_action_uses_the_address_of_someone_else_as_sender(self) -> None:
         self.assertEqual(
             self.warnings('require "enotify";\nnotify :from "boss@example.org" "mailto:b@example.net";'),
             ("line 2: boss@example.org does not belong to this account, so its main address will be used",),
         )
         self.assertEqual(self.warnings('require "vacation"; vacation :from "Ann <Alias+x@example.org>" "x";'), ())
 
-    def test_sieve_validation_warns_of_a_forged_vacation_sender_only_if_an_account_is_given(self) -> None:
+    def test_sieve_validation_warns_of_a_forged_from_in_vacation_only_if_the_script_owner_is_known(self) -> None:
         text = b'require "vacation"; vacation :from "boss@example.org" "x";'
         self.assertEqual(self.run_now(self.scripts.check(text)).warnings, ())
         self.assertEqual(len(self.run_now(self.scripts.check(text, self.owner)).warnings), 1)

@@ -202,7 +202,7 @@ class EventRecordingTests(EventCase):
         self.copy(1, to="Other")
         self.assertEqual(self.asked, [(EventCause.COPY, [EventMessages((2,))])])
 
-    def test_imapsieve_assumes_a_mailbox_has_a_script_if_the_lookup_fails(self) -> None:
+    def test_imapsieve_assumes_that_a_mailbox_has_a_script_while_the_database_is_down(self) -> None:
         notes = MailboxEventRecorder(self.world.store.mailbox_events, self.world.store.feed)
         other = self.open("Other").row.id
         self.assertTrue(notes.may_have_script(other))
@@ -218,7 +218,7 @@ class EventRecordingTests(EventCase):
         self.world.store.interrupt_feed()
         self.assertTrue(notes.may_have_script(other))
 
-    def test_imapsieve_records_one_event_for_messages_that_get_the_same_flag_change(self) -> None:
+    def test_imapsieve_groups_messages_with_the_same_flag_change_into_one_event(self) -> None:
         self.copy(1, 2, 3)
         self.asked.clear()
         forward = self.open("Forward")

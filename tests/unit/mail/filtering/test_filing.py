@@ -221,7 +221,7 @@ class FilingTests(FilingCase):
         self.send(marked % b"three")
         self.assertEqual(self.counts(), {"Junk": 2, "INBOX": 1})
 
-    def test_delivery_evaluates_the_sieve_conditions_mailboxexists_and_duplicate(self) -> None:
+    def test_sieve_script_can_use_mailboxexists_and_duplicate_during_a_delivery(self) -> None:
         self.make_mailbox("News")
         self.script(
             'require ["mailbox", "fileinto", "subaddress", "envelope", "variables", "duplicate"];'
@@ -268,7 +268,7 @@ class FilingTests(FilingCase):
             ([one.recipient for one in self.queue()], self.counts()), (["c@example.com"] * 4, {"INBOX": 2})
         )
 
-    def test_sieve_redirects_duplicates_of_a_message_only_once_per_envelope_recipient(self) -> None:
+    def test_sieve_redirects_a_repeated_message_only_once_for_each_rcpt_to_address(self) -> None:
         self.script('redirect "c@example.com";')
         for recipient in (ANN, "alias@example.org", "a+list@example.org", ANN):
             self.send(to=recipient)

@@ -74,7 +74,7 @@ class SenderTests(ScriptMailCase):
         self.assertEqual(self.senders(answer % "boss@example.org"), [ANN])
         self.assertEqual(self.senders(answer % "alias@example.org, boss@example.org"), [ANN])
 
-    def test_sieve_lets_a_catch_all_account_send_as_an_address_that_no_other_account_owns(self) -> None:
+    def test_sieve_notify_lets_a_catch_all_account_use_an_unassigned_address_as_the_sender(self) -> None:
         self.account("boss@example.org")
         self.owner = self.account("rest@example.org", "*@example.org")
         for wanted, used in (("sales@example.org",) * 2, ("boss@example.org", "rest@example.org")):
@@ -282,13 +282,13 @@ class OperatorTests(FilingCase):
         self.send(b"X-Keep: yes\r\nX: 2\r\n" + MAIL)
         self.assertEqual(self.counts(), {"Work": 1})
 
-    def test_sieve_implicit_keep_sets_the_flags_from_both_the_global_and_the_user_script(self) -> None:
+    def test_kept_message_gets_the_flags_of_both_the_global_and_the_personal_sieve_script(self) -> None:
         self.script('require "imap4flags"; addflag "mine";')
         self.send(b"X-Keep: yes\r\n" + MAIL)
         opened = self.successResultOf(self.store.mailboxes.open(self.owner, "INBOX", claim_recent=False))
         self.assertEqual(opened.columns.keywords, {1: ("$global", "mine")})
 
-    def test_fileinto_in_the_global_sieve_script_skips_the_script_of_the_user(self) -> None:
+    def test_sieve_script_of_the_user_is_skipped_if_the_global_script_files_the_message_first(self) -> None:
         self.build(before='require "fileinto"; fileinto "Work";')
         self.script("discard;")
         self.send()

@@ -134,7 +134,7 @@ class OrdersTests(unittest.SynchronousTestCase):
             self.fixture.messages.calls, ["read_search_column", "read_search_column", "sort_uids", "read_search_column"]
         )
 
-    def test_sorting_a_few_messages_is_left_to_the_database(self) -> None:
+    def test_small_search_results_are_sorted_by_the_database(self) -> None:
         self.session_uids += range(6, 40)
         self.assertEqual(self.order(1, 2), [2, 1])
         self.assertEqual(self.order(1, 2), [2, 1])

@@ -146,7 +146,7 @@ class SearchTests(unittest.SynchronousTestCase):
             self.assertNotIn("read_search_column", self.fixture.messages.calls)
         self.assertEqual(once(programs[0]), [1, 4])
 
-    def test_cached_subject_search_is_updated_for_new_and_expunged_messages(self):
+    def test_search_cache_updates_a_result_when_messages_arrive_or_are_expunged(self):
         self.open_inbox()
         searcher = Searcher(
             self.fixture.messages, self.fixture.reader, IndexedTextSearch(self.fixture.store.text_indexes)
@@ -190,7 +190,7 @@ class SearchTests(unittest.SynchronousTestCase):
         self.view.update(self.mailbox.version, ExpungePolicy.FORBIDDEN)
         self.assertEqual(self.run_search(keys.TextCriterion(keys.SearchField.SUBJECT, "two")), [2, 4])
 
-    def test_search_by_flag_still_finds_an_expunged_message_until_the_expunge_response_is_sent(self):
+    def test_search_still_finds_an_expunged_message_until_the_client_is_told_of_the_expunge(self):
         self.open_inbox()
         state = self.fixture.store.state.mailboxes[self.mailbox.row.id]
         self.fixture.store.state.make_tombstones(
@@ -283,7 +283,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
             [True, True, False],
         )
 
-    def test_search_by_emailid_or_threadid_is_undecided_for_a_message_whose_ids_are_not_loaded(self):
+    def test_search_by_emailid_or_threadid_gives_no_verdict_until_the_id_is_loaded(self):
         self.assertEqual(
             [self.result(keys.ObjectIdCriterion(keys.ObjectIdKind.EMAIL, 7), email_id=n) for n in (7, 8, None)],
             [True, False, None],

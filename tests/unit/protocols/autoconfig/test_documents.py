@@ -178,7 +178,7 @@ class PageTests(unittest.SynchronousTestCase):
 
 
 class RecordTests(unittest.SynchronousTestCase):
-    def test_srv_records_list_each_service_by_priority(self) -> None:
+    def test_autoconfig_generates_an_srv_record_with_a_priority_for_each_service(self) -> None:
         lines = [" ".join(line.split()) for line in make_records(OFFER, "example.net", "autoconfig.example.net")]
         self.assertEqual(
             lines,

@@ -28,7 +28,7 @@ class ParseCase(unittest.SynchronousTestCase):
 
 
 class SessionCommandTests(ParseCase):
-    def test_imap_parser_reads_the_arguments_of_the_commands_language_and_compress(self) -> None:
+    def test_imap_parser_parses_the_language_command_and_the_compress_command(self) -> None:
         self.assertEqual(read(b"LANGUAGE"), c.LanguageCommand(()))
         self.assertEqual(read(b"LANGUAGE", b'DE "en-GB"'), c.LanguageCommand(("de", "en-gb")))
         self.assertEqual(read(b"COMPRESS", b"deflate"), c.CompressCommand("DEFLATE"))
@@ -47,7 +47,7 @@ class CachedParseTests(ParseCase):
                 self.assertEqual(found.of(first.numbers), first)
             self.assertEqual(read(name, b"1 " + rest), first)
 
-    def test_imap_parser_refuses_invalid_fetch_or_store_arguments_the_second_time_too(self) -> None:
+    def test_imap_parser_does_not_cache_invalid_fetch_or_store_arguments_as_valid(self) -> None:
         self.assert_refused(b"FETCH", b"1 (NONSENSE)", b"2 (NONSENSE)", b"3:4 ", b"5", b"0 (FLAGS)")
         self.assert_refused(b"STORE", b"1 +FLAG (\\Seen)", b"2 +FLAG (\\Seen)", b"4294967296 FLAGS (a)")
 
@@ -141,7 +141,7 @@ class MailboxCommandTests(ParseCase):
         self.assertEqual(read(b"RENAME", b'a "b c"'), c.RenameCommand("a", "b c"))
         self.assert_refused(b"RENAME", b"a", b"a b c")
 
-    def test_imap_status_parser_drops_duplicate_items_and_keeps_their_order(self) -> None:
+    def test_imap_parser_removes_duplicate_items_from_a_status_command_without_reordering(self) -> None:
         self.assertEqual(
             read(b"STATUS", b"inbox (unseen MESSAGES UNSEEN)"),
             listing.StatusCommand("INBOX", (listing.StatusItem.UNSEEN, listing.StatusItem.MESSAGES)),

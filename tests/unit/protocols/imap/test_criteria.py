@@ -41,7 +41,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
             self.assertEqual(program(name), (steps.FlagCriterion(bit),))
             self.assertEqual(program(b"un" + name), (steps.FlagCriterion(bit, wanted=False),))
 
-    def test_search_keys_recent_old_and_new_are_parsed(self) -> None:
+    def test_imap_parser_reads_recent_old_and_new_as_search_keys(self) -> None:
         self.assertEqual(program(b"RECENT"), (steps.RecentCriterion(),))
         self.assertEqual(program(b"OLD"), (steps.RecentCriterion(wanted=False),))
         self.assertEqual(
@@ -64,7 +64,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
             with self.assertRaises(LimitReached):
                 program(key + longest + b"x")
 
-    def test_search_key_header_takes_a_field_name_and_a_string(self) -> None:
+    def test_imap_parser_reads_a_header_search_as_a_field_name_and_a_search_string(self) -> None:
         self.assertEqual(program(b'HEADER "References" <X@y>'), (steps.HeaderCriterion("references", "<x@y>"),))
         self.assertEqual(program(b'HEADER List-Id ""'), (steps.HeaderCriterion("list-id", ""),))
 
@@ -120,7 +120,7 @@ class OperatorTests(unittest.SynchronousTestCase):
     def test_adjacent_search_keys_are_combined_with_logical_and(self) -> None:
         self.assertEqual(program(b"SUBJECT a SUBJECT b"), (text("a"), text("b"), AndOperator(2)))
 
-    def test_imap_search_parser_applies_negation_and_disjunction_to_the_keys_that_follow_them(self) -> None:
+    def test_imap_parser_applies_a_search_operator_to_the_keys_that_follow_it(self) -> None:
         self.assertEqual(
             program(b"NOT SUBJECT a OR SUBJECT b SUBJECT c"),
             (text("a"), NotOperator(), text("b"), text("c"), OrOperator(2), AndOperator(2)),

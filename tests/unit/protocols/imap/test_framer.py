@@ -306,7 +306,7 @@ class PausedFramerTests(unittest.SynchronousTestCase):
         self.assertEqual(framer.resume(), [])
         self.assertTrue(framer.is_waiting)
 
-    def test_accepting_an_imap_literal_raises_an_error_if_no_literal_is_pending(self) -> None:
+    def test_imap_parser_raises_an_error_if_told_to_accept_a_literal_that_was_not_announced(self) -> None:
         framer = ImapFramer()
         for decision in (framer.accept_literal, framer.refuse_literal, framer.expect_line):
             self.assertRaises(RuntimeError, decision)

@@ -71,7 +71,7 @@ class PatternTests(unittest.SynchronousTestCase):
 
 
 class ListingTests(unittest.SynchronousTestCase):
-    def test_imap_list_returns_the_attributes_haschildren_noselect_and_sent_where_they_apply(self) -> None:
+    def test_imap_list_marks_parent_mailboxes_unselectable_mailboxes_and_the_sent_mailbox(self) -> None:
         found = list_names("%")
         self.assertEqual(list(found), ["INBOX", "Sent", "a", "lost"])
         self.assertEqual(found["INBOX"].attributes, ("\\HasNoChildren",))

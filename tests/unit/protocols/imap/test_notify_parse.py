@@ -66,7 +66,7 @@ class NotifyParseTests(unittest.SynchronousTestCase):
             self.assertRaises(LimitReached, read, "ID", f"({' '.join([field] * 31)})")
 
     @given(st.lists(st.sampled_from(WORDS), max_size=30))
-    def test_imap_parser_survives_random_arguments_to_the_commands_notify_language_and_compress(
+    def test_imap_parser_does_not_crash_on_random_arguments_of_notify_or_language_or_compress(
         self, words: list[str]
     ) -> None:
         for text in (" ".join(words), "".join(words), "SET (" + " ".join(words)):

@@ -10,7 +10,7 @@ from sora.protocols.imap import responses as r
 
 
 class StatusResponseTests(unittest.SynchronousTestCase):
-    def test_tagged_and_untagged_status_responses_are_formatted(self) -> None:
+    def test_imap_responses_such_as_ok_bad_and_bye_have_the_correct_syntax(self) -> None:
         self.assertEqual(r.ok(b"a", "fine"), b"a OK fine\r\n")
         self.assertEqual(r.no(b"a", "gone", code=b"NONEXISTENT"), b"a NO [NONEXISTENT] gone\r\n")
         self.assertEqual(r.bad(b"*", "what"), b"* BAD what\r\n")
@@ -65,7 +65,7 @@ class DataResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.status("a", b"MESSAGES 1 UNSEEN 0"), b'* STATUS "a" (MESSAGES 1 UNSEEN 0)\r\n')
         self.assertEqual(r.capability(b"IMAP4rev1"), b"* CAPABILITY IMAP4rev1\r\n")
 
-    def test_imap_formats_the_enabled_response_with_one_capability_or_none(self) -> None:
+    def test_imap_enabled_response_is_formatted_correctly_even_with_no_capabilities(self) -> None:
         self.assertEqual(r.enabled(("CONDSTORE",)), b"* ENABLED CONDSTORE\r\n")
         self.assertEqual(r.enabled(()), b"* ENABLED\r\n")
 
@@ -88,7 +88,7 @@ class DataResponseTests(unittest.SynchronousTestCase):
 
 
 class FetchResponseTests(unittest.SynchronousTestCase):
-    def test_fetch_response_lists_the_flags_with_or_without_uid_and_modseq(self) -> None:
+    def test_fetch_response_is_formatted_with_flags_and_optionally_with_uid_and_modseq(self) -> None:
         words = r.format_flags(flags.SEEN | flags.DRAFT, ("x",))
         self.assertEqual(words, b"\\Seen \\Draft x")
         lines = b"* 1 FETCH (FLAGS (\\Seen \\Draft x))\r\n* 2 FETCH (FLAGS ())\r\n"

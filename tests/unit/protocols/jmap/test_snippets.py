@@ -23,7 +23,7 @@ def find(filter: Any) -> SearchTerms:
 class SoughtTextTests(unittest.SynchronousTestCase):
     """Which texts of a filter can be marked."""
 
-    def test_search_snippet_takes_the_words_to_highlight_from_the_jmap_filter(self) -> None:
+    def test_words_of_a_jmap_filter_are_extracted_for_highlighting_in_search_snippets(self) -> None:
         found = find({"text": 'one "Two  Three"', "subject": "s", "body": "b", "from": "f", "header": ["Subject", "h"]})
         self.assertEqual(found.subject, {"one", "two three", "s", "h"})
         self.assertEqual(found.body, {"one", "two three", "b"})

@@ -128,7 +128,7 @@ class MailTests(SynchronousTestCase):
         peer.send_lines("LHLO c")
         return peer.send_lines(line)[0][:9]
 
-    def test_lmtp_accepts_nonstandard_addresses_in_mail_from(self) -> None:
+    def test_lmtp_accepts_a_nonstandard_sender_address_in_the_mail_command(self) -> None:
         for tail in (
             "<a@b.c>", " <a@b.c>", "<>", "<@r1.example,@r2.example:a@b.c>", "<a@b.c> SIZE=1000", "<a@b.c> size=0",
             '<"a b"@b.c>', "<a@[192.0.2.1]>", "<a@b.c> BODY=7BIT", "<a@b.c> BODY=8bitmime SIZE=5",
@@ -138,7 +138,7 @@ class MailTests(SynchronousTestCase):
             self.assertEqual(self.answer(f"MAIL FROM:{tail}"), "250 2.1.0", tail)
             self.assertEqual(self.answer(f"mail from:{tail}"), "250 2.1.0", tail)
 
-    def test_invalid_mail_from_command_gets_the_matching_lmtp_error_code(self) -> None:
+    def test_lmtp_answers_501_552_or_555_to_an_invalid_mail_command(self) -> None:
         for tail, code in (
             ("FROM:<a@b.c", "501 5.5.4"), ("FROM:a@b.c", "501 5.5.4"), ("<a@b.c>", "501 5.5.4"), ("", "501 5.5.4"),
             ("FROM:<a@b.c>x", "501 5.5.4"), ("FROM:<a@b.c> SIZE=x", "501 5.5.4"),
@@ -165,7 +165,7 @@ class MailTests(SynchronousTestCase):
 
 
 class RcptTests(SynchronousTestCase):
-    def test_rcpt_address_is_kept_verbatim_without_its_source_route(self) -> None:
+    def test_lmtp_parser_strips_only_the_source_route_from_a_recipient_address(self) -> None:
         for text, address in (
             ("<a@b.c>", "a@b.c"),
             ("<@r.example:a@b.c>", "a@b.c"),

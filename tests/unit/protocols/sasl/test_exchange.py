@@ -135,7 +135,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
             error = self.assertRaises(SaslError, plain, message)
             self.assertNotIn("hunter2", str(error))
 
-    def test_sasl_plain_parser_either_refuses_a_truncated_message_or_returns_a_truncated_password(self) -> None:
+    def test_truncated_sasl_plain_message_gives_an_error_or_a_prefix_of_the_password(self) -> None:
         message = "you\0jörg\0pässwörd".encode()
         for first, second in pairwise(range(len(message))):
             try:

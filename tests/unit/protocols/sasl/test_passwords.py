@@ -260,6 +260,6 @@ class ConstantWorkTests(unittest.SynchronousTestCase):
         self.assertEqual(passwords.verify_evenly(b"two", hashes, COST), 1)
         self.assertIs(passwords.verify_evenly(b"three", hashes, COST), None)
 
-    def test_dummy_password_check_does_not_crash_on_a_nul_byte_or_an_empty_or_long_password(self) -> None:
+    def test_dummy_hash_check_for_unknown_users_does_not_crash_on_unusual_passwords(self) -> None:
         for password in (b"", b"\0", b"x" * 500):
             passwords.dummy_verify(password, COST)

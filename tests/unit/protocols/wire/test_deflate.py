@@ -111,7 +111,7 @@ class DeflateTests(unittest.SynchronousTestCase):
             unpacker.end_after_flush()
             self.assertEqual(take_all(unpacker), b"b NOOP\r\n")
 
-    def test_server_does_not_mistake_the_late_end_of_a_deflate_stream_for_a_command(self) -> None:
+    def test_trailing_deflate_bytes_after_unauthenticate_are_not_read_as_a_command(self) -> None:
         for flush in (zlib.Z_SYNC_FLUSH, zlib.Z_FULL_FLUSH):
             stream = packed(b"a UNAUTHENTICATE\r\n", flush=flush)
             for cut in range(1, 6):

@@ -89,7 +89,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("PATCH", ANN, {"backend": "mail1"})["backend"], "mail1")
         self.assertEqual(self.call_ok("PATCH", ANN, {"backend": ""})["backend"], "")
 
-    def test_admin_api_restores_a_deleted_account_under_its_alias_if_its_address_was_reused(self) -> None:
+    def test_undeleted_account_gets_its_alias_as_primary_address_if_the_old_address_is_taken(self) -> None:
         self.create(aliases=["a@example.org"])
         self.refused(409, "DELETE", "/accounts/a@example.org")
         self.assertEqual(self.call_ok("DELETE", ANN)["status"], "deleted")
@@ -157,7 +157,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", path)["limits"]["storage"], 9)
         self.assertIsNone(self.call_ok("DELETE", path)["limits"]["storage"])
 
-    def test_admin_api_lists_the_storage_used_by_each_account_of_one_domain_or_of_all(self) -> None:
+    def test_admin_api_lists_the_storage_usage_per_account_for_one_domain_or_all_domains(self) -> None:
         for name in "ab":
             self.create(f"{name}@example.org", aliases=[f"{name}@example.net"])
         self.create("z@example.com")

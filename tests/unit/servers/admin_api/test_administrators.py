@@ -56,7 +56,7 @@ class AdministratorTests(PeopleTestCase):
         self.call_ok("PUT", f"/administrators/{BOSS}", {"everything": True})
         self.call_ok("PUT", f"/administrators/{BOB}", {"domains": ["two.example", "three.example"]})
 
-    def test_administrator_cannot_switch_to_a_domain_outside_their_rights(self) -> None:
+    def test_domain_admin_gets_403_when_selecting_a_domain_of_another_admin(self) -> None:
         for chosen, count in (("*", 1), ("three.example", 1), ("two.example", 2)):
             self.assertEqual(len(self.call_ok("GET", "/accounts", **self.sign_as(BOB, chosen))["accounts"]), count)
         for chosen in ("one.example", "", "two.example,three.example"):
@@ -104,7 +104,7 @@ class AdministratorTests(PeopleTestCase):
         self.assertEqual((event["action"], event["email"]), ("set administrator", BOB))
         self.assertTrue(event["detail"].endswith(": one.example"), event)
 
-    def test_admin_api_creates_an_administrator_only_with_either_a_domain_list_or_full_rights(self) -> None:
+    def test_admin_api_refuses_a_new_admin_unless_it_gets_either_domains_or_full_rights(self) -> None:
         for body in ({}, {"domains": []}, {"everything": False}, {"domains": ["a.example"], "everything": True}):
             self.refused(422, "PUT", f"/administrators/{BOB}", body)
 

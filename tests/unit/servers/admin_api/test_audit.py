@@ -44,7 +44,7 @@ class AuditApiTests(ApiTestCase):
         self.assertEqual([len(page["events"]) for page in (first, rest)], [3, 2])
         self.assertIsNone(rest["next_event"])
 
-    def test_audit_events_of_a_purged_account_are_still_found(self) -> None:
+    def test_admin_api_still_lists_the_audit_events_of_a_purged_account(self) -> None:
         at = datetime.fromtimestamp(self.clock.seconds(), UTC)
         gone = AuditEvent(at=at, action="purge", who="", protocol="http", email="gone@example.org")
         self.successResultOf(self.store.audit_trail.write_events([gone]))

@@ -126,7 +126,7 @@ class CallsTests(ApiTestCase):
         self.assertEqual((latest["path"], latest["peer"]), ("/api/v1/x%0d%0ay", "127.0.0.1"))
         self.assertNotIn("geheim", json.dumps(self.call_ok("GET", "/audit")))
 
-    def test_repeated_idempotency_key_replays_the_first_response(self) -> None:
+    def test_admin_api_returns_the_first_response_again_for_a_repeated_idempotency_key(self) -> None:
         named = {"Idempotency-Key": "one"}
         first, again = (self.call("POST", "/accounts", ANN, headers=named) for _ in range(2))
         self.assertEqual((again.status, again.body), (201, first.body))

@@ -73,7 +73,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.put(email, target).status, 200)
         self.assert_refused(b"max_forward_depth", TEAM, names[-1])
 
-    def test_admin_api_reports_an_empty_group_as_a_missing_forwarding_target(self) -> None:
+    def test_admin_api_reports_a_forwarding_target_as_missing_if_it_is_an_empty_group(self) -> None:
         group = "$staff@example.org"
         self.call_ok("PUT", f"/groups/{group}")
         self.assertEqual(self.put(INFO, group).json["missing"], [group])
@@ -113,7 +113,7 @@ class ForwardOperationTests(ApiTestCase):
         self.put(INFO, TEAM, ANN)
         self.assertEqual(self.list_members(), [member, holder])
 
-    def test_mailing_list_keeps_a_member_who_takes_over_the_address_of_a_deleted_member(self) -> None:
+    def test_mailing_list_keeps_a_renamed_member_even_if_a_deleted_member_had_the_same_address(self) -> None:
         self.call_ok("POST", "/accounts", {"email": TEAM})
         self.put(INFO, ANN, TEAM)
         member, _ = self.list_members()

@@ -96,7 +96,7 @@ class OperatorsApiTests(ApiTestCase):
             [("affinity set", {"user": ANN, "backend": "two"}), ("affinity delete", {"user": ANN})],
         )
 
-    def test_auth_cache_stats_report_entries_and_hit_rate(self) -> None:
+    def test_admin_api_reports_the_size_and_hit_rate_of_the_login_cache(self) -> None:
         self.worker_replies["sign-ins"] = [{"entries": 2, "hits": 3, "misses": 1}, None]
         told = self.call_ok("GET", "/auth-cache/stats")
         self.assertEqual((told["enabled"], told["total_entries"], told["hit_rate"]), (True, 2, 0.75))
@@ -135,7 +135,7 @@ class OperatorsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("POST", "/uploader/resolve"), {"stored": 1, "retried": 0})
         self.assertEqual(self.successResultOf(self.store.bodies.read_staged([ref.id])), {})
 
-    def test_admin_api_does_not_reparse_a_message_that_was_just_delivered(self) -> None:
+    def test_admin_api_finds_nothing_to_reparse_in_newly_delivered_mail(self) -> None:
         self.deliver()
         self.assertEqual(self.call_ok("GET", "/describe"), {"bodies": 0})
         self.assertEqual(self.call_ok("POST", "/describe")["described"], 0)

@@ -64,10 +64,10 @@ class DashboardTests(ApiTestCase):
             self.assertEqual({policy[one] for one in ("script-src", "style-src", "connect-src")}, {"'self'"})
             self.assertEqual(policy["frame-ancestors"], "'none'")
 
-    def test_dashboard_files_stay_below_the_size_limit(self) -> None:
+    def test_total_file_size_of_the_admin_page_stays_below_a_limit(self) -> None:
         self.assertLess(sum(len(self.get(path).body) for path in FILES_BY_PATH), SIZE_MAX)
 
-    def test_requests_that_are_not_for_the_admin_page_are_passed_to_the_admin_api(self) -> None:
+    def test_admin_page_passes_requests_for_other_paths_on_to_the_admin_api(self) -> None:
         self.assertEqual(self.get("/api/v1/accounts").status, 401)
         self.assertEqual(self.get(PAGE_PATH, "POST").status, 401)
         self.assertEqual(self.get("/dashboard/served.py").status, 401)

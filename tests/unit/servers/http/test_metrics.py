@@ -147,7 +147,7 @@ class MetricsServerTests(unittest.SynchronousTestCase):
         self.ask(b"GET /metrics")
         self.assertEqual(len(self.asked), 2)
 
-    def test_client_disconnect_during_metrics_collection_is_harmless(self) -> None:
+    def test_metrics_server_writes_no_response_if_the_client_has_already_disconnected(self) -> None:
         protocol, transport = self.connect()
         protocol.dataReceived(b"GET /metrics HTTP/1.1\r\nHost: x\r\n\r\n")
         protocol.connectionLost(GONE)

@@ -36,7 +36,7 @@ class UploadTests(UserApiTestCase):
     def held(self) -> int:
         return self.factory.memory.octets
 
-    def test_upload_memory_limit_counts_received_octets_not_the_announced_length(self) -> None:
+    def test_only_the_received_octets_of_an_http_upload_count_towards_the_memory_limit(self) -> None:
         for _ in range(20):
             self.upload(self.token, 1)
         self.assertEqual(self.held(), 0)
@@ -138,7 +138,7 @@ class KeyTests(ApiTestCase):
         protocol.dataReceived(b" " * (LARGE // 2))
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [503])
 
-    def test_http_server_answers_503_if_an_unknown_api_key_becomes_valid_during_an_upload(self) -> None:
+    def test_http_upload_gets_503_if_the_api_key_is_created_only_after_the_upload_has_begun(self) -> None:
         protocol, transport = self.upload("late", LARGE // 2)
         self.clock.advance(1)
         self.key("late")

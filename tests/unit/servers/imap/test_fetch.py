@@ -31,9 +31,9 @@ class RouteTests(SynchronousTestCase):
     def test_imap_fetch_of_a_body_together_with_the_envelope_takes_the_general_route(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, "BODY[] ENVELOPE", "BODY[] RFC822", "BODY.PEEK[] BODY.PEEK[HEADER]")
 
-    def test_imap_fetch_does_not_use_a_fast_path_for_three_header_sections(self) -> None:
+    def test_imap_fetch_takes_the_general_route_if_three_header_sections_are_requested(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, f"{TWO_HEADERS} BODY.PEEK[HEADER.FIELDS (Cc)]")
 
-    def test_peeking_at_a_header_with_imap_fetch_reads_only_metadata(self) -> None:
+    def test_imap_fetch_can_peek_at_the_header_without_loading_the_message_body(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, "BODY[HEADER]")
         self.assert_route(FetchRoute.COLUMNS, "BODY[HEADER]", peek=True)

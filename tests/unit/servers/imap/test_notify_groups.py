@@ -60,7 +60,7 @@ class GroupsTests(SynchronousTestCase):
         self.assertEqual(asked.find_events("INBOX", subscribed=True), frozenset())
 
     # Covers L5 of docs/develop/promises.md.
-    def test_imap_notify_needs_few_function_calls_to_match_a_mailbox_against_1000_names(self) -> None:
+    def test_imap_notify_stays_fast_when_the_client_watches_1000_mailbox_names(self) -> None:
         names = tuple(f"tree{number}" for number in range(1_000))
         asked = groups(
             *[(NotifyMailboxes.SUBTREE, {NEW}, names)] * 16, *[(NotifyMailboxes.MAILBOXES, {NEW}, names)] * 16

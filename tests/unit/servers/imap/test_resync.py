@@ -26,7 +26,9 @@ class VanishedTests(unittest.SynchronousTestCase):
     # Covers V6 of docs/develop/promises.md.
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, UIDS, RANGES, st.integers(0, 20))
-    def test_imap_reports_as_vanished_exactly_the_expunged_uids_that_the_client_knows(self, there, left, ranges, above):
+    def test_imap_vanished_response_lists_exactly_the_expunged_uids_that_the_client_knows(
+        self, there, left, ranges, above
+    ):
         there, left = sorted(there), sorted(left)
         known = UidSet(tuple(ranges)).resolve(0)
         uid_next = max([*there, *left], default=0) + 1
@@ -57,7 +59,7 @@ class VanishedTests(unittest.SynchronousTestCase):
 class MatchTests(unittest.SynchronousTestCase):
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, st.lists(st.tuples(st.integers(1, 30), st.integers(1, 40), st.integers(1, 6)), max_size=4))
-    def test_qresync_finds_the_last_correct_uid_in_the_sequence_match_data_of_the_client(self, uids, pieces):
+    def test_qresync_finds_the_last_uid_that_still_has_the_sequence_number_given_by_the_client(self, uids, pieces):
         uids = array("I", sorted(uids))
         made, number, uid = [], 0, 0
         for number_gap, uid_gap, count in pieces:
@@ -83,7 +85,7 @@ class ParameterTests(unittest.SynchronousTestCase):
         self.assertEqual(self.read(b"QRESYNC (7 20 (3:5,9 4:5,8:9))"), ResyncParameter(7, 20, None, match))
         self.assertEqual(self.read(b"CONDSTORE QRESYNC (7 20 1 (1 1))").match, SequenceMatch(((1, 1, 1),)))
 
-    def test_qresync_sets_with_too_many_ranges_are_refused(self):
+    def test_qresync_parameter_is_refused_if_a_uid_set_has_too_many_ranges(self):
         many = b",".join(b"%d" % number for number in range(1, 2 * limits.IMAP_SET_RANGES_MAX + 2, 2))
         for text in (b"QRESYNC (7 20 %b)" % many, b"QRESYNC (7 20 (%b %b))" % (many, many)):
             self.assertRaises(LimitReached, self.read, text)

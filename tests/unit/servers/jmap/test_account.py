@@ -19,7 +19,7 @@ class AppPasswordTests(JmapTestCase):
         """Return the answer to creating an app password."""
         return self.method("AppPassword/set", create={"k": properties})
 
-    def test_jmap_shows_a_new_app_password_only_once_and_can_list_and_destroy_it(self) -> None:
+    def test_jmap_can_create_list_and_destroy_an_app_password_but_never_lists_its_secret(self) -> None:
         answer = self.create(
             name="phone", protocols=["http"], networks=["10.0.0.0/8"], expiresAt="2100-01-01T00:00:00Z"
         )

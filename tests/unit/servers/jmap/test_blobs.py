@@ -17,7 +17,7 @@ class BlobTests(JmapTestCase):
         """Return the id of an uploaded blob."""
         return str(self.http("POST", f"/jmap/upload/{self.account_id}", data).json["blobId"])
 
-    def test_jmap_blobs_can_be_uploaded_concatenated_and_read_in_one_request(self) -> None:
+    def test_jmap_client_can_upload_concatenate_and_read_blobs_in_one_request(self) -> None:
         cat: list[Any] = [
             {"data:asText": "How"},
             {"blobId": "#b4", "length": 7, "offset": 3},

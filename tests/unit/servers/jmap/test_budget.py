@@ -91,7 +91,7 @@ class AnswerTests(BudgetTestCase):
 class SpendingTests(BudgetTestCase):
     """Octets that are read and stored, and work."""
 
-    def test_jmap_request_gets_requesttoolarge_once_it_has_read_too_much_blob_data(self) -> None:
+    def test_jmap_answers_requesttoolarge_if_one_request_reads_too_much_blob_data(self) -> None:
         self.upload(LARGE)
         [id] = self.emails()
         upload, message = self.upload_blob(LARGE), self.email(id, "blobId")["blobId"]
@@ -104,7 +104,7 @@ class SpendingTests(BudgetTestCase):
             self.repeat(3, "Email/get", ids=[id], properties=["textBody"]), ["ok", "ok", "requestTooLarge"]
         )
 
-    def test_jmap_frees_the_slot_for_reading_large_blobs_after_each_request(self) -> None:
+    def test_jmap_can_read_a_large_blob_in_several_consecutive_requests(self) -> None:
         blob = self.upload_blob(LARGE)
         self.patch(budget, "SMALL_READING_MAX", 1)
         self.addCleanup(WebSocketClient(self).leave)
@@ -195,7 +195,7 @@ class RetainedSizeTests(BudgetTestCase):
             self.assertIsNone(queries.find(view, searches[0]))
             self.assertIsNotNone(queries.find(view, searches[-1]))
 
-    def test_jmap_header_cache_counts_the_names_of_requested_headers_towards_its_size_limit(self) -> None:
+    def test_header_names_count_towards_the_size_limit_of_the_jmap_header_cache(self) -> None:
         self.upload(RAW)
         self.patch(emails, "_shown_headers", cache := type(emails._shown_headers)(100_000, lambda kept: kept[2]))
         for first in range(5):
@@ -249,7 +249,7 @@ class BatchTests(BudgetTestCase):
 class PauseTests(unittest.SynchronousTestCase):
     """Requests that work for long."""
 
-    def test_concurrent_jmap_requests_of_one_account_all_pause_when_their_shared_time_slice_ends(self) -> None:
+    def test_concurrent_jmap_requests_of_one_account_share_one_time_slice(self) -> None:
         clock, turns = Clock(), AccountTurns()
         first, second = (RequestBudget(JmapLimits(), clock, turns, lambda *_: None) for _ in range(2))
         self.successResultOf(aio.start(first.pause()))

@@ -49,7 +49,7 @@ class ChangesTests(JmapTestCase):
         self.assertEqual(self.changes(between), {"destroyed": [first, second]})
         self.assertEqual(self.changes(before), {"destroyed": [first]})
 
-    def test_jmap_lists_updatedproperties_for_a_mailbox_if_only_its_counts_have_changed(self) -> None:
+    def test_jmap_reports_updatedproperties_if_nothing_but_the_message_counts_of_a_mailbox_changed(self) -> None:
         before = self.state("Mailbox")
         self.upload(RAW)
         answer = self.method("Mailbox/changes", sinceState=before)

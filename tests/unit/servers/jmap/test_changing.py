@@ -237,7 +237,7 @@ class LargeRequestTests(ChangingTestCase):
 class MailboxSetTests(ChangingTestCase):
     """Mailboxes are created, renamed and destroyed."""
 
-    def test_jmap_mailbox_set_creates_parent_and_child_even_if_the_child_is_listed_first(self) -> None:
+    def test_jmap_creates_a_parent_and_a_child_mailbox_even_if_the_request_lists_the_child_first(self) -> None:
         create = {"b": {"name": "Below", "parentId": "#a", "isSubscribed": False}, "a": {"name": "Above"}}
         created = self.set("Mailbox", create=create)["created"]
         [below] = self.method("Mailbox/get", ids=[created["b"]["id"]])["list"]
@@ -250,7 +250,7 @@ class MailboxSetTests(ChangingTestCase):
         created = self.set("Mailbox", create={"k": {"name": "a", "role": None}})["created"]["k"]
         self.assertEqual((created["parentId"], created.keys() & {"name", "role"}), (None, set()))
 
-    def test_jmap_set_response_replaces_creation_ids_with_real_ids(self) -> None:
+    def test_jmap_answers_with_real_ids_if_an_update_or_destroy_uses_creation_ids(self) -> None:
         draft = {"mailboxIds": {self.mailbox("drafts"): True}}
         for type, first, second in (("Mailbox", {"name": "a"}, {"name": "b"}), ("Email", draft, draft)):
             answer = self.set(type, create={"k": first, "l": second}, update={"#k": {}}, destroy=["#l"])

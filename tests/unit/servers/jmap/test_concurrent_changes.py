@@ -74,7 +74,7 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.interfere(self.store.messages, "remove", self.move_to_work)
         self.assertEqual((self.set(destroy=[self.email_id])["destroyed"], self.emails()), ([self.email_id], []))
 
-    def test_jmap_mailbox_destroy_fails_if_mail_arrives_meanwhile(self) -> None:
+    def test_jmap_does_not_destroy_a_mailbox_if_mail_arrives_in_it_at_the_same_time(self) -> None:
         self.interfere(self.store, "transact", self.move_to_work)
         answer = self.set("Mailbox", destroy=[self.work])
         self.assertEqual(answer["notDestroyed"][self.work]["type"], "mailboxHasEmail")
@@ -99,7 +99,7 @@ class ConcurrentChangeTests(InterferenceTestCase):
         self.interfere(self.store.messages, "remove", lambda: self.store.messages.copy(inbox, [1], work))
         self.assertEqual((self.set(destroy=[self.email_id])["destroyed"], self.emails()), ([self.email_id], []))
 
-    def test_creating_a_jmap_email_succeeds_even_if_another_client_moves_it_before_the_response(self) -> None:
+    def test_creating_a_jmap_email_succeeds_even_if_another_client_moves_the_email_at_once(self) -> None:
         def move_new() -> "Deferred[Any]":
             return self.store.messages.move(self.find("Home"), [1], self.find("Work"), OTHER_CLIENT)
 
@@ -139,7 +139,7 @@ class ConcurrentSendingTests(InterferenceTestCase, SendingTestCase):
         self.interfere(self.store.submissions, "submit", lambda: succeed(send()))
         self.assertEqual((send()["notCreated"]["k"]["properties"], len(self.queue())), (["emailId"], 1))
 
-    def test_submission_puts_the_draft_in_the_sent_mailbox_despite_a_concurrent_expunge_there(self) -> None:
+    def test_submitted_email_ends_up_in_the_sent_mailbox_even_if_another_client_just_expunged_it(self) -> None:
         self.set(update={self.draft_id: {f"mailboxIds/{self.sent}": True}})
         sent = self.find("Sent")
         self.interfere(self.store.submissions, "submit", lambda: self.store.messages.remove(sent, [1], OTHER_CLIENT))

@@ -69,7 +69,7 @@ class JmapContactTests(JmapTestCase):
         self.method("AddressBook/set", destroy=[book], onDestroyRemoveContents=True)
         self.assertEqual(self.method("ContactCard/changes", sinceState=cards["newState"])["destroyed"], [card])
 
-    def test_jmap_reports_both_address_books_as_updated_when_another_one_becomes_the_default(self) -> None:
+    def test_jmap_reports_the_old_and_the_new_default_address_book_as_updated(self) -> None:
         created = self.method("AddressBook/set", create={"a": {"name": "A"}, "b": {"name": "B"}})["created"]
         id = created["a"]["id"]
         updated = self.method("AddressBook/set", onSuccessSetIsDefault=id)["updated"]

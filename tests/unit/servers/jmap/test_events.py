@@ -138,7 +138,7 @@ class SharedEventTests(SharedAccountTestCase):
                 found.setdefault(account, []).extend(sorted(states))
         return found
 
-    def test_jmap_pushes_new_mail_of_another_user_only_if_it_arrives_in_a_shared_mailbox(self) -> None:
+    def test_jmap_does_not_push_new_mail_in_the_unshared_mailboxes_of_another_user(self) -> None:
         listener = self.listen()
         self.call_ok("POST", "/mailboxes/INBOX/messages", raw(7), token=self.bobs_token)
         self.assertEqual(self.read_pushed_types(listener), {})

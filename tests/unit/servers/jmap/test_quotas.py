@@ -37,7 +37,7 @@ class QuotaTests(JmapTestCase):
         self.assertEqual(list(self.quotas()), ["count"])
         self.assertEqual(self.method("Quota/get", ids=["octets"])["notFound"], ["octets"])
 
-    def test_jmap_quota_get_is_empty_without_the_mail_capability(self) -> None:
+    def test_jmap_returns_no_quotas_if_the_request_omits_the_mail_capability(self) -> None:
         answer = self.post(["Quota/get", {"accountId": self.account_id}, "c"], using=(CORE, QUOTA))
         self.assertEqual(answer["methodResponses"][0][1]["list"], [])
 

@@ -35,7 +35,7 @@ class SessionTests(JmapTestCase):
     def test_jmap_accepts_a_login_token_from_the_user_api(self) -> None:
         self.assertEqual(self.call("GET", "/.well-known/jmap", base="").status, 200)
 
-    def test_jmap_server_passes_requests_for_other_paths_to_the_user_api(self) -> None:
+    def test_user_api_is_reachable_on_the_same_port_as_jmap(self) -> None:
         self.assertEqual(self.call("GET", "/account").status, 200)
 
     def test_jmap_core_echo_returns_its_arguments(self) -> None:

@@ -96,7 +96,7 @@ class SavedDraftTests(RefusalTestCase):
         answer = self.set(create={"a": new, "b": new | MISSING_BLOB}, destroy=[old, received])
         self.assertEqual((list(answer["notDestroyed"]), answer["destroyed"]), ([old], [received]))
 
-    def test_jmap_does_not_destroy_an_inbox_email_if_creating_its_replacement_fails(self) -> None:
+    def test_jmap_email_set_does_not_destroy_an_inbox_email_if_a_create_in_the_same_call_fails(self) -> None:
         old = self.store_email()
         self.set(create={"k": {"mailboxIds": {self.mailbox("inbox"): True}, **MISSING_BLOB}}, destroy=[old])
         self.assertEqual(self.emails(), [old])
@@ -177,7 +177,7 @@ class EmailUpdateTests(RefusalTestCase):
         self.assertEqual((answer["updated"], answer["notUpdated"][removed]["type"]), ({kept: None}, "notFound"))
         self.assertEqual(self.show(kept), {"id": kept, **patch})
 
-    def test_moving_a_jmap_email_out_of_two_mailboxes_keeps_the_keywords_of_both_copies(self) -> None:
+    def test_jmap_merges_the_keywords_when_an_email_moves_from_two_mailboxes_into_one(self) -> None:
         inbox, archive, sent = map(self.mailbox, ("inbox", "archive", "sent"))
         cases = [(name, target) for name in ("INBOX", "Archive") for target in (sent, inbox, archive)]
         for number, (name, target) in enumerate(cases, 1):
@@ -217,7 +217,7 @@ class SharedRefusalTests(SharedAccountTestCase):
 
     rights = "lrswik"
 
-    def test_jmap_leaves_the_keywords_unchanged_if_the_same_update_asks_for_a_forbidden_move(self) -> None:
+    def test_jmap_update_changes_no_keywords_if_it_also_contains_a_forbidden_move(self) -> None:
         [plans], id = self.call_as_sharee("Mailbox/get")["list"], self.call_as_sharee("Email/query")["ids"][0]
         below = self.call_as_sharee("Mailbox/set", create={"k": {"name": "Old", "parentId": plans["id"]}})["created"][
             "k"

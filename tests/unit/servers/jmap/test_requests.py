@@ -27,7 +27,7 @@ class HttpFormTests(JmapTestCase):
         declared = {"Content-Type": "Application/JSON ; charset=utf-8"}
         self.assertEqual(self.http("POST", "/jmap/api", body, headers=declared).status, 200)
 
-    def test_jmap_answers_404_to_an_upload_with_the_wrong_method_or_path(self) -> None:
+    def test_jmap_answers_404_if_an_upload_uses_the_wrong_http_method_or_path(self) -> None:
         for method, path in (("GET", f"/jmap/upload/{self.account_id}"), ("POST", "/jmap/other")):
             refused = self.http(method, path, b"x")
             self.assertEqual((refused.status, refused.json["detail"][:21]), (404, "there is nothing here"))
@@ -189,7 +189,7 @@ class EmailArgumentTests(JmapTestCase):
         ):
             self.assertEqual(self.emails(filter=filter), expected, filter)
 
-    def test_jmap_returns_a_single_email_even_if_its_body_exceeds_the_size_limit_of_a_request(self) -> None:
+    def test_jmap_ignores_the_size_limit_for_bodies_when_only_one_email_is_requested(self) -> None:
         arguments = {"properties": ["textBody"], "ids": self.ids_by_age}
         self.assertEqual(len(self.method("Email/get", **arguments)["list"]), 3)
         self.patch(emails, "BODIES_SIZE_MAX", 10)

@@ -359,7 +359,7 @@ class ImportedMessageTests(SendingTestCase):
 class IdentitySizeTests(SendingTestCase):
     """All identities of an account have one limit."""
 
-    def test_user_can_shorten_but_not_lengthen_a_jmap_identity_when_over_the_size_limit(self) -> None:
+    def test_jmap_identity_can_shrink_but_not_grow_once_the_size_limit_for_identities_is_exceeded(self) -> None:
         self.patch(identities, "JMAP_IDENTITIES_SIZE_MAX", 100)
         made = self.method("Identity/set", create={name: {"email": ANN, "textSignature": "x" * 60} for name in "ab"})
         self.assertEqual((list(made["created"]), made["notCreated"]["b"]["type"]), (["a"], "overQuota"))

@@ -96,7 +96,7 @@ class SharedReadingTests(SharedAccountTestCase):
         self.call_ok("POST", "/mailboxes/Plans/messages", raw(4), token=self.bobs_token)
         self.assertEqual(self.call_as_sharee("Mailbox/get"), before)
 
-    def test_jmap_reports_email_changes_in_a_shared_account_only_for_mailboxes_the_user_may_read(self) -> None:
+    def test_jmap_hides_changes_to_emails_in_mailboxes_that_the_user_may_not_read(self) -> None:
         state = self.call_as_sharee("Email/get", ids=[])["state"]
         self.call_ok("POST", "/mailboxes/INBOX/messages", raw(4), token=self.bobs_token)
         self.assertEqual(self.call_as_sharee("Email/changes", sinceState=state)["newState"], state)
@@ -205,7 +205,7 @@ class SharedChangingTests(SharedAccountTestCase):
         self.assertEqual(self.refusal("Mailbox/set", update={made: {"role": "archive"}}), "forbidden")
         self.assertEqual(self.call_as_sharee("Mailbox/set", destroy=[made])["destroyed"], [made])
 
-    def test_jmap_session_stops_listing_another_account_when_its_last_shared_mailbox_is_deleted(self) -> None:
+    def test_jmap_session_drops_a_shared_account_when_the_last_shared_mailbox_is_deleted(self) -> None:
         self.share("lrx")
         answer = self.call_as_sharee("Mailbox/set", destroy=[self.plans], onDestroyRemoveEmails=True)
         self.assertEqual(answer["destroyed"], [self.plans])
@@ -231,7 +231,7 @@ class CopyTests(SharedAccountTestCase):
             ["Email/copy", {"fromAccountId": whence, "accountId": to, "create": {"k": value}, **more}, "c"]
         )["methodResponses"]
 
-    def test_jmap_email_copy_with_destroy_original_moves_an_email_to_another_account(self) -> None:
+    def test_jmap_moves_an_email_to_another_account_by_copying_it_and_destroying_the_original(self) -> None:
         [[name, copied, _], [further, removed, call]] = self.copy(
             self.mine, self.plans, to=self.bob, onSuccessDestroyOriginal=True
         )
@@ -244,7 +244,7 @@ class CopyTests(SharedAccountTestCase):
         self.assertEqual((email["mailboxIds"], sorted(email["keywords"])), ({self.plans: True}, ["$flagged", "work"]))
         self.assertEqual(copied["newState"], self.call_as_sharee("Email/get", ids=[])["state"])
 
-    def test_jmap_email_copy_from_another_account_can_override_keywords_and_received_date(self) -> None:
+    def test_jmap_can_set_new_keywords_and_a_new_date_when_it_copies_an_email_between_accounts(self) -> None:
         id = self.call_as_sharee("Email/query")["ids"][0]
         value = {"keywords": {"copied": True}, "receivedAt": "2001-02-03T04:05:06Z"}
         archive = self.mailbox("archive")

@@ -84,7 +84,7 @@ class EndedSignInTests(JmapTestCase):
         waiting.callback({})
         self.assertEqual((listener.read(), self.services.event_listeners), ([], set()))
 
-    def test_password_change_ends_an_event_stream_that_is_still_opening(self) -> None:
+    def test_jmap_event_stream_ends_if_the_password_changes_while_the_stream_is_being_opened(self) -> None:
         self.upload(RAW)
         mailboxes: Any = self.services.mailboxes
         list_mailboxes = mailboxes.list_mailboxes
@@ -96,7 +96,7 @@ class EndedSignInTests(JmapTestCase):
         self.patch(mailboxes, "list_mailboxes", list_after_change)
         self.assertEqual([event[0] for event in EventStreamClient(self).read_events()], ["end"])
 
-    def test_jmap_refuses_the_calls_that_follow_a_password_change_in_the_same_request(self) -> None:
+    def test_jmap_refuses_the_rest_of_a_request_after_a_call_changes_the_password(self) -> None:
         change = {"accountId": self.account_id, "currentPassword": PASSWORD, "newPassword": "a new secret"}
         first, second = self.post(["Password/change", change, "a"], self.make_call())["methodResponses"]
         self.assertEqual((first[0], second[1]["type"]), ("Password/change", "forbidden"))

@@ -44,7 +44,7 @@ class ThreadTests(JmapTestCase):
         self.method("DeletedEmail/restore", ids=self.method("DeletedEmail/query")["ids"])
         self.assertEqual(self.find_thread(third), self.find_thread(first))
 
-    def test_restored_email_joins_a_thread_that_was_merged_while_its_mailbox_was_deleted(self) -> None:
+    def test_restored_email_joins_its_thread_even_if_the_thread_has_been_merged_with_another(self) -> None:
         box = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
         first, third = self.receive(1), self.receive(3, 2, "Work")
         self.method("Mailbox/set", destroy=[box], onDestroyRemoveEmails=True)

@@ -136,7 +136,7 @@ class WebSocketTests(JmapTestCase):
         self.upload(RAW)
         self.assertEqual(client.read(), [])
 
-    def test_enabling_websocket_push_with_an_old_state_sends_the_missed_changes(self) -> None:
+    def test_jmap_websocket_sends_the_missed_changes_to_a_client_with_an_old_pushstate(self) -> None:
         client = WebSocketClient(self)
         client.send_json("WebSocketPushEnable", dataTypes=None)
         self.upload(RAW)

@@ -33,7 +33,7 @@ class WrappedBlobTests(JmapTestCase):
         self.make_responder()
         self.assertEqual(self.method("Email/parse", blobIds=[id])["notParsable"], [id])
 
-    def test_jmap_read_limit_also_counts_the_outer_message_when_an_attached_message_is_parsed(self) -> None:
+    def test_jmap_counts_the_outer_message_towards_the_read_limit_when_parsing_an_attached_one(self) -> None:
         message = b"Subject: a\r\n\r\n" + b"x" * 1_000
         id = self.upload_blob(b"Content-Type: message/rfc822\r\n\r\n" + message)
         self.jmap = attrs.evolve(self.jmap, limits=JmapLimits(max_size_read=1_500))

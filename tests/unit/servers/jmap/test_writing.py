@@ -69,7 +69,7 @@ class HeaderWritingTests(WritingTestCase):
             self.set(destroy=[id, reply["id"]])
         self.assertIn("In-Reply-To: <grüße@a>".encode(), self.raw(inReplyTo=["grüße@a"]))
 
-    def test_jmap_draft_keeps_a_referenced_message_id_that_has_no_domain(self) -> None:
+    def test_jmap_keeps_a_message_id_without_a_domain_in_the_references_header_of_a_draft(self) -> None:
         ids = ["3a53c9f2-1a8e", "1@example.org"]
         self.assertEqual(self.email(self.draft(references=ids)["id"], "references")["references"], ids)
 

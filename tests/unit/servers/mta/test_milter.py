@@ -175,7 +175,7 @@ class MilterTests(MtaServerCase):
             self.assertEqual(self.refusal(make_packets(f"From: {ANN}", *fields)), "550 5.7.1")
         self.assertEqual(self.answers(make_packets(f"From: {ANN}", "Subject: a\r\n b")), signed_for("example.org"))
 
-    def test_milter_refuses_a_dkim_signing_header_that_is_hidden_behind_a_bare_cr(self) -> None:
+    def test_milter_refuses_mail_that_hides_the_x_sora_sign_for_header_behind_a_bare_cr(self) -> None:
         own, hidden = f"From: {ANN}", "Subject: a\rFrom: boss@example.org"
         self.assertEqual(
             self.refusal(make_packets(own, f"Subject: a\r{FIELD.upper()}: example.org", login="")), "550 5.6.0"

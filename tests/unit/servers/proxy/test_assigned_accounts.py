@@ -37,7 +37,7 @@ class AssignedAccountsTests(SynchronousTestCase):
     def find_route(self, user: str = ANNA, *, mail: bool = False) -> "Deferred[AccountRoute | None]":
         return aio.start(self.assignments.follow_account(user, mail=mail))
 
-    def test_proxy_applies_a_catch_all_address_to_mail_but_not_to_logins(self) -> None:
+    def test_proxy_uses_a_catch_all_address_to_route_deliveries_but_not_logins(self) -> None:
         stay = self.successResultOf(self.find_route("carl+x@example.org", mail=True))
         assert stay is not None
         self.assertEqual(stay.account.backend, "new")

@@ -11,7 +11,7 @@ from sora.servers.proxy.pool import CELL_PAUSE_MAX, RETRY_DELAY, BackendConnectO
 
 
 class CellRetryTests(unittest.SynchronousTestCase):
-    def test_proxy_retries_a_refused_request_only_if_the_account_is_moving_or_has_moved(self) -> None:
+    def test_proxy_retries_after_a_backend_refusal_only_if_the_account_is_moving_or_has_moved(self) -> None:
         for route, is_moving, age, expected in (
             ("one", False, 0, False),
             ("one", True, 0, True),

@@ -24,7 +24,7 @@ class ResponseBoundariesTests(unittest.SynchronousTestCase):
                     boundaries.follow(response[start : start + size])
                 self.assertTrue(boundaries.is_complete, response)
 
-    def test_proxy_never_assumes_that_an_http_response_has_ended_if_its_length_is_unknown(self) -> None:
+    def test_proxy_never_treats_an_http_response_of_unknown_length_as_complete(self) -> None:
         for start in (b"HTTP/1.1 101 Switching Protocols\r\n\r\n", _OK + b"\r\n", b"no response\r\n"):
             boundaries = ResponseBoundaries()
             boundaries.expect_response(is_head=False)

@@ -71,7 +71,7 @@ class PoolTests(SynchronousTestCase):
         heavy = Counter(self.map_users_to_hosts(self.pool(backends("a", "b", "c", weight=2))).values())
         self.assertTrue(1_400 < heavy["c"] < 1_600, heavy)
 
-    def test_adding_a_proxy_backend_moves_users_only_to_the_new_backend(self) -> None:
+    def test_proxy_does_not_move_users_between_old_backends_when_a_new_backend_is_added(self) -> None:
         before = self.map_users_to_hosts(self.pool(backends("a", "b", "c")))
         after = self.map_users_to_hosts(self.pool(backends("a", "d", "c", "b")))
         moved = {user for user in USERS if before[user] != after[user]}
@@ -87,7 +87,7 @@ class PoolTests(SynchronousTestCase):
         pool.record_failure(home, BackendUnavailable("nobody answers"))
         self.assertNotIn(home, pool.order_backends("anna@example.org"))
 
-    def test_success_resets_the_failure_count_of_a_proxy_backend(self) -> None:
+    def test_proxy_resets_the_failure_count_of_a_backend_after_a_successful_connection(self) -> None:
         pool = self.pool(backends("a"))
         for _ in range(5):
             pool.record_failure(pool.backends[0], BackendUnavailable("nobody answers"))

@@ -52,7 +52,7 @@ class CountingTests(unittest.SynchronousTestCase):
         """Return hits, misses and shared answers of this test."""
         return [self.cache(name) - self.before[name] for name in CACHE]
 
-    def test_proxy_metrics_count_remote_user_lookups_by_result(self) -> None:
+    def test_proxy_counts_each_result_of_the_http_routing_lookup_in_a_metric(self) -> None:
         for said, result in (
             ((200, {"server": "one"}), "success"),
             ((404, None), "user_not_found_fallback"),

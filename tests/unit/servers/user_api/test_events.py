@@ -170,7 +170,7 @@ class EventTests(ListeningTestCase):
             self.assertTrue(stream.transport.value().endswith(b"event: end\ndata: {}\n\n\r\n0\r\n\r\n"))
             self.assertEqual(self.services.gate.connections_by_account, {})
 
-    def test_logout_ends_an_event_stream_that_was_opened_before_a_config_reload(self) -> None:
+    def test_logout_still_ends_an_open_event_stream_after_the_config_was_reloaded(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         before = self.services
@@ -201,7 +201,7 @@ class EventTests(ListeningTestCase):
         self.assertEqual(self.services.gate.connections_by_account, {})
         EventStreamClient(self).leave()
 
-    def test_server_shutdown_ends_the_event_stream(self) -> None:
+    def test_user_api_ends_an_open_event_stream_when_the_server_shuts_down(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         done = self.factory.drain()
@@ -211,7 +211,7 @@ class EventTests(ListeningTestCase):
 
 
 class CursorTests(UserApiTestCase):
-    def test_event_stream_encodes_its_position_in_each_mailbox_in_the_event_id(self) -> None:
+    def test_positions_in_all_mailboxes_round_trip_through_the_cursor_of_the_event_stream(self) -> None:
         known = {MailboxId(7): _KnownMailbox("a", 0, 1), MailboxId(2**40): _KnownMailbox("b", 2**62, 2**32 - 1)}
         self.assertEqual(decode_cursor(encode_cursor(known)), {7: (0, 1), 2**40: (2**62, 2**32 - 1)})
 

@@ -60,7 +60,7 @@ class PageAppearanceTests(unittest.SynchronousTestCase):
                     contrast = compute_contrast(colours[text], colours[ground])
                     self.assertGreaterEqual(contrast, 4.5, (parts, text, ground))
 
-    def test_webmail_uses_the_configured_colour_in_the_light_theme_if_it_is_dark_enough(self) -> None:
+    def test_webmail_uses_a_configured_dark_green_unchanged_as_the_accent_of_the_light_theme(self) -> None:
         appearance = PageAppearance(colour="#006644")
         self.assertEqual(read_scheme(appearance.make_theme().decode(), "light")["accent"], "#006644")
         self.assertIn(b"#006644", appearance.make_tab_icon().data)

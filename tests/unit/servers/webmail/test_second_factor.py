@@ -104,7 +104,7 @@ class SecondFactorTests(SignInTestCase):
         self.enrol()
         self.assertIsNone(self.successResultOf(proofs.find_claimant(ANN, "imap", "")).credential)
 
-    def test_token_of_a_login_that_still_needs_its_second_factor_grants_no_access(self) -> None:
+    def test_login_token_grants_no_access_until_the_second_factor_is_verified(self) -> None:
         self.enrol()
         answer = self.send_password()
         self.assertEqual((answer.status, answer.json["step"], self.cookies), (202, "prove", {}))
@@ -114,7 +114,7 @@ class SecondFactorTests(SignInTestCase):
         for action in ("offer-factor", "add-factor", "list-factors", "remove-factor", "renew-codes"):
             self.assertEqual(self.send_step(action, token=token, id="totp").status, 401)
 
-    def test_second_factor_gets_401_if_the_login_timed_out_or_the_account_changed_meanwhile(self) -> None:
+    def test_webmail_refuses_the_second_factor_after_a_timeout_password_change_or_suspension(self) -> None:
         codes, accounts, account = self.enrol(), self.store.accounts, self.ids[ANN]
         for end in (
             lambda: self.clock.advance(601),
@@ -208,7 +208,7 @@ class SecondFactorTests(SignInTestCase):
         self.assertEqual(self.add_passkey().json, {"recoveryCodes": []})
         self.assertEqual(self.prove(codes[0]), 200)
 
-    def test_passkey_limit_refuses_another_passkey_but_still_allows_an_authenticator_app(self) -> None:
+    def test_user_can_still_add_an_authenticator_app_after_reaching_the_passkey_limit(self) -> None:
         self.patch(second_factors, "PASSKEYS_MAX", 1)
         self.send_password()
         self.assertEqual(self.add_passkey().status, 200)

@@ -165,7 +165,7 @@ class WebmailTests(JmapTestCase):
         self.assertEqual(leave(ids[0], sec_fetch_site="cross-site"), 401)
         self.assertEqual(self.lists.left, ["https://list.example.org/5"])
 
-    def test_one_click_unsubscribe_hides_failure_details_and_is_rate_limited(self) -> None:
+    def test_one_click_unsubscribe_answers_every_failure_with_424_until_the_rate_limit_is_reached(self) -> None:
         head = "List-Unsubscribe: <https://broken.%s/>\r\nList-Unsubscribe-Post: List-Unsubscribe=One-Click\r\n"
         ids = [self.add_message(head % host) for host in ("example", "internal")]
 

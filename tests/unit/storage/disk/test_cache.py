@@ -75,7 +75,7 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertEqual([cache.get(compute_hash(body)) for body in (b"earlier", b"new")], [b"earlier", b"new"])
 
     @aio.returns_deferred
-    async def test_purging_the_disk_cache_while_it_loads_discards_all_bodies(self) -> None:
+    async def test_disk_cache_ends_up_empty_if_it_is_purged_during_startup(self) -> None:
         await self.write_bodies(b"first")
         await self.write_bodies(b"second")
         cache = SegmentCache(self.path, reactor=reactor)
@@ -97,7 +97,7 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertEqual((await self.open_cache()).bodies, 2)
 
     @aio.returns_deferred
-    async def test_disk_cache_does_not_return_a_body_whose_hash_matches_only_in_its_first_bytes(self) -> None:
+    async def test_disk_cache_misses_if_only_the_first_bytes_of_the_hash_match(self) -> None:
         body = b"one" * 50
         await self.write_bodies(body)
         cache = await self.open_cache()
@@ -106,7 +106,7 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertEqual(cache.get(compute_hash(body)), body)
 
     @aio.returns_deferred
-    async def test_truncated_cache_file_loses_only_its_last_body(self) -> None:
+    async def test_disk_cache_loses_only_the_last_body_if_the_end_of_its_file_is_cut_off(self) -> None:
         await self.write_bodies(b"first" * 100, b"second" * 100)
         file = self.segments()[0]
         for cut in (1, 600, 620, 644):
@@ -188,7 +188,7 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertGreater(again.bodies, 10)
 
     @aio.returns_deferred
-    async def test_purged_cache_is_empty_and_still_usable(self) -> None:
+    async def test_disk_cache_is_empty_after_a_purge_and_accepts_new_bodies(self) -> None:
         await self.write_bodies(b"one", b"two")
         cache = await self.open_cache()
         self.assertEqual(cache.bodies, 2)

@@ -16,7 +16,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
     def setUp(self) -> None:
         self.directory = Path(self.mktemp()).absolute()
 
-    def test_disk_cache_for_search_texts_evicts_the_least_recently_used_files(self) -> None:
+    def test_disk_cache_for_text_packs_evicts_the_least_recently_used_files(self) -> None:
         cache = TextCache(self.directory, 1 << 20)
         for moment, name in enumerate("cadb"):
             cache.write(name, b"")
@@ -33,7 +33,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
             cache.write(str(number), b"")
         self.assertIn(len(os.listdir(self.directory)), range(30, 34))
 
-    def test_cache_of_search_texts_ignores_unrelated_files_in_its_directory(self) -> None:
+    def test_text_cache_on_disk_neither_counts_nor_deletes_unrelated_files(self) -> None:
         self.directory.mkdir()
         letter = self.directory / "letter.txt"
         letter.write_bytes(bytes(64 * EMPTY_FILE))

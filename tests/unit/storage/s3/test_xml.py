@@ -52,7 +52,7 @@ class XmlTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(xml.parse_listing(given, prefix).objects[0][0], "a+b c/ü", given)
 
-    def test_s3_client_decodes_listed_keys_outside_the_prefix_only_if_encodingtype_is_url(self) -> None:
+    def test_s3_client_decodes_keys_with_an_unexpected_prefix_only_if_the_listing_is_url_encoded(self) -> None:
         self.assertEqual(xml.parse_listing(LISTING, "other/").objects[0][0], "a+b c/ü")
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         self.assertEqual(xml.parse_listing(plain, "other/").objects[0][0], "a%2Bb+c/%C3%BC")
@@ -97,6 +97,6 @@ class XmlTests(unittest.SynchronousTestCase):
     def test_s3_client_raises_a_temporary_error_if_a_delete_is_answered_with_an_html_page(self) -> None:
         self.assertRaises(ObjectStoreUnavailable, xml.parse_deletion_errors, b"<html><body/></html>")
 
-    def test_error_document_in_an_s3_delete_response_is_reported(self) -> None:
+    def test_s3_client_reports_an_error_if_the_response_to_a_delete_is_an_xml_error_document(self) -> None:
         body = b"<Error><Code>InternalError</Code><Message>sorry</Message></Error>"
         self.assertEqual(xml.parse_deletion_errors(body), [("InternalError", "")])

@@ -102,7 +102,7 @@ class NoteTests(SynchronousTestCase):
 class GmailLabelTests(SynchronousTestCase):
     """Labels in the languages of Gmail."""
 
-    def test_import_recognises_gmail_inbox_and_unread_labels_in_many_languages(self) -> None:
+    def test_gmail_import_recognises_the_labels_for_inbox_and_unread_in_many_languages(self) -> None:
         for unread_inbox in (
             "Doručené,Nepřečtené",
             "Odebrane,Nieprzeczytane",
@@ -122,7 +122,7 @@ class GmailLabelTests(SynchronousTestCase):
         self.assertEqual(read(b'X-Gmail-Labels: "Bob, Ann",Inbox\nA: b\n\n').mailboxes, ("Bob, Ann", "INBOX"))
         self.assertEqual(read(b"X-Gmail-Labels: Categories\nA: b\n\n").mailboxes, ("Categories",))
 
-    def test_gmail_import_lets_the_operator_say_which_foreign_labels_mean_inbox_or_unread(self) -> None:
+    def test_operator_can_map_unknown_gmail_labels_to_inbox_and_unread(self) -> None:
         data = b"X-Gmail-Labels: Innhold,Ulestur\nA: b\n\n"
         self.assertEqual(read(data).foreign_labels, ("Innhold", "Ulestur"))
         found = header_notes.read_notes(

@@ -59,7 +59,7 @@ class MboxTests(SynchronousTestCase):
         data = b"From bob@example.net\nReceived: x\nSubject: a\n\nFrom me to you\nPro: a\nContra: b\n"
         self.assertEqual(split_mbox(data), [data.partition(b"\n")[2]])
 
-    def test_mbox_reader_keeps_the_escaping_of_a_message_that_also_has_an_unescaped_from_line(self) -> None:
+    def test_mbox_reader_unescapes_nothing_in_a_message_with_an_unescaped_from_line(self) -> None:
         self.assertEqual(split_mbox(b"From \nA: b\n\n>From x\n>>From y\n\n"), [b"A: b\n\nFrom x\n>From y\n"])
         # A writer that leaves "From " lines unquoted has not quoted other lines either.
         self.assertEqual(split_mbox(FROM + b"A: b\n\nFrom x\n>From y\n"), [b"A: b\n\nFrom x\n>From y\n"])
@@ -76,7 +76,7 @@ class MboxTests(SynchronousTestCase):
             split_mbox(FROM + wrong + b"\n" + FROM + last), [first.removesuffix(b"\n"), second.replace(b">", b""), last]
         )
 
-    def test_mbox_content_length_is_ignored_after_the_first_wrong_value(self) -> None:
+    def test_mbox_reader_stops_trusting_content_length_headers_once_one_is_wrong(self) -> None:
         put_back: list[int] = []
         original = mbox._LineReader.return_lines
         self.patch(
@@ -96,7 +96,7 @@ class MboxTests(SynchronousTestCase):
         self.assertEqual(split_mbox(data, 300_000), [b"A: b\n\n" + line + b"From \n", b"A: c\n"])
         self.assertEqual(split_mbox(data, 100_000), [None, b"A: c\n"])
 
-    def test_mmdf_delimiters_separate_messages(self) -> None:
+    def test_mbox_reader_splits_a_file_in_mmdf_format_into_messages(self) -> None:
         line = b"\1\1\1\1\n"
         data = line + FROM + b"A: b\n\nFrom \nC: d\n" + line + line + b"A: c\n\n" + line
         self.assertTrue(mbox.is_mbox(data))

@@ -227,7 +227,7 @@ class GuardTests(SourcesCase):
         self.assertEqual((found, len(wrong)), ([], 1))
         self.assertIn("links are not followed", wrong[0])
 
-    def test_import_keeps_reading_an_open_folder_even_if_it_is_replaced_by_a_symlink(self) -> None:
+    def test_import_does_not_follow_a_symlink_that_replaces_a_folder_during_the_import(self) -> None:
         self.secret.write_bytes(b"Subject: secret\n\n")
         self.assertEqual(
             self.read_after_replacing(self.folder, lambda path: path.symlink_to(self.secret.parent)), (["post"], [])

@@ -15,7 +15,7 @@ MAIL = b"Subject: x\r\n\r\nText\r\n"
 class EncryptedTests(SynchronousTestCase):
     """What Dovecot's plugins have encrypted."""
 
-    def test_maildir_import_refuses_an_encrypted_file_and_suggests_migrate_dovecot(self) -> None:
+    def test_maildir_import_refuses_an_encrypted_file_and_suggests_other_import_commands(self) -> None:
         packs: tuple[Callable[[bytes], bytes], ...] = (bytes, gzip.compress, bz2.compress)
         for start, plugin in ((b"CRYPTED\x03\x07\x02", "mail_crypt"), (b"\xee\xff\xcc\x01", "scrambler")):
             for pack in packs:
@@ -42,7 +42,7 @@ class NoMailTests(SynchronousTestCase):
             with self.assertRaisesRegex(PathUnreadable, "it is not a mail message"):
                 unpack_message(data, 10_000)
 
-    def test_maildir_import_recognises_a_file_as_mail_despite_nul_bytes_or_a_missing_header(self) -> None:
+    def test_maildir_import_accepts_a_message_with_nul_bytes_or_without_a_header(self) -> None:
         for data in (
             MAIL,
             b"Subject: NUL\r\n\r\nA\0B\r\n",

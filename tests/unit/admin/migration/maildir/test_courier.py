@@ -24,7 +24,7 @@ class Pop3NameTests(SynchronousTestCase):
         ):
             self.assertEqual(courier.read_pop3_names(data % ONE.encode()), {ONE: expected}, data)
 
-    def test_courier_file_name_is_escaped_when_used_as_a_pop3_uidl(self) -> None:
+    def test_import_from_courier_escapes_special_characters_in_a_pop3_uidl(self) -> None:
         self.assertEqual(courier.read_pop3_names(b"1.a+b'c 60\n"), {"1.a+b'c": "1.a+2Bb+27c"})
 
     def test_malformed_lines_in_a_courier_uid_list_are_skipped(self) -> None:

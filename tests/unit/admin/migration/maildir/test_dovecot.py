@@ -72,7 +72,7 @@ class Dovecot24Tests(DoveadmCase):
         ):
             self.assertEqual(self.answer(mail, other, prefix=prefix), DovecotMailLocation(mail, None, layout=layout))
 
-    def test_migration_copies_other_dovecot_formats_to_a_temporary_maildir(self) -> None:
+    def test_migration_from_dovecot_uses_a_temporary_maildir_for_formats_such_as_dbox(self) -> None:
         mail, copy = f"{self.folder}/Mail", DovecotMailLocation(f"{self.staging}/ann@example.org", None, is_copy=True)
         for inbox, other in (
             (f"{mail}/mailboxes/INBOX/dbox-Mails", f"{mail}/mailboxes/x/dbox-Mails"),
@@ -139,13 +139,13 @@ class DovecotTests(DoveadmCase):
             (self.folder / "asked").read_text(),
         )
 
-    def test_migration_back_to_dovecot_disables_hard_links_if_mail_crypt_is_enabled(self) -> None:
+    def test_migration_back_to_dovecot_turns_off_hard_links_if_dovecot_uses_the_mail_crypt_plugin(self) -> None:
         self.install(DOVEADM.replace(" in\n", ' in\n*"config -h mail_plugins") echo "mail_crypt" ;;\n', 1))
         Dovecot("x").restore_copy("ann@example.org", "/copy")
         expected = "-c x -o maildir_copy_with_hardlinks=no backup -R -u ann@example.org maildir:/copy\n"
         self.assertIn(expected, (self.folder / "asked").read_text())
 
-    def test_migration_uses_doveadm_to_copy_a_maildir_with_an_unsupported_layout(self) -> None:
+    def test_dovecot_migration_copies_a_maildir_with_doveadm_if_the_layout_is_unsupported(self) -> None:
         for more in ("LAYOUT=index", "SUBSCRIPTIONS=other", "LAYOUT=fs:DIRNAME=mail"):
             self.install(DOVEADM.replace("LAYOUT=fs", more))
             self.assertTrue(self.home().is_copy, more)

@@ -104,7 +104,7 @@ class FailedMessageTests(PullCase):
         self.assertEqual(self.pull(remote_server).problems, [])
         self.assertEqual(len(self.uids()), 4)
 
-    def test_repeating_an_imap_import_eventually_gets_past_many_consecutive_unreadable_messages(self) -> None:
+    def test_import_from_an_imap_server_tries_previously_unreadable_messages_last_on_the_next_run(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 11))
         remote_server.bad, remote_server.patience = set(range(1, 7)), 3
         report = self.pull(remote_server)
@@ -112,7 +112,7 @@ class FailedMessageTests(PullCase):
         self.assertEqual(self.pull(remote_server).problems[-1], f"INBOX, UIDs 7:10,1:3: {NOT_ASKED_TEXT}")
         self.assertEqual(self.pull(remote_server).messages, 4)
 
-    def test_imap_import_gives_a_retried_message_a_new_higher_uid(self) -> None:
+    def test_import_from_an_imap_server_assigns_a_higher_uid_when_it_retries_a_failed_message(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 4))
         remote_server.bad = {2}
         self.pull(remote_server, preserve_uids=True)

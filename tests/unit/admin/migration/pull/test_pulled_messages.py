@@ -13,7 +13,7 @@ from sora.admin.migration.pull.pulled_messages import (
 class PulledMessageEncodingTests(SynchronousTestCase):
     """The map from remote UIDs to local UIDs and flags."""
 
-    def test_import_from_an_imap_server_reads_back_its_saved_uids_and_flags_unchanged(self) -> None:
+    def test_import_from_an_imap_server_can_save_and_reload_the_list_of_known_uids_and_flags(self) -> None:
         known = {
             7: PulledMessage(3, "\\Seen"),
             5: PulledMessage(9, ""),
@@ -29,7 +29,7 @@ class PulledMessageEncodingTests(SynchronousTestCase):
         }
         self.assertLess(len(encode_messages(known)), 10_000)
 
-    def test_import_from_an_imap_server_refuses_a_corrupt_record_of_its_progress(self) -> None:
+    def test_import_from_an_imap_server_refuses_a_corrupt_list_of_already_imported_messages(self) -> None:
         for data in (b"", b"x", encode_messages({1: PulledMessage(1, "")})[:-3]):
             with self.assertRaises(ValueError):
                 decode_messages(data)

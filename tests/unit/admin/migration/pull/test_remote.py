@@ -114,7 +114,7 @@ class AnswerTests(SynchronousTestCase):
         self.assertEqual(client.asked[:2], [b'"Work"', ("FETCH", "1:6", "(UID FLAGS)", "(CHANGEDSINCE 8)")])
         self.assertEqual(client.asked[2], ("FETCH", "1:6", "(UID FLAGS)"))
 
-    def test_import_from_an_imap_server_accepts_the_uid_before_or_after_the_body(self) -> None:
+    def test_import_from_an_imap_server_parses_fetch_responses_with_the_uid_first_or_last(self) -> None:
         lines = [
             (b"1 (BODY[] {2}", b"ab"),
             b" UID 5)",
@@ -261,7 +261,7 @@ class NameTests(SynchronousTestCase):
         with self.assertRaises(RemoteRefused):
             remote.quote_name(b"a\r\nb")
 
-    def test_import_from_gmail_names_mailboxes_after_their_special_use_attributes(self) -> None:
+    def test_import_from_gmail_derives_mailbox_names_from_special_use_attributes(self) -> None:
         sent = self.name(b"[Gmail]/Gesendet", "\\sent")
         self.assertEqual((sent.name, sent.special_use, sent.found_by_use), ("Sent", "\\Sent", True))
         self.assertIsNone(self.name(b"[Gmail]/Wichtig", "\\important"))

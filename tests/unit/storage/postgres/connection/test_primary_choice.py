@@ -32,7 +32,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual([self.choose_host(old, new), self.choose_host(new, old)], ["b", "b"])
         self.assertIn("it is on timeline 1, but b is on timeline 2", self.reasons["a"])
 
-    def test_database_client_prefers_the_primary_with_the_later_timeline_even_if_it_is_read_only(self) -> None:
+    def test_database_client_prefers_a_read_only_primary_to_a_writable_one_on_an_older_timeline(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", timeline=2, is_writable=False)), "b")
 
     def test_database_client_refuses_a_primary_if_a_standby_has_a_later_postgresql_timeline(self) -> None:
@@ -47,7 +47,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertIsNone(self.choose_host(make_status("a"), make_status("b")))
         self.assertEqual(sorted(self.reasons), ["a", "b"])
 
-    def test_two_addresses_of_the_same_postgres_server_count_as_one_primary(self) -> None:
+    def test_database_client_does_not_mistake_two_addresses_of_one_server_for_two_primaries(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", started_at="a")), "a")
 
     def test_database_client_chooses_a_read_only_server_only_if_no_server_is_writable(self) -> None:

@@ -35,11 +35,11 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
     def test_commit_succeeds_even_if_the_standby_takes_30_seconds_to_confirm_it(self) -> None:
         self.assertIsNone(self.successResultOf(self.confirm(seconds=30)))
 
-    def test_slow_commit_raises_commit_unknown_if_postgresql_no_longer_requires_a_standby(self) -> None:
+    def test_slow_commit_has_an_unknown_outcome_if_synchronous_replication_was_turned_off(self) -> None:
         self.answer = False
         self.failureResultOf(self.confirm(seconds=3), CommitUnknown)
 
-    def test_commit_waits_5_seconds_when_postgresql_stops_requiring_a_standby(self) -> None:
+    def test_commit_is_confirmed_after_a_5_second_wait_if_synchronous_replication_was_turned_off(self) -> None:
         self.answer = False
         confirming = self.confirm(seconds=0.01)
         self.clock.advance(4.9)

@@ -12,7 +12,7 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
         self.file = Path(self.mktemp())
         self.record = TimelineRecord(str(self.file))
 
-    def test_saved_postgres_timeline_id_is_read_back_from_the_file_with_the_latest_value(self) -> None:
+    def test_postgres_timeline_file_holds_the_timeline_id_that_was_saved_last(self) -> None:
         for timeline in (2, 3):
             self.record.save_timeline("7", timeline)
         self.assertEqual(TimelineRecord(str(self.file)).read_timelines(), {"7": 3})
@@ -22,12 +22,12 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
             self.record.save_timeline(system, timeline)
         self.assertEqual(list(self.record.read_timelines().items()), [("7", 3), ("8", 1)])
 
-    def test_saved_postgres_timeline_is_forgotten_as_soon_as_its_file_is_deleted(self) -> None:
+    def test_deleting_the_timeline_file_makes_the_server_forget_the_last_postgresql_timeline(self) -> None:
         self.record.save_timeline("7", 3)
         self.file.unlink()
         self.assertEqual(self.record.read_timelines(), {})
 
-    def test_postgres_timeline_is_kept_in_memory_if_its_file_cannot_be_written(self) -> None:
+    def test_postgres_timeline_id_is_kept_in_memory_if_it_cannot_be_saved_to_disk(self) -> None:
         record = TimelineRecord(str(self.file / "missing"))
         record.save_timeline("7", 3)
         self.assertEqual((record.read_timelines(), self.file.exists()), ({"7": 3}, False))

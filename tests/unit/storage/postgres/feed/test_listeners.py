@@ -8,7 +8,7 @@ from sora.storage.postgres.feed.listeners import FeedListeners
 
 
 class UrgencyTests(unittest.SynchronousTestCase):
-    def test_change_feed_can_omit_message_changes_for_a_subscriber_and_still_send_other_events(self) -> None:
+    def test_change_feed_still_sends_other_events_if_a_subscriber_opts_out_of_message_changes(self) -> None:
         listeners = FeedListeners()
         rare: list[object] = []
         every: list[object] = []
