@@ -66,9 +66,13 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.refuse(changes=False)
         self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
         # The pool may still have a read-only connection, which it replaces within seconds.
-        while not (answer := await session.command("UID STORE 1 +FLAGS (\\Flagged)")).ok:
+        for _ in range(int(RECOVERY_TIMEOUT / 0.1)):
+            answer = await session.command("UID STORE 1 +FLAGS (\\Flagged)")
+            if answer.ok:
+                break
             self.assertIn(b"[UNAVAILABLE]", answer.text)
             await self.pause(0.1)
+        self.assertTrue(answer.ok, answer.text)
         await self.check_session(session, [*known, known[-1] + 1])
 
     # Covers P10 of docs/develop/promises.md.

@@ -15,6 +15,7 @@ import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Iterable
 from pathlib import Path
 from typing import Any
 
@@ -72,6 +73,12 @@ SELECT setval(oid::regclass, 1, false) FROM pg_class
 """
 RECYCLED_MAX = 8 << 20
 """Octets of tables above which a database is dropped, because its dead rows would slow down all later tests."""
+
+
+def write_emptying_sql(tables: Iterable[str]) -> str:
+    """Return the SQL that deletes all rows of the tables that `USED_TABLES` has found, and restarts the ids."""
+    deletions = "".join(f"DELETE FROM {table};" for table in tables)  # noqa: S608  quoted by PostgreSQL
+    return f"SET session_replication_role = replica; {deletions} {RESTART_SEQUENCES}"
 
 
 def binaries() -> Path:
@@ -232,8 +239,7 @@ class Server:
                     connection.close()
                     self.drop(name)
                     return False
-                deletions = "".join(f"DELETE FROM {table};" for table in sizes)  # noqa: S608  quoted by PostgreSQL
-                cursor.execute(f"SET session_replication_role = replica; {deletions} {RESTART_SEQUENCES}")
+                cursor.execute(write_emptying_sql(sizes))
         except (psycopg2.OperationalError, psycopg2.InterfaceError):
             if cleaner is None:
                 raise

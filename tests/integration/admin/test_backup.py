@@ -205,13 +205,12 @@ class BackupTests(BackupCase):
         async def keep_delivering() -> None:
             while not ended:
                 await deliver()
-                await aio.sleep(reactor, 0.05)  # type: ignore[arg-type]
 
         await deliver()
         await deliver()
-        delivering = aio.start(keep_delivering())
         repository = await self.open_repository()
         await self.back_up(repository)
+        delivering = aio.start(keep_delivering())
         await self.store.messages.store_flags(self.inbox, [FlagChange((2, 5), FlagChangeMode.ADD, SEEN, ("kept",))])
         backup = await self.back_up(repository)
         ended = True

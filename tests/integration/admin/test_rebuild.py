@@ -34,7 +34,7 @@ from sora.storage.packs import find_slot
 from sora.storage.s3.client import S3ObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
 from tests.integration.admin.test_maildir import OpenStores
-from tests.integration.database import EMPTY, DatabaseTests
+from tests.integration.database import USED_TABLES, DatabaseTests, write_emptying_sql
 from tests.integration.s3 import fake_s3
 
 ANNA, BOB = "anna@example.org", "bob@example.org"
@@ -129,7 +129,7 @@ class RebuildCase(DatabaseTests):
 
     def lose_database(self) -> None:
         """Lose the database, and begin with another one."""
-        self.sql(EMPTY)
+        self.sql(write_emptying_sql(table for table, _ in self.sql(USED_TABLES)))
         # Otherwise the next connection would assume a crash and skip UIDs.
         self.sql("INSERT INTO unbroken DEFAULT VALUES")
         self.sql("UPDATE keys SET value = uuid_send(gen_random_uuid()) WHERE name = 'catalogue'")

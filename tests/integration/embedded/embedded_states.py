@@ -141,9 +141,14 @@ class StateTests(TestCase):
         if self.state.exists():
             await make()
             return
+        # The lock is not held during `make`, because a test that hangs there would block all workers.
         with lock_shared_path(f"embedded {name}") as kept:
-            if not kept.exists():
-                await make()
+            is_kept = kept.exists()
+        if not is_kept:
+            await make()
+            with lock_shared_path(f"embedded {name}"):
+                if kept.exists():
+                    return
                 self.state.rename(kept)
         subprocess.run(["cp", "-a", kept, self.state], check=True)
 

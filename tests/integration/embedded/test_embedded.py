@@ -155,9 +155,6 @@ class EmbeddedTests(StateTests):
 
     async def _long_path(self) -> None:
         state = self.base / ("d" * 60) / ("e" * 60)
-        await self.prepare_state()
-        state.parent.mkdir(mode=0o755)
-        self.state.rename(state)
         server = self.server(state)
         at = await server.start()
         self.assertLess(len(at["socket_dir"]), 90)

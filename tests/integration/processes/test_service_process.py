@@ -253,7 +253,7 @@ class EmbeddedDefaultsTests(ProcessTests):
         make_state(self.state)
         self.configure('[logging]\nformat = "json"\n')
         start = START[: START.index("--logger")]
-        process = self.twistd(start=start)
+        process = self.twistd(start=start, is_warm=False)
         self.wait_for_log("listening on")
         _end(process)
         lines = [json.loads(line) for line in self.log.read_text().splitlines()]
