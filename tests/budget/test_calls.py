@@ -166,7 +166,7 @@ class CallTests(unittest.SynchronousTestCase):
             self.assertRegex(client.rest(), rb"c OK [^\r]*\r\n\Z")
             self.assertLess(calls, budget * TOLERANCE, f"{command!r}: counted {calls}")
 
-    def test_imap_reconnect_with_qresync_makes_a_limited_number_of_python_function_calls(self) -> None:
+    def test_imap_reconnect_with_qresync_meets_its_performance_budget(self) -> None:
         # An empty mailbox: the memory store counts its messages one by one.
         factory = self.world.imap()
         select = b"c SELECT INBOX (QRESYNC (1 1 1:1000))"
@@ -224,7 +224,7 @@ class CallTests(unittest.SynchronousTestCase):
             "a row of UID, FLAGS and MODSEQ", b"FETCH 1:$n (UID FLAGS MODSEQ)", rb"FETCH \(UID 1000 .*MODSEQ"
         )
 
-    def test_fetching_1000_imap_envelopes_needs_few_python_function_calls(self) -> None:
+    def test_fetching_1000_imap_envelopes_meets_the_performance_budget(self) -> None:
         self.check_calls_per_message(
             "a row of a listing with ENVELOPE",
             b"FETCH 1:$n (UID FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODYSTRUCTURE)",
@@ -280,7 +280,7 @@ class CallTests(unittest.SynchronousTestCase):
             "a message for PostgreSQL", count_calls(lambda: self.successResultOf(arrivals.insert([message])))
         )
 
-    def test_lmtp_delivery_makes_a_limited_number_of_python_function_calls(self) -> None:
+    def test_lmtp_delivery_meets_its_performance_budget(self) -> None:
         client = self.connect_client(self.world.lmtp(), b"LHLO client.example.com")
         numbers = iter(range(10_000))
 

@@ -50,7 +50,7 @@ for words in sys.argv[3:]:
 
 
 class CommandImportTests(unittest.SynchronousTestCase):
-    def test_admin_commands_load_no_slow_python_modules_if_they_need_no_server(self) -> None:
+    def test_local_admin_commands_import_no_slow_python_modules(self) -> None:
         config = Path(self.mktemp())
         config.write_text('[process]\nhostname = "mail.example.org"\n[autoconfig]\nservices = ["imaps://a.example"]\n')
         done = subprocess.run(
@@ -61,7 +61,7 @@ class CommandImportTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(done.stdout.splitlines(), [f"{words}: []" for words in LOCAL_COMMANDS], done.stderr)
 
-    def test_admin_command_modules_do_not_import_twisted_database_or_tls_libraries(self) -> None:
+    def test_admin_command_modules_do_not_import_slow_libraries_such_as_twisted(self) -> None:
         done = subprocess.run(
             [sys.executable, "-c", SCRIPT, " ".join(SLOW_MODULES), *MODULES],
             capture_output=True,

@@ -158,7 +158,7 @@ class JmapBudgetTests(JmapBudgetTestCase):
         # States, identities and the header are read before it; the changes and the moved message after it.
         self.assertEqual((len(changes), cost), (1, 7))
 
-    async def test_jmap_methods_for_blobs_vacation_sieve_and_quota_need_few_database_queries(self) -> None:
+    async def test_jmap_methods_for_blobs_and_account_settings_need_few_database_queries(self) -> None:
         for _ in range(2):
             _, [query] = await self.call(("Email/query", {"limit": 20}))
         upload = {"create": {"k": {"data": [{"data:asText": "keep;"}]}}}
@@ -185,7 +185,7 @@ class SharedJmapBudgetTests(JmapBudgetTestCase):
 
     sharing = SharedMailboxesSection()
 
-    async def test_jmap_reads_of_a_cached_shared_account_need_no_database_query(self) -> None:
+    async def test_jmap_needs_no_database_query_to_read_a_shared_account_again(self) -> None:
         owner = await self.store.accounts.create("bert@example.org", None, [NewMailbox("INBOX"), NewMailbox("Work")])
         work = await self.store.mailboxes.find(owner, "Work")
         await self.store.grants.change_rights(work.id, USER, RightsEdit.REPLACE, ALL_RIGHTS, negative=False)

@@ -69,7 +69,7 @@ remote_addrs = ["127.0.0.1:143"]
         self.assertTrue(client.rest().endswith(b"b OK LOGOUT completed\r\n"))
         return calls
 
-    def test_proxied_imap_login_and_logout_make_a_limited_number_of_python_function_calls(self) -> None:
+    def test_proxied_imap_login_and_logout_meet_their_performance_budget(self) -> None:
         for _ in range(3):
             self.count_login_and_logout()
         calls = self.count_login_and_logout()

@@ -41,7 +41,7 @@ class BudgetTests(CountedTests):
 
 
 class SignInTests(BudgetTests):
-    async def test_imap_login_list_and_status_take_at_most_one_database_query_each(self) -> None:
+    async def test_imap_commands_such_as_login_and_status_take_at_most_one_database_query_each(self) -> None:
         client = await self.connected()
         await self.assert_round_trips(
             client,
@@ -187,7 +187,7 @@ class SelectedTests(BudgetTests):
             ],
         )
 
-    async def test_imap_search_sort_and_thread_use_a_fixed_number_of_database_queries(self) -> None:
+    async def test_imap_searching_and_sorting_need_a_fixed_number_of_database_queries(self) -> None:
         client = await self.signed_in("SELECT INBOX")
         await self.assert_round_trips(
             client,
@@ -276,7 +276,7 @@ class ResyncTests(BudgetTests):
         await phone.ask("LOGOUT")
         self.assertEqual(await self.wait_until_quiet(), before)
 
-    async def test_qresync_select_after_expunges_takes_one_database_query_on_any_worker(self) -> None:
+    async def test_any_worker_needs_only_one_database_query_to_report_expunges_for_qresync(self) -> None:
         other = await self.signed_in()
         known = await self.read_qresync_state(other)
         await other.ask("UID STORE 3:5 +FLAGS.SILENT (\\Deleted)")
@@ -291,7 +291,7 @@ class ResyncTests(BudgetTests):
             after = (self.store.pool.counters.round_trips, fresh.store.pool.counters.round_trips)
             self.assertEqual(sum(after) - sum(before), 1)
 
-    async def test_imap_fetch_with_vanished_queries_the_database_only_after_expunges(self) -> None:
+    async def test_imap_fetch_of_vanished_uids_needs_a_database_query_only_after_an_expunge(self) -> None:
         client = await self.signed_in("ENABLE QRESYNC")
         modseq = int((await self.read_qresync_state(client)).split()[1])
         await self.assert_round_trips(client, [(0, f"UID FETCH 1:* (FLAGS) (CHANGEDSINCE {modseq} VANISHED)")])

@@ -78,7 +78,7 @@ class RowsReadTests(DatabaseTests):
         await self.assert_cheap_refresh(self.start, [1, 2_000, MESSAGES + 1])
         await self.assert_cheap_refresh(middle, [1])
 
-    async def test_refreshing_a_mailbox_reads_only_the_messages_whose_flags_changed(self) -> None:
+    async def test_query_for_mailbox_changes_reads_few_rows_beyond_the_changed_messages(self) -> None:
         uids = list(range(1, MESSAGES, 29))
         await self.add_flag(uids)
         await self.assert_cheap_refresh(self.start, uids)
@@ -104,29 +104,29 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(*) FROM flag_changes"), [(0,)])
         self.assertEqual(await self.read_changed_uids(self.start), [2])
 
-    async def test_mailbox_refresh_reads_only_the_messages_whose_flags_really_changed(self) -> None:
+    async def test_query_for_mailbox_changes_reads_only_the_messages_whose_flags_really_changed(self) -> None:
         await self.add_flag(uid for uid in range(1, MESSAGES + 1) if uid not in (5, 2_500))
         since = self.read_modseq()
         await self.add_flag(range(1, MESSAGES + 1))
         await self.assert_cheap_refresh(since, [5, 2_500])
 
-    async def test_refreshing_a_mailbox_finds_two_flag_changes_that_were_committed_together(self) -> None:
+    async def test_database_returns_both_flag_changes_of_a_single_commit(self) -> None:
         change = FlagChange((7,), FlagChangeMode.ADD, SEEN, ()), FlagChange((900,), FlagChangeMode.ADD, 0, ("word",))
         await self.store.messages.store_flags(self.inbox, change)
         await self.assert_cheap_refresh(self.start, [7, 900])
 
-    async def test_refreshing_a_shared_mailbox_includes_changes_to_per_user_seen_flags(self) -> None:
+    async def test_query_for_mailbox_changes_includes_the_private_seen_flags_of_only_the_given_user(self) -> None:
         await self.add_flag([10, 20], SEEN, self.reader)
         await self.add_flag([20, 1_500], ANSWERED, self.reader)
         await self.add_flag([2_000])
         await self.assert_cheap_refresh(self.start, [10, 20, 1_500, 2_000], self.reader)
         await self.assert_cheap_refresh(self.start, [20, 1_500, 2_000])
 
-    async def test_only_the_affected_messages_are_reread_after_threads_are_merged(self) -> None:
+    async def test_database_reports_only_the_affected_message_as_changed_after_two_threads_merge(self) -> None:
         self.sql("SELECT save_thread_links(%s, 0, '{}', '{}', '{40}', '{30}', '{}', '{}', '{}')", (self.account,))
         await self.assert_cheap_refresh(self.start, [40])
 
-    async def test_mailbox_refresh_also_finds_a_flag_change_that_is_missing_from_the_change_log(self) -> None:
+    async def test_query_for_changed_messages_finds_a_flag_change_even_if_the_change_log_lacks_it(self) -> None:
         await self.add_flag([1])
         self.sql(UNRECORDED_CHANGE, (2,))
         self.assertEqual(await self.read_changed_uids(self.start), [1, 2])
@@ -136,14 +136,14 @@ class RowsReadTests(DatabaseTests):
         self.assertEqual(await self.read_changed_uids(self.start, self.reader), [1, 2, 3])
         await self.assert_cheap_refresh(since, [3])
 
-    async def test_refreshing_a_mailbox_finds_a_flag_change_even_after_a_large_jump_of_the_modseq(self) -> None:
+    async def test_database_returns_a_flag_change_even_after_the_modseq_jumps_far_ahead(self) -> None:
         await self.add_flag([1])
         since = self.read_modseq()
         self.sql("UPDATE mailboxes SET highest_modseq = highest_modseq + %s", (SLOTS - 1,))
         self.sql(UNRECORDED_CHANGE, (2,))
         self.assertEqual((self.read_modseq() - since, await self.read_changed_uids(since)), (SLOTS, [2]))
 
-    async def test_refreshing_a_mailbox_finds_all_flag_changes_after_the_change_log_wraps_around(self) -> None:
+    async def test_database_returns_all_flag_changes_even_after_the_change_log_overflows(self) -> None:
         uids = list(range(1, MESSAGES, 10))
         for uid in uids:
             await self.add_flag([uid])
@@ -155,7 +155,7 @@ class RowsReadTests(DatabaseTests):
         after = await self.read_statistic("n_tup_hot_upd"), await self.read_statistic("n_tup_hot_upd", "flag_changes")
         self.assertEqual(after, (before[0] + 1, before[1] + 1))
 
-    async def test_refreshing_a_mailbox_after_a_database_crash_reads_only_a_few_rows(self) -> None:
+    async def test_query_for_mailbox_changes_reads_few_rows_even_after_a_database_crash(self) -> None:
         await self.add_flag([1])
         self.sql("TRUNCATE unbroken; SELECT modseqs_secured()")
         await self.add_flag([2])

@@ -30,7 +30,7 @@ class AccountsContract(StoreContract):
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertIs((await self.store.accounts.find_login_account(ADDRESS)).status, AccountStatus.DELETED)
 
-    async def test_secret_key_for_fake_scram_salts_is_the_same_on_every_read(self) -> None:
+    async def test_database_always_returns_the_same_secret_key_for_fake_scram_salts(self) -> None:
         key = await self.store.accounts.read_salt_key()
         self.assertEqual((len(key), await self.store.accounts.read_salt_key()), (32, key))
 
@@ -107,7 +107,7 @@ class AccountsContract(StoreContract):
         of_domain = await self.store.accounts.list_accounts(domain="example.net")
         self.assertEqual([row.address for row in of_domain], ["carol@example.net"])
 
-    async def test_account_details_include_mailbox_count_message_count_and_total_size(self) -> None:
+    async def test_account_details_include_the_number_and_total_size_of_messages(self) -> None:
         await self.store.accounts.add_alias(self.account, "al@example.org")
         new = new_message(self.inbox, trace=b"Return-Path: <>\r\n")
         await self.insert(new)

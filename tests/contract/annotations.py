@@ -15,7 +15,7 @@ class AnnotationsContract(StoreContract):
         await super().setUp()
         self.bob = await self.store.accounts.create("bob@example.org", HASH, [NewMailbox("INBOX")])
 
-    async def test_mailbox_annotations_can_be_set_replaced_and_removed(self) -> None:
+    async def test_mailbox_annotations_can_be_overwritten_and_removed(self) -> None:
         annotations = self.store.annotations
         await annotations.write(
             self.work, self.account, {"/private/a": b"1\0\xff", "/shared/b": b"", "/private/c": b"3"}
@@ -25,7 +25,7 @@ class AnnotationsContract(StoreContract):
         self.assertEqual(found, {"/private/a": b"one", "/shared/b": b""})
         self.assertEqual(await annotations.read(self.inbox, self.account, ["/private/a"], AnnotationDepth.NOTHING), {})
 
-    async def test_getmetadata_depth_selects_the_entry_its_children_or_all_descendants(self) -> None:
+    async def test_getmetadata_depth_limits_how_many_levels_of_entries_are_returned(self) -> None:
         values = {entry: b"x" for entry in ("/private/a", "/private/a/b", "/private/a/b/c", "/private/ab")}
         await self.store.annotations.write(None, self.account, values)
         for depth, found in (

@@ -41,7 +41,7 @@ class ApiKeysContract(StoreContract):
         self.assertEqual((old.name, old.expires_at, old.last_used), ("old", row.created_at, None))
         self.assertIsNotNone(panel.last_used)
 
-    async def test_api_calls_are_recorded_and_listed_with_their_http_status(self) -> None:
+    async def test_history_of_admin_api_calls_lists_the_http_status_of_each_call(self) -> None:
         keys = self.store.api_keys
         other = attrs.evolve(CALL, key="other", method="GET")
         await keys.record_call(other, 404, keep=60.0)

@@ -40,7 +40,7 @@ class AuditTrailContract(StoreContract):
         told = {"at": self.now, "action": "delete account", "who": "panel", "protocol": "http", "peer": "::1"}
         return AuditEvent(**{**told, **different})
 
-    async def test_audit_log_records_who_expunged_moved_replaced_or_deleted_mail(self) -> None:
+    async def test_audit_log_records_who_removed_messages_from_a_mailbox(self) -> None:
         await self.fill(6, flags=DELETED)
         await self.store.messages.expunge(self.inbox, [1, 2, 3, 5], self.actor)
         await self.store.messages.move(self.inbox, [6], self.work, self.actor)

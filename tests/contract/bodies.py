@@ -79,7 +79,7 @@ class BodiesContract(StoreContract):
         (upload,) = await self.store.bodies.claim_uploads(10, LEASE)
         self.assertEqual((upload.ref, upload.data), (done.body, raw))
 
-    async def test_one_database_call_records_finished_uploads_and_claims_the_next_bodies_to_upload(self) -> None:
+    async def test_uploader_can_finish_one_batch_and_claim_the_next_in_a_single_database_call(self) -> None:
         first, second = await self.stage(), await self.stage()
         (claimed,) = await self.store.bodies.claim_uploads(1, LEASE)
         self.assertEqual(claimed.ref.id, first.body.id)
@@ -283,7 +283,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key, "global/none"})
         self.assertNotIn(key, await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9))
 
-    async def test_storage_check_can_look_up_which_object_keys_exist_in_the_database(self) -> None:
+    async def test_database_reports_which_of_the_given_object_keys_it_knows(self) -> None:
         done = await self.stage()
         key = done.body.object_key
         self.assertEqual(await self.store.checks.find_known_keys([key, "global/none"]), {key})

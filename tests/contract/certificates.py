@@ -111,7 +111,7 @@ class CertificatesContract(StoreContract):
         await certificates.save_account_key("https://localhost/", "other", "three")
         self.assertEqual(await certificates.find_account_key("https://localhost/", "me"), "two")
 
-    async def test_acme_challenge_response_can_be_stored_read_and_deleted(self) -> None:
+    async def test_acme_challenge_response_is_stored_until_it_is_withdrawn(self) -> None:
         certificates = self.store.certificates
         await certificates.publish_answer("token", NAME, "token.digest")
         await certificates.publish_answer("token", NAME, "token.digest")

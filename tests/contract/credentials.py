@@ -27,7 +27,7 @@ class CredentialsContract(StoreContract):
         """Return the credentials that a sign-in is checked against."""
         return (await self.store.accounts.find_login_account(ADDRESS)).credentials
 
-    async def test_jmap_changes_for_app_passwords_do_not_include_a_change_of_the_main_password(self) -> None:
+    async def test_jmap_does_not_report_a_new_main_password_as_an_app_password_change(self) -> None:
         gone = await self.add()
         since = (await self.store.object_changes.read_states(self.account))["AppPassword"]
         await self.store.accounts.set_password(self.account, HASH)

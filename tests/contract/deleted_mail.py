@@ -64,7 +64,7 @@ class DeletedMailContract(StoreContract):
         await self.store.messages.move(self.inbox, [second], theirs.id, self.actor)
         self.assertEqual(list((await self.read_view(row)).uids), [1])
 
-    async def test_message_can_be_restored_only_once_by_copying_it_out_of_the_deleted_view(self) -> None:
+    async def test_message_can_be_copied_out_of_the_deleted_view_only_once(self) -> None:
         uids = await self.fill(2, flags=FLAGGED)
         emails = await self.read_email_ids(self.inbox, uids)
         await self.expunge(*uids)
@@ -107,7 +107,7 @@ class DeletedMailContract(StoreContract):
         )
         self.assertEqual(row.messages, 2)
 
-    async def test_messages_leave_the_folder_of_recently_deleted_mail_after_the_grace_period(self) -> None:
+    async def test_messages_disappear_from_the_deleted_view_after_the_grace_period(self) -> None:
         await self.expunge(*await self.fill(2))
         row = await self.store.deleted_mail.open_view(self.account, self.inbox, grace=_DAY)
         await self.store.bodies.collect_garbage(grace=_DAY, generation=_DAY, limit=100)

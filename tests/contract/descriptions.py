@@ -54,7 +54,7 @@ class DescriptionsContract(StoreContract):
         criteria = keys.SearchCriteria((step,))
         return list((await self.store.messages.search(self.inbox, criteria, recent_from=Uid(1), uid_max=99)).uids)
 
-    async def test_reparsing_a_message_updates_its_fetch_and_search_results(self) -> None:
+    async def test_fetch_and_search_return_the_new_data_after_a_message_is_reparsed(self) -> None:
         raw, other = message("m?ller", text="x"), message("n", text="z")
         uid, second = (
             await self.insert_outdated(raw, preview="x", body_text="old words"),
@@ -95,7 +95,7 @@ class DescriptionsContract(StoreContract):
         self.assertEqual(after.mailbox, before.mailbox)
         self.assertEqual(after.columns, before.columns)
 
-    async def test_stored_description_of_a_body_is_replaced_only_by_a_newer_parser_version(self) -> None:
+    async def test_only_a_newer_parser_version_may_replace_the_stored_description_of_a_body(self) -> None:
         raw = message("a")
         (done,) = await self.insert(new_message(self.inbox, raw))
         assert done.body is not None

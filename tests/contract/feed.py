@@ -61,7 +61,7 @@ class FeedContract(StoreContract):
         await self.wait_for_subscriptions()
         return listeners
 
-    async def test_subscriber_to_all_mailboxes_is_notified_of_changes_until_it_unsubscribes(self) -> None:
+    async def test_change_feed_reports_changes_of_all_mailboxes_until_the_listener_unsubscribes(self) -> None:
         followed, other = EventRecorder(), EventRecorder()
         leave = self.store.feed.subscribe_to_all(followed)
         self.addCleanup(self.store.feed.subscribe_to_all(other))
@@ -100,7 +100,7 @@ class FeedContract(StoreContract):
         await follower.until(lambda event: event == MailboxChanged(self.inbox, done.modseq))
         self.assertEqual(sender.events, [])
 
-    async def test_change_feed_announces_changes_to_the_passwords_aliases_and_status_of_an_account(self) -> None:
+    async def test_change_feed_announces_account_changes_such_as_a_new_password(self) -> None:
         accounts, credentials = self.store.accounts, self.store.credentials
         changed = MailboxChanged(get_account_feed_id(self.account), ModSeq(0))
         phone = NewCredential(hash=HASH, name="phone")
@@ -172,7 +172,7 @@ class FeedContract(StoreContract):
             modseq = (await self.read_row(name)).highest_modseq
             await listener.until(lambda event, modseq=modseq: event.modseq == modseq)
 
-    async def test_change_feed_announces_both_mailboxes_if_a_replacement_message_goes_to_another_mailbox(self) -> None:
+    async def test_change_feed_announces_both_the_source_and_the_target_mailbox_of_an_imap_replace(self) -> None:
         (uid,) = await self.fill(1)
         inbox, work = await self.subscribe(self.inbox, self.work)
         await self.store.messages.replace(self.inbox, uid, new_message(self.work), self.actor)
@@ -220,7 +220,7 @@ class FeedContract(StoreContract):
         await self.fill(1)
         await listener.until(lambda event: event.modseq > highest)
 
-    async def test_creating_renaming_or_deleting_a_mailbox_sends_no_notification_to_other_accounts(self) -> None:
+    async def test_changing_the_mailboxes_of_one_account_does_not_notify_other_accounts(self) -> None:
         other = await self.store.accounts.create("other@example.org", HASH, FIRST)
         heard, elsewhere = EventRecorder(), EventRecorder()
         self.addCleanup(self.store.feed.subscribe(get_account_feed_id(self.account), heard))
@@ -276,7 +276,7 @@ class FeedContract(StoreContract):
         self.assertTrue(await accounts.move_to_backend(self.account, "", is_served_here=False))
         self.assertIsNone((await accounts.read_account(ADDRESS)).moved_at)
 
-    async def test_request_to_disconnect_an_account_is_broadcast_as_a_notification(self) -> None:
+    async def test_change_feed_announces_a_request_to_close_the_connections_of_an_account(self) -> None:
         heard = EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(heard))
         await self.store.accounts.disconnect(self.account)

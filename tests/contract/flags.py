@@ -56,7 +56,7 @@ class FlagsContract(StoreContract):
         self.assertEqual((list(stored.columns.uids), stored.refused_uids), ([], tuple(uids)))
         self.assertEqual((await self.read_row()).highest_modseq, before)
 
-    async def test_adding_a_keyword_with_unchangedsince_0_fails_if_the_message_already_has_it(self) -> None:
+    async def test_imap_store_with_unchangedsince_0_refuses_to_add_a_keyword_that_is_already_set(self) -> None:
         none, other = await self.fill(2, flags=SEEN)
         (there,) = await self.fill(1, keywords=("$mdnsent", "Word"))
         for change, flags, words in (

@@ -18,7 +18,7 @@ class ForwardsContract(StoreContract):
         assert forward is not None
         return forward.targets
 
-    async def test_forwarding_addresses_of_an_account_can_be_stored_listed_and_removed(self) -> None:
+    async def test_forwarding_addresses_of_an_account_can_be_stored_and_removed(self) -> None:
         accounts = self.store.accounts
         targets = (ForwardTarget("Eve@example.net"), ForwardTarget("far@example.com", AccountId(10**15)))
         for forward in (ForwardRow(targets=(), is_list=True), ForwardRow(targets=targets, keep_copy=True)):

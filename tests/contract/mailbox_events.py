@@ -31,7 +31,7 @@ class MailboxEventsContract(StoreContract):
         """Claim the events that are due."""
         return list(await self.store.mailbox_events.claim(10, lease))
 
-    async def test_imapsieve_queues_no_event_unless_the_mailbox_names_an_existing_script(self) -> None:
+    async def test_imapsieve_queues_an_event_only_if_the_script_assigned_to_the_mailbox_exists(self) -> None:
         events = self.store.mailbox_events
         await self.add(1)
         self.assertEqual(

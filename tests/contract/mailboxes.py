@@ -53,7 +53,7 @@ class MailboxesContract(StoreContract):
             with self.assertRaises(NoSuchMailbox):
                 await attempt(self.account, "Nowhere")
 
-    async def test_mailbox_cache_never_returns_outdated_mailbox_data_after_a_delivery(self) -> None:
+    async def test_cached_mailbox_row_is_never_stale_after_a_delivery(self) -> None:
         mailboxes = self.store.mailboxes
         self.assertIsNone(mailboxes.find_cached_row(self.account, "Nowhere"))
         for flags in (SEEN, 0):
@@ -97,7 +97,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.mailboxes.adopt_uid_numbering(MailboxId(987_654), 7, 1)
 
-    async def test_uidvalidity_is_not_replaced_if_mail_has_arrived_since_the_mailbox_was_read(self) -> None:
+    async def test_replacing_the_uidvalidity_is_refused_if_new_mail_has_arrived_meanwhile(self) -> None:
         outdated = await self.read_row()
         await self.fill(2)
         validity = outdated.uid_validity + 5_000
@@ -362,7 +362,7 @@ class MailboxesContract(StoreContract):
 
     # ------------------------------------------------------------ changes
 
-    async def test_reading_changes_since_a_modseq_returns_new_changed_and_expunged_messages(self) -> None:
+    async def test_database_returns_only_the_mailbox_changes_since_the_given_modseq(self) -> None:
         kept, changed, gone = await self.fill(3)
         since = (await self.read_row()).highest_modseq
         await self.change([changed], FlagChangeMode.ADD, FLAGGED)
@@ -423,7 +423,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual(page.modseqs[0], opened.mailbox.highest_modseq)
 
     # Covers V6 of docs/develop/promises.md.
-    async def test_query_for_mailbox_changes_returns_all_messages_if_the_needed_tombstones_are_gone(self) -> None:
+    async def test_query_for_mailbox_changes_returns_all_messages_after_tombstones_are_purged(self) -> None:
         uids = await self.fill(3)
         known = (await self.read_row()).highest_modseq
         await self.change(uids[:1], FlagChangeMode.ADD, DELETED)

@@ -19,7 +19,7 @@ ADMIN = NewMaster(
 class MastersContract(StoreContract):
     """Master users may open other accounts, and their sign-ins are recorded."""
 
-    async def test_database_stores_which_protocols_networks_and_domains_a_master_user_may_use(self) -> None:
+    async def test_master_user_is_stored_together_with_its_access_restrictions(self) -> None:
         self.assertIsNone(await self.store.masters.find("admin"))
         await self.store.masters.add(ADMIN)
         found = await self.store.masters.find("admin")

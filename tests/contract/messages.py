@@ -135,7 +135,7 @@ class InsertContract(StoreContract):
         self.assertEqual(work.uid, 1)
 
     # Covers V8 of docs/develop/promises.md.
-    async def test_message_with_a_uid_above_31_bits_can_be_inserted_flagged_and_expunged(self) -> None:
+    async def test_message_can_be_stored_and_expunged_even_if_its_uid_needs_32_bits(self) -> None:
         await self.set_uid_next(self.inbox, 2**31)
         (uid,) = await self.fill(1)
         self.assertEqual(uid, 2**31)
@@ -195,7 +195,7 @@ class InsertContract(StoreContract):
         self.assertEqual((await self.read_row()).messages, 1)
 
     # Covers D3 of docs/develop/promises.md.
-    async def test_different_mails_with_one_message_id_are_both_kept(self) -> None:
+    async def test_two_different_messages_are_both_stored_even_if_they_share_a_message_id(self) -> None:
         for text in ("one", "two"):
             raw = message(text, message_id="<same@example.com>")
             (done,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
@@ -422,7 +422,7 @@ class FetchContract(StoreContract):
             self.assertEqual([located.get_body_ref(at) for at in range(3)], [row.ref for row in rows])
             self.assertEqual(list((await self.store.messages.locate_bodies(self.inbox, [9])).uids), [])
 
-    async def test_database_returns_no_header_for_a_message_that_was_stored_without_one(self) -> None:
+    async def test_fetching_a_header_from_the_database_returns_none_if_the_header_was_not_stored(self) -> None:
         (done,) = await self.insert(new_message(self.inbox, body=new_body(message("Large"), header=None)))
         row = await self.fetch_row(done.uid, FetchWant.HEADER)
         self.assertEqual((row.trace, row.header), (b"", None))
@@ -434,7 +434,7 @@ class FetchContract(StoreContract):
         self.assertEqual([row.uid for row in rows], [1, 3, 4])
         self.assertEqual(await self.store.messages.fetch(self.inbox, [], FetchWant.SIZE), [])
 
-    async def test_each_message_has_its_own_emailid_and_a_copy_keeps_it(self) -> None:
+    async def test_emailid_differs_between_messages_but_is_preserved_by_a_copy(self) -> None:
         one, two = await self.fill(2)
         copied = await self.store.messages.copy(self.inbox, [one], self.work)
         want = FetchWant.INTERNAL_DATE | FetchWant.EMAIL | FetchWant.THREAD

@@ -71,7 +71,7 @@ class ObjectChangesContract(StoreContract):
         with self.assertRaises(LimitReached):
             await self.add()
 
-    async def test_each_changed_jmap_identity_is_listed_once_as_created_updated_or_destroyed(self) -> None:
+    async def test_jmap_change_log_lists_each_changed_identity_only_once(self) -> None:
         old, gone = await self.add(name="old"), await self.add(name="gone")
         since = await self.state()
         new = await self.add(name="new")

@@ -42,7 +42,7 @@ class ObjectStoreContract:
         self.assertEqual(await self.objects.get_range(KEY, 8, 50), b"89")
         self.assertEqual(await self.objects.get_range(KEY, 10, 5), b"")
 
-    async def test_object_store_never_reports_an_object_as_smaller_than_its_content(self) -> None:
+    async def test_reported_size_of_an_object_is_at_least_the_size_of_its_content(self) -> None:
         await self.objects.put(KEY, b"x" * 1000)
         self.assertGreaterEqual(await self.objects.read_size(KEY), 1000)
 
@@ -68,7 +68,7 @@ class ObjectStoreContract:
         self.assertEqual([key for key, _, _ in await self.objects.list_keys()], keys[3:])
         await self.objects.delete([])
 
-    async def test_object_store_lists_keys_sorted_paginated_and_filtered_by_prefix(self) -> None:
+    async def test_object_store_lists_sorted_keys_and_supports_a_prefix_and_pagination(self) -> None:
         keys = ["account/7/a.1", "domain/b.org/a.1", "domain/b.org/b.2", "domain/b.org/c.3", "global/z.9"]
         await gather([self.objects.put(key, b"12345") for key in reversed(keys)])
         listed = await self.objects.list_keys()
@@ -126,7 +126,7 @@ class PackStoreContract(ObjectStoreContract):
         # An empty body needs no request to S3, so it is left out here.
         self.assertEqual((await self.objects.get_packed_bodies(keys[1:5]))[0], None)
 
-    async def test_object_store_lists_every_body_of_a_large_pack_with_long_object_labels(self) -> None:
+    async def test_object_store_lists_every_body_of_a_pack_even_if_the_object_labels_are_long(self) -> None:
         members = [PackMember(f"a/00/{number}", b"x", "[" + "l" * 1300) for number in range(200)]
         pack = make_pack_key()
         keys = await self.objects.put_pack(pack, members)

@@ -66,7 +66,7 @@ class OrderContract(StoreContract):
             await self.insert_numbered(number, base_subject=word)
         self.assertEqual(await self.sort_inbox((SortKey.SUBJECT, False)), [7, 3, 4, 2, 6, 5, 1])
 
-    async def test_sort_of_a_uid_subset_skips_missing_uids(self) -> None:
+    async def test_sorting_a_list_of_uids_skips_those_that_do_not_exist(self) -> None:
         for number in (1, 2, 3):
             await self.insert_numbered(number)
         self.assertEqual(await self.sort_inbox((SortKey.SIZE, True), uids=[1, 3, 900]), [3, 1])
@@ -82,7 +82,7 @@ class OrderContract(StoreContract):
         """Return the data for threads of INBOX."""
         return await self.store.messages.read_thread_rows(self.inbox, uids, after=after, uid_max=ALL, limit=limit)
 
-    async def test_database_returns_the_message_ids_subjects_and_dates_needed_for_threading(self) -> None:
+    async def test_database_returns_the_header_fields_that_threading_needs(self) -> None:
         await self.insert_numbered(1, message_id="a@b", sent_at=NOON, subject="x", base_subject="x")
         await self.insert_numbered(
             2, message_id=None, references=("a@b", "c@d"), sent_at=None, subject="Re: X\ty", base_subject="x y"
@@ -98,7 +98,7 @@ class OrderContract(StoreContract):
         self.assertEqual(rows.arrival_times[1] - rows.arrival_times[0], 3_600_000_000)
         self.assertEqual((second - NOON).seconds * 1_000_000, rows.arrival_times[1] - rows.sent_times[0])
 
-    async def test_database_returns_the_messages_for_threading_one_page_at_a_time(self) -> None:
+    async def test_database_paginates_the_message_data_that_threading_needs(self) -> None:
         for number in range(1, 6):
             await self.insert_numbered(number)
         self.assertEqual(list((await self.read_thread_rows(after=1, limit=2)).uids), [2, 3])
@@ -159,7 +159,7 @@ class OrderContract(StoreContract):
             {self.inbox: [2], self.work: [1, 2]},
         )
 
-    async def test_search_can_match_by_arrival_time_save_date_emailid_and_threadid(self) -> None:
+    async def test_database_search_can_match_by_timestamp_and_by_object_id(self) -> None:
         await self.insert_numbered(1)
         await self.insert_numbered(2)
         arrived = NOON + timedelta(hours=2)
@@ -189,7 +189,7 @@ class OrderContract(StoreContract):
         """Return a cached column of INBOX."""
         return await self.store.messages.read_search_column(self.inbox, name, after=after, uid_max=ALL, limit=limit)
 
-    async def test_database_tells_apart_present_absent_and_truncated_cc_headers(self) -> None:
+    async def test_database_distinguishes_a_complete_cc_header_from_a_truncated_or_missing_one(self) -> None:
         await self.insert_numbered(1, fields={"cc": "zoë\nann", "x": ""})
         await self.insert_numbered(2, fields={})
         await self.insert_numbered(3, fields={"cc": "cut"}, text_complete=False)
@@ -213,7 +213,7 @@ class OrderContract(StoreContract):
         for got, expected in zip((await self.read_column(NumberColumn.SAVE_TIME)).values, saved, strict=True):
             self.assertAlmostEqual(got / 1_000_000, expected, places=3)
 
-    async def test_database_returns_the_values_of_a_sort_key_for_all_messages_at_once(self) -> None:
+    async def test_database_returns_the_subjects_or_other_sort_keys_of_all_messages_in_one_call(self) -> None:
         texts = ("base_subject", "sort_from", "sort_to", "sort_cc", "display_from", "display_to")
         await self.insert_numbered(1, sent_at=NOON, **{text: f"{text} é" for text in texts})
         await self.insert_numbered(2, sent_at=None, **dict.fromkeys(texts, ""))

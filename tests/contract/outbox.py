@@ -96,7 +96,7 @@ class QueueContract:
         await self.outbox.retry([id])
         self.assertIsNone((await self.outbox.find_message(id)).tried_at)
 
-    async def test_outgoing_message_cannot_be_claimed_again_after_the_first_claim_is_extended(self) -> None:
+    async def test_extending_the_lease_on_an_outgoing_message_prevents_a_second_claim(self) -> None:
         (id,) = await self.add(outgoing())
         await self.outbox.claim(1, 0.0)
         await self.outbox.extend([id, 10**9], 60.0)
@@ -178,7 +178,7 @@ class QueueContract:
         self.assertEqual(await self.outbox.delete_expired(failed=-1.0), 1)
         self.assertEqual([row.id for row in await self.outbox.list_messages()], [third])
 
-    async def test_outgoing_queue_counts_its_pending_active_and_failed_messages(self) -> None:
+    async def test_outgoing_queue_counts_the_messages_in_each_state(self) -> None:
         ids = await self.add(outgoing(), outgoing(), outgoing())
         await self.outbox.claim(1, 60.0)
         await self.outbox.give_up(ids[2], "no")
@@ -236,7 +236,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual((len(await self.read_uids()), len(await self.read_uids("Work"))), (1, 1))
         self.assertEqual(len(await self.outbox.list_messages()), 1)
 
-    async def test_delivery_counts_as_a_duplicate_only_with_the_same_body_and_account_and_recipient(self) -> None:
+    async def test_delivery_is_not_a_duplicate_if_the_body_or_the_account_or_the_recipient_differs(self) -> None:
         new = new_message(self.inbox, retry_check=RetryCheck("Delivered-To: a", 600.0))
         new = attrs.evolve(new, trace=b"Delivered-To: a\r\n")
         await self.outbox.insert_and_queue([new], [])
@@ -283,7 +283,7 @@ class OutboxContract(QueueContract, StoreContract):
             await self.outbox.add([attrs.evolve(answer, once=self.make_key(b"short", seconds))])
         self.assertEqual(len(await self.outbox.list_messages()), 4)
 
-    async def test_outgoing_queue_forgets_a_deduplication_key_when_it_expires(self) -> None:
+    async def test_outgoing_queue_forgets_an_expired_deduplication_key(self) -> None:
         await self.outbox.insert_and_queue(
             [], [], [self.make_key(b"old", -1.0), self.make_key(b"new"), self.make_key(b"new", -1.0)]
         )

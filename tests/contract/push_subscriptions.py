@@ -33,7 +33,7 @@ class PushSubscriptionsContract(StoreContract):
             self.owner, attrs.evolve(SUBSCRIPTION, **changes), count_max=2, hourly_max=4
         )
 
-    async def test_push_subscription_is_visible_only_to_logins_with_the_password_that_created_it(self) -> None:
+    async def test_push_subscription_is_hidden_from_a_login_with_another_password(self) -> None:
         store = self.store.push_subscriptions
         await self.add()
         self.assertEqual(await store.list_subscriptions(self.owner), [SUBSCRIPTION])
@@ -83,7 +83,7 @@ class PushSubscriptionsContract(StoreContract):
         await store.record_pushed_states("W1", {}, due.change_count, pause=0.0)
         self.assertEqual(await store.claim_due(None, limit=5, lease=60.0), [])
 
-    async def test_web_push_watches_the_mailboxes_of_an_account_only_if_it_has_a_push_subscription(self) -> None:
+    async def test_web_push_watches_only_accounts_that_have_a_push_subscription(self) -> None:
         store = self.store.push_subscriptions
         self.assertEqual(await store.list_followed(None), [])
         await self.add()

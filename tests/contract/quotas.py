@@ -114,7 +114,7 @@ class QuotasContract(StoreContract):
         moved = await self.store.messages.move(self.inbox, uids, self.work, self.actor)
         self.assertEqual(len(moved.source_uids), 2)
 
-    async def test_copy_to_trash_is_allowed_if_the_quota_is_full_but_not_if_it_is_already_exceeded(self) -> None:
+    async def test_copy_to_trash_may_exceed_the_quota_unless_the_account_is_already_over_quota(self) -> None:
         trash = (await self.store.mailboxes.create(self.account, NewMailbox("Trash", "\\Trash"))).id
         uids = await self.fill(3)
         full = await self.store.quotas.read_account_usage(self.account)
@@ -253,12 +253,12 @@ class DefaultQuotasContract(StoreContract):
         with self.assertRaises(OverQuota):
             await self.store.mailboxes.create(self.account, NewMailbox("More"))
 
-    async def test_replacing_the_quota_limits_of_an_account_also_turns_off_the_default_limits(self) -> None:
+    async def test_account_no_longer_inherits_default_quotas_after_all_its_limits_are_replaced(self) -> None:
         await self.store.quotas.update_limits(self.account, {"mailboxes": 9})
         usage = await self.store.quotas.set_limits(self.account, QuotaLimits(mailboxes=8))
         self.assertEqual(usage.limits, QuotaLimits(mailboxes=8))
 
-    async def test_updating_the_quota_of_an_unknown_account_raises_no_such_account(self) -> None:
+    async def test_updating_the_quota_of_an_unknown_account_raises_an_error(self) -> None:
         with self.assertRaises(NoSuchAccount):
             await self.store.quotas.update_limits(AccountId(10**9), {"messages": 1})
 

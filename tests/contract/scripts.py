@@ -19,7 +19,7 @@ class ScriptsContract(StoreContract):
         """Return the data about the account's script that a delivery gets."""
         return (await self.store.accounts.find_recipients([ADDRESS]))[ADDRESS].script
 
-    async def test_sieve_scripts_are_stored_listed_and_read(self) -> None:
+    async def test_stored_sieve_scripts_can_be_listed_and_read(self) -> None:
         await self.store_script("b ü", b"stop;")
         await self.store_script("a", b"\0\xff")
         rows = await self.store.scripts.list_script_rows(self.account)
@@ -43,7 +43,7 @@ class ScriptsContract(StoreContract):
         self.assertNotEqual(after["c"].id, after["b"].id)
         self.assertEqual((after["c"].hash, after["b"].hash), (blake3(b"stop;").digest(), before["b"].hash))
 
-    async def test_created_updated_and_deleted_sieve_scripts_appear_in_the_jmap_change_log(self) -> None:
+    async def test_changes_to_sieve_scripts_appear_in_the_jmap_change_log(self) -> None:
         log = self.store.object_changes
         await self.store_script("a")
         await self.store_script("b")

@@ -62,7 +62,7 @@ class SearchContract(StoreContract):
         self.assertEqual(await self.find_uids(keys.KeywordCriterion("todo", False)), [1, 3])
         self.assertEqual(await self.find_uids(keys.KeywordCriterion("unheard-of")), [])
 
-    async def test_search_for_recent_finds_only_the_messages_that_are_recent_in_this_session(self) -> None:
+    async def test_search_by_the_recent_flag_finds_only_messages_that_are_recent_in_this_session(self) -> None:
         await self.fill(3)
         self.assertEqual(await self.find_uids(keys.RecentCriterion(), recent_from=3), [3])
         self.assertEqual(await self.find_uids(keys.RecentCriterion(False), recent_from=3), [1, 2])
@@ -283,7 +283,7 @@ class SearchContract(StoreContract):
         self.assertEqual((list(result.uids), list(result.undecided)), ([], [2]))
         self.assertEqual(result.undecided.typecode, "I")
 
-    async def test_database_cannot_decide_a_negated_body_search_if_the_stored_text_is_truncated(self) -> None:
+    async def test_negated_body_search_reports_a_message_as_undecided_if_the_stored_text_is_truncated(self) -> None:
         await self.insert_complete_and_truncated()
         result = await self.search(text(keys.SearchField.BODY, "late"), keys.NotOperator())
         self.assertEqual((list(result.uids), list(result.undecided)), ([1], [2]))

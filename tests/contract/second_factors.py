@@ -68,7 +68,7 @@ class SecondFactorsContract(StoreContract):
             (await self.list_factor_ids(), await self.store.sessions.find(self.account, "s")), (set(), None)
         )
 
-    async def test_second_factor_store_never_overwrites_the_existing_key_of_an_account(self) -> None:
+    async def test_second_factor_key_of_an_account_is_never_overwritten(self) -> None:
         keys = [await self.store.second_factors.read_key(self.account, key) for key in (b"\0one", b"two")]
         self.assertEqual(keys, [b"\0one", b"\0one"])
 

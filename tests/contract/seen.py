@@ -259,7 +259,7 @@ class SeenContract(StoreContract):
 
     # ------------------------------------------------------------ expunges and deletions
 
-    async def test_expunge_and_move_remove_per_user_seen_flags(self) -> None:
+    async def test_private_seen_flags_are_removed_when_a_message_is_expunged_or_moved(self) -> None:
         await self.fill(4, self.work)
         await self.store_as_reader([1, 2, 3])
         await self.store_as_reader([1, 3], reader=self.carol)

@@ -42,7 +42,7 @@ class SharingContract(StoreContract):
             with self.assertRaises(NoSuchMailbox):
                 await self.store.grants.find_shared_mailbox(self.bob, owner, name)
 
-    async def test_acl_rights_on_a_mailbox_can_be_replaced_added_and_removed(self) -> None:
+    async def test_acl_rights_on_a_mailbox_can_be_added_or_removed_or_replaced(self) -> None:
         await self.give(BOB, "lr")
         await self.give(BOB, "ws", RightsEdit.ADD)
         self.assertEqual(await self.read_bobs_rights(), "lrsw")
@@ -233,7 +233,7 @@ class SharingContract(StoreContract):
         self.assertEqual([one.identifier for one in directory.principals], [SALES, "alice@example.org", BOB])
         self.assertIn(found[SALES], directory.principals)
 
-    async def test_creating_or_deleting_an_account_or_group_is_recorded_as_a_change_of_a_jmap_principal(self) -> None:
+    async def test_jmap_principal_is_reported_as_changed_when_its_account_is_created_or_deleted(self) -> None:
         log = (await self.store.grants.read_directory(self.account)).log_account
 
         async def changes(since: int) -> tuple[int, list[str], list[str]]:

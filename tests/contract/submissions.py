@@ -99,13 +99,13 @@ class SubmissionsContract(StoreContract):
         self.assertEqual((moved.mailbox, list(moved.source_uids), list(moved.target_uids)), (sent, [self.uid], [1]))
         self.assertEqual(await self.read_flags(1, "Sent"), (SEEN, {"$Sent"}))
 
-    async def test_jmap_submission_can_copy_the_draft_to_sent_and_remove_the_original(self) -> None:
+    async def test_jmap_submission_can_move_the_draft_to_the_sent_mailbox(self) -> None:
         sent, _ = await self.make_filing()
         uid = (await self.read_row("Work")).uid_next
         await self.submit(filing=EmailFiling(copies=[(self.work, uid, sent)], removals=[(self.work, uid)]))
         self.assertEqual((await self.read_uids("Work"), await self.read_uids("Sent")), ([], [1]))
 
-    async def test_jmap_submission_queues_no_mail_if_it_would_move_the_draft_to_a_missing_mailbox(self) -> None:
+    async def test_jmap_submission_queues_no_mail_if_the_draft_cannot_be_moved(self) -> None:
         uid = (await self.read_row("Work")).uid_next
         with self.assertRaises(NoSuchMailbox):
             await self.submit(filing=EmailFiling(moves=[(self.work, uid, MailboxId(987_654))]))

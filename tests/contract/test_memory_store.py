@@ -204,7 +204,7 @@ class MemoryObjectsTests(ObjectStoreContract, unittest.TestCase):
     async def make_objects(self) -> ObjectStore:
         return MemoryObjects(Clock())
 
-    async def test_unavailable_object_store_raises_an_error_for_reads_writes_and_listings(self) -> None:
+    async def test_reads_and_writes_raise_an_error_while_the_object_store_is_unavailable(self) -> None:
         self.objects.is_unavailable = True
         for attempt in (lambda: self.objects.get("k"), lambda: self.objects.put("k", b""), self.objects.list_keys):
             with self.assertRaises(ObjectStoreUnavailable):

@@ -120,7 +120,7 @@ class TextIndexContract(StoreContract):
         await self.store.messages.expunge(self.inbox, None, self.actor)
         self.assertEqual([await self.claim(3), await self.claim(2)], [None, (self.inbox, 0)])
 
-    async def test_text_index_ignores_a_batch_that_does_not_start_right_after_the_last_indexed_uid(self) -> None:
+    async def test_text_index_accepts_a_batch_only_if_the_batch_continues_from_the_last_indexed_uid(self) -> None:
         await self.fill(5)
         await self.add(0, [1, 2], "", "")
         self.assertEqual(await self.uids_indexed(), [])
@@ -184,7 +184,7 @@ class TextIndexContract(StoreContract):
 
     # ------------------------------------------------------------ searching
 
-    async def test_search_among_given_uids_finds_only_those_uids(self) -> None:
+    async def test_search_can_be_restricted_to_a_list_of_uids(self) -> None:
         await self.fill(6)
         body = keys.SearchCriteria((keys.TextCriterion(keys.SearchField.BODY, "shall"),))
         for among, expected in (([2, 5, 9], [2, 5]), ([], []), (range(1, 7), [1, 2, 3, 4])):

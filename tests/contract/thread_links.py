@@ -82,7 +82,7 @@ class ThreadLinksContract(StoreContract):
         self.assertEqual([tuple(move) for move in departed[self.inbox].former_threads], [(1, former)])
         self.assertEqual((await self.read_row()).highest_modseq, since + RETHREADING_STEP)
 
-    async def test_thread_links_are_not_saved_if_another_process_has_threaded_the_messages_first(self) -> None:
+    async def test_threading_discards_its_result_if_another_process_threaded_the_messages_first(self) -> None:
         for own in ("a", "b"):
             await self.add_message(own)
             page = await self.store.thread_links.list_unlinked(self.account, limit=9)

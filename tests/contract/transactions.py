@@ -40,7 +40,7 @@ class TransactionsContract(StoreContract):
         listing = await self.store.mailboxes.read_listing(self.account)
         return listing, await self.read_flags(self.uids[0]), await self.store.grants.read_acl_entries(self.work)
 
-    async def test_messages_mailboxes_and_acls_can_be_changed_together_in_one_transaction(self) -> None:
+    async def test_one_transaction_can_change_a_mailbox_together_with_its_messages_and_its_acl(self) -> None:
         await self.describe_account()
         self.assertEqual(await self.store.transact(self.change_everything, locking=[self.work, self.inbox]), "Office")
         listing = await self.store.mailboxes.read_listing(self.account)

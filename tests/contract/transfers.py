@@ -68,7 +68,7 @@ class TransfersContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.messages.copy(self.inbox, uids, self.work)
 
-    async def test_keyword_of_a_copied_message_takes_the_letter_case_used_in_the_target_mailbox(self) -> None:
+    async def test_copying_a_message_adapts_the_letter_case_of_keywords_to_the_target_mailbox(self) -> None:
         await self.fill(1, self.work, keywords=("IMPORTANT",))
         uids = await self.fill(1, keywords=("Important",))
         copied = await self.store.messages.copy(self.inbox, uids, self.work)
@@ -90,7 +90,7 @@ class TransfersContract(StoreContract):
         self.assertEqual((left.mailbox.messages, came.mailbox.messages), (2, 2))
 
     # Covers V12 of docs/develop/promises.md.
-    async def test_move_within_one_mailbox_gives_new_uids_and_loses_nothing(self) -> None:
+    async def test_moving_messages_into_their_own_mailbox_gives_them_new_uids(self) -> None:
         uids = await self.fill(3, keywords=("Word",))
         size = (await self.read_row()).size
         moved = await self.store.messages.move(self.inbox, uids[:2], self.inbox, self.actor)
@@ -122,7 +122,7 @@ class TransfersContract(StoreContract):
         )
         self.assertEqual((len(await self.read_uids()), len(await self.read_uids("Work"))), (5, 5))
 
-    async def test_moving_messages_changes_nothing_if_their_uids_do_not_exist(self) -> None:
+    async def test_moving_nonexistent_uids_leaves_the_mailbox_unchanged(self) -> None:
         before = await self.read_row()
         moved = await self.store.messages.move(self.inbox, [1, 2], self.work, self.actor)
         self.assertEqual(tuple(moved.source_uids), ())
@@ -148,7 +148,7 @@ class TransfersContract(StoreContract):
         self.assertEqual(list(gone), [2])
         self.assertEqual(await self.read_uids(), [1, 3])
 
-    async def test_expunge_without_deleted_messages_changes_nothing(self) -> None:
+    async def test_expunge_changes_nothing_if_no_message_has_the_deleted_flag(self) -> None:
         await self.fill(2)
         before = await self.read_row()
         _, gone = await self.store.messages.expunge(self.inbox, None, self.actor)
@@ -192,7 +192,7 @@ class TransfersContract(StoreContract):
         await self.store.messages.expunge(self.inbox, None, self.actor)
         self.assertEqual(await self.fill(1), [uids[-1] + 1])
 
-    async def test_messages_can_be_copied_or_moved_to_a_mailbox_that_is_given_by_name(self) -> None:
+    async def test_target_mailbox_of_a_copy_or_move_can_be_given_by_name(self) -> None:
         uids = await self.fill(2)
         copied = await self.store.messages.copy(self.inbox, uids[:1], MailboxByName(self.account, "Work"))
         self.assertEqual(

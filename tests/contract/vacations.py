@@ -16,7 +16,7 @@ class VacationsContract(StoreContract):
         found = (await self.store.accounts.find_recipients([ADDRESS]))[ADDRESS].vacation
         return None if found is None else found.text
 
-    async def test_vacation_reply_can_be_stored_read_back_and_removed(self) -> None:
+    async def test_database_stores_and_removes_the_vacation_settings_of_an_account(self) -> None:
         self.assertIsNone(await self.store.vacations.find(self.account))
         until = datetime(2100, 1, 2, tzinfo=UTC)
         for one in (

@@ -42,7 +42,7 @@ class FlagCacheTests(unittest.TestCase):
                 mailbox_states.flag_answers = kept
         self.assertTrue(mailbox_states.flag_answers.octets)
 
-    async def test_imap_session_in_uidonly_mode_does_not_get_the_cached_fetch_responses_of_other_sessions(self) -> None:
+    async def test_cached_fetch_responses_are_not_reused_for_a_client_that_enabled_uidonly(self) -> None:
         world = MemoryDialogServer(Sessions.dialog())
         world.settings.offered = "UIDONLY"
         await world.set_up()

@@ -104,7 +104,7 @@ class InProgressTests(unittest.TestCase):
         await client.hang_up()
         self.assertEqual(self.world.factory.connections, set())  # type: ignore[union-attr]
 
-    async def test_imap_store_that_times_out_keeps_the_flags_that_it_has_already_set(self) -> None:
+    async def test_timeout_of_an_imap_store_command_does_not_undo_flags_that_are_already_set(self) -> None:
         self.patch(limits, "IMAP_CHANGE_PAGE", 2)
         client = await self.begin(messages=5)
         self.world.factory.services.command_timeout = 10.0  # type: ignore[union-attr]
@@ -116,7 +116,7 @@ class InProgressTests(unittest.TestCase):
         await client.send(b"d UID SEARCH FLAGGED\r\n")
         self.assertIn(b"* SEARCH 1 2", await self.until(client, b"d OK"))
 
-    async def test_sort_and_thread_do_not_time_out_while_sending_their_response(self) -> None:
+    async def test_imap_sort_and_thread_commands_do_not_time_out_while_the_client_reads_slowly(self) -> None:
         client = await self.begin(messages=3)
         self.world.factory.services.command_timeout = 10.0  # type: ignore[union-attr]
         self.patch(limits, "WRITE_PIECE_MAX", 4)

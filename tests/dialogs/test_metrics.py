@@ -32,7 +32,7 @@ class MetricsTests(unittest.TestCase):
             self.assertGreater(await self.measure_increase(name, dialog, type=kind), 0, kind)
         self.assertEqual(await self.measure_increase(name, "noop_reports_changes", type="status"), 0)
 
-    async def test_metric_records_the_peak_memory_of_a_session_when_it_ends(self) -> None:
+    async def test_peak_memory_use_of_a_finished_session_is_reported_as_a_metric(self) -> None:
         for dialog in ("fetch_sections", "append"):
             self.assertEqual(await self.measure_increase("sora_session_memory_peak_bytes", dialog, **SERVER), 1, dialog)
         self.assertEqual(await self.measure_increase("sora_session_memory_peak_bytes", "list", **SERVER), 0)

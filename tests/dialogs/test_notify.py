@@ -62,7 +62,7 @@ class NotifyTests(unittest.TestCase):
                     listener(FeedLost())
         self.assertEqual(client.rest(), NEWS)
 
-    async def test_imap_notify_retries_a_failed_database_read_at_the_next_event(self) -> None:
+    async def test_imap_notify_reports_a_missed_change_with_the_next_event_after_a_database_outage(self) -> None:
         client = await self.client()
         await client.send(SET)
         await self.until(client, b"b OK")
@@ -112,7 +112,7 @@ class NotifyTests(unittest.TestCase):
             self.assertIn(b"* OK [NOTIFICATIONOVERFLOW]", client.rest())
             self.patch(limits, bound, 1_000_000)
 
-    async def test_imap_notifications_stop_after_notify_none_unauthenticate_or_a_disconnect(self) -> None:
+    async def test_imap_notify_subscription_ends_when_the_client_cancels_it_or_disconnects(self) -> None:
         client = await self.client()
         before = self.listeners()
         await client.send(SET)

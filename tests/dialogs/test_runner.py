@@ -77,7 +77,7 @@ class RunnerTests(unittest.TestCase):
         with self.assertRaises(DialogMismatch):
             await self.run_over("S* a OK\n", b"b OK\r\na OK\r\n")
 
-    async def test_imap_test_runner_fails_a_script_if_one_variable_matches_two_different_values(self) -> None:
+    async def test_scripted_imap_test_fails_if_a_variable_gets_two_different_values(self) -> None:
         await self.run_over("S: $a $a $b\nC: $b\n", b"1 1 2\r\n")
         for says in (b"1 2 2\r\n", b"1 1 x y\r\n"):
             with self.assertRaises(DialogMismatch):
@@ -85,15 +85,15 @@ class RunnerTests(unittest.TestCase):
         with self.assertRaises(DialogMismatch):
             await self.run_over("S: $a\nS: x $a\n", b"1\r\nx 2\r\n")
 
-    def test_scripted_imap_test_does_not_mistake_a_keyword_with_a_dollar_sign_for_a_variable(self) -> None:
+    def test_imap_test_runner_does_not_expand_a_dollar_prefixed_keyword_as_a_variable(self) -> None:
         self.assertEqual(Bindings().sent(Step("C", "", ":", "$Forwarded $unknown", 1)), b"$Forwarded $unknown\r\n")
         self.assertFalse(Bindings().matches("$Forwarded", b"anything"))
 
-    def test_imap_test_runner_matches_only_digits_with_the_placeholder_for_a_number(self) -> None:
+    def test_number_placeholder_in_a_scripted_imap_test_matches_only_digits(self) -> None:
         self.assertTrue(Bindings().matches("[$#] $*", b"[12] any thing"))
         self.assertFalse(Bindings().matches("[$#]", b"[1x]"))
 
-    def test_imap_test_runner_parses_the_setup_of_accounts_and_mailboxes_from_a_script(self) -> None:
+    def test_imap_test_runner_reads_from_a_script_which_accounts_to_create(self) -> None:
         dialog = self.dialog(
             "## remark\n# account a@b.c pw x@b.c\n# mailbox Sent \\Sent subscribed\n# messages INBOX 2 \\Seen\n"
             "# message INBOX <<\nSubject: x\n\ny\n>>\n# setting recent kept\n# begin selected INBOX\nC: hi\n"

@@ -330,7 +330,7 @@ class ProofCases(SaslCases):
         self.assertEqual(waited, [0, 0, 1, 2])
 
     # Covers A7 of docs/develop/promises.md.
-    def test_scram_refuses_a_replayed_proof_and_an_authzid_that_differs_from_the_login_name(self) -> None:
+    def test_scram_refuses_a_replayed_proof_or_a_mismatched_authorization_identity(self) -> None:
         self.prove(self.begin())
         final = self.final
         self.begin()

@@ -70,7 +70,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertEqual(self.sql("SELECT count(*) FROM discarded_objects"), [(0,)])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_imap_copy_answers_no_and_is_not_repeated_if_the_database_connection_breaks(self) -> None:
+    async def test_imap_copy_fails_and_is_not_retried_if_the_database_connection_breaks(self) -> None:
         for direction, copied in ((Direction.TO_CLIENT, 2), (Direction.TO_SERVER, 0)):
             await self.start_with_three_messages() if not hasattr(self, "answers") else None
             before = len(await self.read_uids("Archive"))

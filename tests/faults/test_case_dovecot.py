@@ -66,7 +66,7 @@ class DovecotTests(AdminCase):
         raise AssertionError("it never ends")
 
     # Covers U7 of docs/develop/promises.md.
-    async def test_maildir_import_and_export_preserve_all_mail_even_if_they_are_killed_and_rerun(self) -> None:
+    async def test_maildir_import_and_export_lose_no_mail_when_killed_and_restarted(self) -> None:
         folder = Path(tempfile.mkdtemp(prefix="sora-dovecot-"))
         self.addCleanup(shutil.rmtree, folder)
         folder.chmod(0o755)

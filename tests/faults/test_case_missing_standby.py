@@ -73,7 +73,7 @@ class StandbyAwayTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(letter), 250)
         self.assertEqual(await self.read_uids(), [1, 2, 3])
 
-    async def test_lmtp_answers_451_even_for_a_duplicate_while_the_synchronous_standby_is_down(self) -> None:
+    async def test_lmtp_defers_even_a_duplicate_message_while_the_synchronous_standby_is_down(self) -> None:
         script = self.state / "before.sieve"
         script.write_text('require "duplicate"; if duplicate :header "subject" { discard; stop; }')
         await self.start_server(f'[sieve]\nbefore = ["{script}"]\n')
@@ -85,7 +85,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.read_uids(), [1])
 
     # Covers D5 of docs/develop/promises.md.
-    async def test_delivery_without_libpq_also_gets_451_while_the_database_standby_is_down(self) -> None:
+    async def test_delivery_gets_451_while_the_standby_is_down_even_if_libpq_is_missing(self) -> None:
         self.patch(BinaryConnection, "library", None)
         await self.start_server()
         await self.require_missing_standby()

@@ -113,7 +113,7 @@ class QueuedNoticeTests(unittest.TestCase):
             await self.wait_for_notice(box)
         self.assertEqual(self.list_queued(), [])
 
-    async def test_password_change_is_announced_at_commit_even_if_other_notifications_are_queued(self) -> None:
+    async def test_change_feed_announces_a_password_change_without_waiting_in_the_notification_queue(self) -> None:
         self.sql(REMOVE, self.boxes[0])
         self.sql(QUEUING + CHANGE_PASSWORD, self.account)
         self.assertEqual(self.list_queued(), [])

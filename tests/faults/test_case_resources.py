@@ -189,7 +189,7 @@ class ClockTests(unittest.TestCase):
     async def test_jumps_of_the_system_clock_delay_no_request_and_lose_no_mail(self) -> None:
         await self.run_with_clock_jumps(Layout.OWN)
 
-    async def test_jumps_of_the_system_clock_lose_no_mail_with_embedded_postgresql(self) -> None:
+    async def test_server_with_embedded_postgresql_loses_no_mail_when_the_system_clock_jumps(self) -> None:
         await self.run_with_clock_jumps(Layout.EMBEDDED)
 
     async def run_with_clock_jumps(self, layout: Layout) -> None:

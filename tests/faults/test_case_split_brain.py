@@ -113,7 +113,7 @@ class SplitBrainTests(DatabaseFaultCase):
         (await ConnectionOpener(settings, reactor).open()).close()
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_pending_commit_reports_an_unknown_outcome_if_a_failover_ends_synchronous_replication(self) -> None:
+    async def test_waiting_commit_has_an_unknown_outcome_if_a_failover_disables_synchronous_replication(self) -> None:
         """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
         database = await self.open_client(self.primary)
         await in_thread(self.standby.promote)

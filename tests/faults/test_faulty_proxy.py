@@ -110,7 +110,7 @@ class OctetFramingTests(unittest.TestCase):
         self.assertTrue(ended)
         self.assertEqual(data, SENT[: len(data)])
 
-    async def test_fault_injection_proxy_can_hold_back_data_until_it_is_released(self) -> None:
+    async def test_fault_injection_proxy_can_pause_and_resume_the_data_stream(self) -> None:
         fault = ProxyFault(FaultAction.HOLD, Direction.TO_CLIENT, position=700)
         proxy, _ = await self.start_proxy()
         proxy.add_fault(fault)
@@ -147,7 +147,7 @@ class OctetFramingTests(unittest.TestCase):
         again.transport.write(b"back")
         self.assertEqual(await again.octets(4), b"back")
 
-    def test_fault_injection_proxy_draws_the_same_random_faults_for_the_same_seed(self) -> None:
+    def test_fault_injection_proxy_picks_the_same_random_faults_for_the_same_seed(self) -> None:
         def draw_faults(seed: int) -> list[Any]:
             random_faults = RandomProxyFaults(seed, 0.5)
             faults = [fault for number in range(200) for fault in random_faults(number)]
@@ -236,7 +236,7 @@ class PostgresFramingTests(DatabaseTests):
         self.assertIsInstance(await self.execute("INSERT INTO cuts VALUES (3)"), psycopg2.OperationalError)
         self.assertEqual(self.sql("SELECT n FROM cuts"), [])
 
-    async def test_fault_injection_proxy_recognizes_a_prepared_statement_by_its_sql_text(self) -> None:
+    async def test_fault_injection_proxy_can_break_the_connection_during_a_prepared_statement(self) -> None:
         prepare = "PREPARE sora_1 AS INSERT INTO cuts VALUES ($1); EXECUTE sora_1(4)"
         fault = self.proxy.add_fault(ProxyFault(FaultAction.RESET, Direction.TO_CLIENT, rb"INSERT INTO cuts", skip=1))
         self.assertIsInstance(await self.execute(prepare, "EXECUTE sora_1(5)"), psycopg2.OperationalError)

@@ -124,7 +124,7 @@ class PlanTests(unittest.SynchronousTestCase):
         self.assertEqual({plan.target for plan in draw_plans(1)}, set(TARGETS))
         self.assertEqual({plan.point for plan in draw_plans(1)}, set(POINTS))
 
-    def test_crash_test_kills_only_the_server_or_the_database_if_postgresql_is_embedded(self) -> None:
+    def test_crash_test_plans_no_faults_in_sql_or_s3_requests_if_postgresql_is_embedded(self) -> None:
         plans = [draw_plan(1, number, workers=0, layout=Layout.EMBEDDED) for number in range(200)]
         self.assertEqual({plan.target for plan in plans}, {"server", "postgres", "ending"})
         self.assertFalse({plan.point for plan in plans} & {*STATEMENT_POINTS, *REQUEST_POINTS})

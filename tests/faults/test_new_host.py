@@ -67,7 +67,7 @@ class NewHostTests(BareHostTestCase):
         host = make_isolated_command(self.folder / name, "sh", "-c", COMMON + script)
         return run("env", f"BIN={BIN}", f"OUTSIDE={self.folder}", *host, timeout=LIMIT).stdout
 
-    def test_restore_on_a_new_host_recovers_mail_and_a_working_postfix(self) -> None:
+    def test_restore_on_a_new_host_recovers_the_mail_and_sets_up_postfix(self) -> None:
         self.assertIn("is complete", self.run_host("first", LOST_HOST))
         output = self.run_host("second", NEW_HOST)
         self.assertIn(

@@ -100,7 +100,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
         problems = find_problems(self.expected, actual, self.writer, now=NOW)
         return sum(problem.kind == "octets" for problem in problems)
 
-    def test_crash_test_accepts_that_a_flag_change_is_lost_if_it_was_made_just_before_the_crash(self) -> None:
+    def test_crash_test_tolerates_losing_a_flag_change_made_just_before_the_crash(self) -> None:
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
         self.assertEqual(self.find_kinds(), ["flags"])
         self.expected.mailboxes["INBOX"][3].set_flags(SEEN | {"\\Flagged"}, NOW - 1)
@@ -164,7 +164,7 @@ class FindProblemsTests(unittest.SynchronousTestCase):
 class ReadingTests(unittest.SynchronousTestCase):
     """The responses that the oracle parses."""
 
-    def test_crash_test_can_parse_fetch_responses_and_appenduid_and_copyuid_codes(self) -> None:
+    def test_crash_test_can_extract_uids_from_imap_responses(self) -> None:
         line = b"* 3 FETCH (UID 9 FLAGS (\\Seen \\Recent) BODY[HEADER.FIELDS (X-Letter)] {16}\r\nX-Letter: 12\r\n\r\n)"
         self.assertEqual(parse_fetch(line), ActualMessage(9, 12, SEEN))
         self.assertIsNone(parse_fetch(b"* 3 EXISTS"))

@@ -149,7 +149,7 @@ class MailRuleTests(unittest.SynchronousTestCase):
         read = self.write({"header:Subject:asText:all": ["a"], "header:Comments:asText:all": ["b", "c"]})
         self.assertEqual((read.get_all("Subject"), read.get_all("Comments")), (["a"], ["b", "c"]))
 
-    def test_jmap_stores_an_8bit_message_partial_attachment_as_application_octet_stream(self) -> None:
+    def test_jmap_relabels_a_message_fragment_with_8bit_data_as_a_binary_attachment(self) -> None:
         blob = "Subject: a\r\n\r\nü\r\n".encode()
         for type in ("message/partial", "message/external-body"):
             email = {"bodyStructure": {"blobId": "U1", "type": type}}

@@ -65,7 +65,7 @@ class JmapTests(unittest.SynchronousTestCase):
     """Clients may send anything."""
 
     @given(some.binary(max_size=300) | JSON.map(lambda value: json.dumps(value).encode()))
-    def test_jmap_request_parser_raises_only_request_errors_on_an_arbitrary_body(self, body: bytes) -> None:
+    def test_fuzzed_jmap_request_bodies_cause_only_standard_errors_such_as_notjson(self, body: bytes) -> None:
         try:
             parse_request(body, JmapLimits())
         except RequestError as error:
@@ -133,7 +133,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertFalse([name for name in resolved if name.startswith("#") and f"#{name}" not in arguments])
 
     @given(some.lists(some.tuples(some.integers(1, 2**62), POSITIONS), max_size=3), POSITIONS)
-    def test_jmap_state_strings_round_trip(self, ranges: Any, last: Any) -> None:
+    def test_jmap_state_is_unchanged_after_encoding_and_decoding(self, ranges: Any, last: Any) -> None:
         known = [KnownRange(id, positions) for id, positions in sorted(dict(ranges).items())]
         known.append(KnownRange(ID_MAX, last))
         self.assertEqual(read_email_state(write_email_state(known)), known)
@@ -152,7 +152,7 @@ class JmapTests(unittest.SynchronousTestCase):
             self.assertLessEqual(read_keywords(value), {name.lower() for name in value})
 
     @given(JSON, OBJECTS)
-    def test_jmap_envelope_parser_raises_only_standard_errors_on_arbitrary_input(
+    def test_fuzzed_envelopes_of_jmap_submissions_cause_only_errors_such_as_invalidrecipients(
         self, value: Any, parameters: dict[str, Any]
     ) -> None:
         sender = {"mailFrom": {"email": "a@b", "parameters": parameters}, "rcptTo": [value]}

@@ -67,7 +67,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
             self.assertEqual(error.type, "invalidProperties")
 
     @given(some.binary(max_size=20), some.integers(0, 25), some.none() | some.integers(0, 25))
-    def test_jmap_blob_get_returns_the_bytes_at_the_requested_offset_and_length(
+    def test_jmap_returns_the_requested_byte_range_of_a_blob(
         self, data: bytes, offset: int, length: int | None
     ) -> None:
         shown = show_blob(data, ("data", "size"), offset, length)

@@ -40,7 +40,7 @@ class ChunkTests(SynchronousTestCase):
         ),
         _SIZES,
     )
-    def test_postfix_socketmap_parser_gives_the_same_events_however_the_input_is_split(
+    def test_splitting_the_input_does_not_change_the_events_of_the_socketmap_parser(
         self, pieces: list[bytes], sizes: list[int]
     ) -> None:
         self.assert_chunking_is_irrelevant(

@@ -38,7 +38,7 @@ class ReaderPropertyTests(SynchronousTestCase):
     @given(_HEADER, st.binary(max_size=30), st.lists(st.integers(1, 40), max_size=20))
     @example(line(), b"PROXY TCP4", [1] * 80)
     @example(binary(checksum=True), line(), [1] * 80)
-    def test_proxy_protocol_header_parses_the_same_however_the_input_is_split(
+    def test_splitting_a_proxy_protocol_header_into_chunks_does_not_change_the_parsed_result(
         self, header: bytes, rest: bytes, sizes: list[int]
     ) -> None:
         stream, chunks, at = header + rest, [], 0

@@ -120,5 +120,5 @@ class ResyncTests(unittest.SynchronousTestCase):
     # Covers V6 of docs/develop/promises.md.
     @settings(deadline=None, max_examples=60, suppress_health_check=[HealthCheck.too_slow])
     @given(ACTIONS, st.integers(0, 3), st.integers(1, 3), st.booleans())
-    def test_qresync_vanished_earlier_response_lists_every_expunged_uid(self, actions, subset, step, known):
+    def test_qresync_reports_every_expunged_uid_as_vanished(self, actions, subset, step, known):
         self.successResultOf(Deferred.fromCoroutine(check_resync(actions, subset, step, known=known)))

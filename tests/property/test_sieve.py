@@ -136,7 +136,7 @@ def run(script: bytes, message: bytes) -> ScriptResult:
 class SieveTests(SynchronousTestCase):
     @settings(deadline=None, max_examples=150)
     @given(st.lists(_COMMAND, min_size=1, max_size=3), st.sampled_from([MESSAGE, MIXED, b"", b"\r\n", b"x"]))
-    def test_every_valid_sieve_script_either_files_discards_redirects_or_rejects_the_message(
+    def test_every_valid_sieve_script_decides_what_happens_to_the_message(
         self, commands: list[str], message: bytes
     ) -> None:
         # Each command is compiled alone, so that an invalid one does not hide the others.
@@ -171,7 +171,7 @@ class SieveTests(SynchronousTestCase):
 
     @settings(deadline=None, max_examples=100)
     @given(_REQUIRED, st.lists(_RULE, min_size=1, max_size=5), st.lists(_RULE, max_size=2))
-    def test_sieve_syntax_check_agrees_with_the_compiler_even_when_it_uses_its_cache(
+    def test_cached_sieve_syntax_check_gives_the_same_result_as_the_compiler(
         self, required: list[str], rules: list[str], others: list[str]
     ) -> None:
         checker = ScriptChecker()

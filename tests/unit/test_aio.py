@@ -38,7 +38,7 @@ class RunningTests(unittest.SynchronousTestCase):
         self.assertTrue(running.pausing)
         return running
 
-    def test_paused_coroutine_continues_when_it_is_resumed_or_its_deferred_fires(self) -> None:
+    def test_paused_coroutine_continues_when_resumed_or_when_the_awaited_deferred_fires(self) -> None:
         running = self.start_paused()
         running.resume()
         self.assertEqual((self.seen, running.pausing, marker.get()), (["here"], False, ""))
@@ -48,7 +48,7 @@ class RunningTests(unittest.SynchronousTestCase):
         self.assertEqual((self.seen[2:], running.pausing), (["end"], False))
         running.cancel()
 
-    def test_failure_of_a_deferred_is_raised_at_the_await(self) -> None:
+    def test_awaiting_a_failed_deferred_raises_its_exception(self) -> None:
         running = self.start_paused()
         running.resume()
         self.awaited.errback(Failure(ValueError()))  # type: ignore[no-untyped-call]

@@ -54,7 +54,7 @@ class ClusterFileTests(unittest.SynchronousTestCase):
         self.patch(shutil, "which", lambda name: None if name == "etcd" else f"/usr/bin/{name}")
         self.assertEqual(list_missing_programs(), ["etcd is missing: apt-get install etcd-server"])
 
-    def test_crash_test_for_clusters_detects_lost_duplicated_and_altered_mail(self) -> None:
+    def test_crash_test_for_clusters_detects_lost_or_duplicated_or_altered_mail(self) -> None:
         record = AccountRecord(digests={1: b"a", 2: b"b"}, acknowledged={1}, uids={(1, 7)}, uid_validities={5})
         first, unacknowledged = StoredLetter(7, 1, b"a"), StoredLetter(8, 2, b"b")
         for inbox, problems in (

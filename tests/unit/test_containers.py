@@ -84,7 +84,7 @@ class KubernetesTests(unittest.SynchronousTestCase):
         self.assertEqual({one["port"] for one in asked.values()}, {"metrics"})
         self.assertEqual([one["path"] for one in asked.values()], ["/livez", "/livez", "/readyz"])
 
-    def test_kubernetes_manifest_mounts_every_secret_and_shows_how_to_create_it(self) -> None:
+    def test_kubernetes_manifest_mounts_and_documents_every_secret(self) -> None:
         mounted = {one["mountPath"]: one["name"] for one in self.container["volumeMounts"]}
         volumes = {one["name"]: one for one in self.pod["volumes"]}
         self.assertEqual(set(mounted.values()), set(volumes))

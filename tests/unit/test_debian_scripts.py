@@ -55,7 +55,7 @@ class PostinstTests(unittest.SynchronousTestCase):
         )
         return done.returncode, (self.folder / "calls").read_text() + done.stderr
 
-    def test_debian_postinst_checks_the_config_as_the_service_user_with_the_service_environment(self) -> None:
+    def test_debian_postinst_checks_the_config_with_the_user_and_environment_of_the_service(self) -> None:
         status, calls = self.run_postinst("configure")
         self.assertEqual(status, 0, calls)
         settings = "[Service]\nUser=sora\n  SupplementaryGroups = ssl-cert\nEnvironment=FIRST=1  SECOND=2\n"
@@ -69,7 +69,7 @@ class PostinstTests(unittest.SynchronousTestCase):
             self.assertIn("sora was not restarted", calls)
             self.assertNotIn(RESTART, calls)
 
-    def test_package_upgrade_does_not_restart_a_disabled_service_or_that_of_another_installation(self) -> None:
+    def test_package_upgrade_does_not_restart_a_service_that_is_disabled_or_installed_elsewhere(self) -> None:
         for variables, text in (
             ({"IS_OFF": "1"}, "is-enabled sora.service"),
             ({"EXEC_START": ""}, "is masked"),

@@ -229,7 +229,7 @@ class DocumentationTests(unittest.SynchronousTestCase):
         pages = {f"docs/operate/{page.name}" for page in (ROOT / "docs/operate").glob("*.md")}
         self.assertEqual(pages - links, set())
 
-    def test_docs_never_install_the_package_by_its_pypi_name(self) -> None:
+    def test_docs_never_tell_the_reader_to_install_sora_from_pypi(self) -> None:
         lines = [line for page in PAGES for line in page.read_text().splitlines() if re.search(r"pip3? install", line)]
         self.assertTrue(any("/sora-*.whl" in line for line in lines), lines)
         for line in lines:
@@ -252,7 +252,7 @@ class ReferenceTests(unittest.SynchronousTestCase):
             names = [f"`{one.method} {one.path}`" for one in operations]
             self.assertEqual([name for name in names if name not in section], [])
 
-    def test_every_command_of_the_command_line_is_documented(self) -> None:
+    def test_every_admin_command_is_listed_in_the_reference_documentation(self) -> None:
         page = (ROOT / "docs/reference/command-line.md").read_text("utf-8")
         runnable = (typed for typed, command in all_commands(main) if not isinstance(command, click.Group))
         names = [f"| `{typed.removeprefix('sora-admin ')}`" for typed in runnable]

@@ -13,7 +13,7 @@ LOCKED = re.compile(r"(?m)^([\w.-]+)==(\S+)[^\n]*\n +--hash=sha256:")
 
 
 class LockFileTests(unittest.SynchronousTestCase):
-    def test_lock_files_pin_every_dependency_to_an_allowed_version_with_hashes(self) -> None:
+    def test_every_dependency_is_pinned_to_an_allowed_version_with_hashes(self) -> None:
         text = "".join((ROOT / "requirements" / name).read_text() for name in ("run.txt", "txpostgres.txt"))
         versions = dict(LOCKED.findall(text))
         for requirement in map(Requirement, list_requirements()):

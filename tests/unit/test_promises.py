@@ -62,7 +62,7 @@ class PromisesTests(unittest.SynchronousTestCase):
             missing(text), [f"{here}::test_nothing_of_the_kind", "tests/unit/no_file.py::x", "tests/nowhere.txt"]
         )
 
-    def test_every_documented_guarantee_and_failure_case_has_tests(self) -> None:
+    def test_every_documented_promise_and_every_failure_scenario_has_a_test(self) -> None:
         promises, cases = map(listed, PAGE.read_text().split("\n## Cases\n"))
         self.assertEqual(tuple(re.findall(r"(?m)^## (P\d+)\. ", PROMISES_PAGE.read_text())), PROMISES)
         self.assertEqual(tuple(promises), PROMISES)

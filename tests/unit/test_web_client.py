@@ -69,7 +69,7 @@ class WebClientTests(TestCase):
         with self.assertRaises((CancelledError, ResponseFailed)):
             await asked
 
-    def test_retry_after_is_parsed_as_seconds_or_a_date(self) -> None:
+    def test_http_retry_after_header_is_parsed_as_seconds_or_as_a_date(self) -> None:
         texts = ("120", "Sun, 06 Nov 1994 08:49:37 GMT", "soon", "", "²", None)
         self.assertEqual([parse_retry_after(text) for text in texts], [120.0, 0.0, None, None, None, None])
         later = format_datetime(datetime.now(UTC) + timedelta(hours=1), usegmt=True)

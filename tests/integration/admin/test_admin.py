@@ -54,7 +54,7 @@ class AdminTests(AdminCase):
         self.config.write_text(text)
         self.assertIn("its stores can be reached", await self.admin("config", "check", "--connect"))
 
-    async def test_admin_commands_create_update_list_and_delete_an_account(self) -> None:
+    async def test_cli_can_manage_an_account_from_creation_to_deletion(self) -> None:
         self.assertEqual(
             await self.admin("accounts", "create", "--email", USER, "--password", "pass"), f"created {USER}\n"
         )
@@ -94,7 +94,7 @@ class AdminTests(AdminCase):
         await self.admin("check", code=2)
         await self.admin("config", "check", code=2)
 
-    async def test_storage_check_finds_wrong_counter_and_orphan_object(self) -> None:
+    async def test_storage_check_reports_a_wrong_message_count_and_an_orphaned_object(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass")
         self.assertIn("nothing is wrong", await self.admin("check"))
         self.sql("UPDATE mailboxes SET messages = 3 WHERE name = 'INBOX'")

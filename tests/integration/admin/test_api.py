@@ -72,7 +72,7 @@ class ApiTests(ServiceTests):
         for line in lines:
             self.assertTrue(await self.curl(line, place))
 
-    async def test_curl_can_list_accounts_check_health_and_kick_a_user_through_the_admin_api(self) -> None:
+    async def test_example_curl_commands_for_the_admin_api_work(self) -> None:
         if shutil.which("curl") is None:
             self.skipTest("there is no curl")
         _, place = await self.serve_api()

@@ -283,7 +283,7 @@ class BackupTests(BackupCase):
             ],
         )
 
-    async def test_database_restore_keeps_tables_in_other_schemas_and_warns_if_it_drops_a_view(self) -> None:
+    async def test_database_restore_keeps_the_tables_of_other_sql_schemas(self) -> None:
         repository = await self.open_repository()
         await self.back_up(repository)
         chosen, name = await choose_backup(repository, None), await self.copy_database()

@@ -61,7 +61,7 @@ class CommandLineTests(ServiceTests):
             done = await in_thread(partial(run, env={**os.environ, **environment}))
         return done.stdout, done.stderr
 
-    async def test_example_sora_admin_commands_work_in_a_shell_against_a_running_server(self) -> None:
+    async def test_example_admin_commands_succeed_when_run_in_bash(self) -> None:
         if shutil.which("bash") is None:
             self.skipTest("there is no bash")
         await self.serve()

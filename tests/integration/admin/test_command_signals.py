@@ -20,7 +20,7 @@ signal.raise_signal(int(sys.argv[1]))
 
 
 class CommandSignalTests(unittest.SynchronousTestCase):
-    def test_sigint_and_sigterm_end_an_admin_command_during_its_cleanup(self) -> None:
+    def test_admin_command_can_still_be_ended_by_sigint_or_sigterm_during_cleanup(self) -> None:
         for number in (signal.SIGINT, signal.SIGTERM):
             command = [sys.executable, "-c", SCRIPT, str(number.value)]
             done = subprocess.run(command, capture_output=True, timeout=60, check=False)

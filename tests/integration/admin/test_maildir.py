@@ -211,7 +211,7 @@ class RoundTripTests(MaildirCase):
         opened = await self.store.mailboxes.open(self.account, "INBOX", claim_recent=False)
         self.assertEqual(list(opened.columns.uids), [7, 35])
 
-    async def test_maildir_import_copies_only_new_mail_after_the_account_has_moved_from_dovecot(self) -> None:
+    async def test_maildir_import_copies_mail_that_reached_dovecot_after_the_migration(self) -> None:
         for uid in (3, 4):
             self.made.add("", mail(f"Number {uid}"), uid, "")
         await self.run_import(preserve_uids=True)
@@ -299,7 +299,7 @@ class RoundTripTests(MaildirCase):
         self.assertEqual((await self.run_export(back, dry_run=True)).messages, 1)
         self.assertFalse(back.exists())
 
-    async def test_maildir_import_and_export_carry_over_acls_and_quota(self) -> None:
+    async def test_maildir_import_and_export_preserve_acls_and_quota(self) -> None:
         await self.store.accounts.create("bob@example.com", "{BLF-CRYPT}x", DEFAULT_MAILBOXES)
         self.made.mailbox(".Sent Items", 7, uid_next=1)
         (self.made.path / ".Sent Items" / "dovecot-acl").write_text("user=bob lr\nuser=nobody l\nowner lrwstipekxa\n")
@@ -376,7 +376,7 @@ class LateMailTests(MaildirCase):
         files = [file.read_text() for name in ("cur", "new") for file in (self.made.path / name).iterdir()]
         self.assertEqual(sorted("Late" in text for text in files), [False, True])
 
-    async def test_migration_back_to_dovecot_transfers_new_mail_even_if_dovecot_does_not_use_maildir(self) -> None:
+    async def test_migration_back_to_dovecot_also_transfers_new_mail_to_a_non_maildir_store(self) -> None:
         for number in range(2):
             self.assertEqual((await self.fetch_late(copied=True)).messages, 1)
             self.assertEqual(len(self.saved), number + 1)
@@ -450,7 +450,7 @@ class PublicNamespaceTests(MaildirCase):
         expected = {"Company", "Company/2026", "News", "News/2026", "Plans", "Notes"}
         self.assertEqual(await self.mailboxes(), expected)
 
-    async def test_import_needs_the_public_option_for_a_directory_with_several_maildirs(self) -> None:
+    async def test_import_accepts_a_directory_of_several_maildirs_only_as_public_mailboxes(self) -> None:
         made = MaildirBuilder(self.folder / "public")
         for folder in ("Plans", "Notes"):
             made.mailbox(folder, 9, uid_next=2)
@@ -540,7 +540,7 @@ class BadInputTests(MaildirCase):
         found = {row.name for row in rows if row.messages}
         self.assertEqual((found, report.problems), ({"Work", "work", "inbox_", "Café", "Café_"}, []))
 
-    async def test_maildir_import_stops_at_the_quota_and_resumes_after_it_is_raised(self) -> None:
+    async def test_maildir_import_stops_at_the_quota_and_resumes_after_the_quota_is_raised(self) -> None:
         for uid in (1, 2, 3):
             self.made.add("", mail(f"Number {uid}"), uid, "S")
         await self.store.quotas.set_limits(self.account, QuotaLimits(messages=2))

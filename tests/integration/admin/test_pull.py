@@ -136,14 +136,14 @@ class PullTests(PullCase):
             "Entwürfe/2026", [row.name for row in (await self.store.mailboxes.read_listing(self.bob)).mailboxes]
         )
 
-    async def test_second_import_from_an_imap_server_adds_no_duplicates_if_the_saved_progress_is_lost(self) -> None:
+    async def test_repeated_import_from_an_imap_server_adds_no_duplicates_even_without_saved_progress(self) -> None:
         await in_thread(self.fill)
         await self.run_pull()
         self.sql("DELETE FROM annotations")
         report = await self.run_pull()
         self.assertEqual((report.messages, report.known), (0, 9))
 
-    async def test_continuous_import_from_an_imap_server_prints_a_report_only_for_new_mail(self) -> None:
+    async def test_continuous_import_from_an_imap_server_counts_only_new_mail_in_its_second_report(self) -> None:
         await in_thread(self.fill)
         server = RemoteAccount(host=HOST, port=self.port, tls="none", secret=Secret(PASSWORD))
         objects = DirectoryObjectStore(self.state / "other", reactor=reactor)

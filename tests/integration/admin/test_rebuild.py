@@ -410,7 +410,7 @@ class SealedRebuildTests(RebuildTests):
         inner = PackingObjectStore(await super().make_objects())
         return SealedObjectStore(inner, KeyRing([b"k" * 32]), reactor=reactor)
 
-    async def test_sealed_objects_in_s3_reveal_no_addresses_mailbox_names_or_headers(self) -> None:
+    async def test_sealed_objects_in_s3_reveal_no_metadata_such_as_mailbox_names(self) -> None:
         await self.fill()
         await self.upload()
         await self.catalogue()

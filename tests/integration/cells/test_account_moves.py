@@ -260,7 +260,7 @@ class AccountMoveTests(MoveTestCase):
             await self.move_with_step(SourceMarks, "leave", try_everything, before=True)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_moving_an_account_waits_for_its_open_write_transaction(self) -> None:
+    async def test_account_move_waits_until_an_open_write_transaction_has_committed(self) -> None:
         writer, late = [database.server().connect(self.databases["one"]).cursor() for _ in range(2)]
         self.addCleanup(writer.connection.close)
         self.addCleanup(late.connection.close)
@@ -348,7 +348,7 @@ class AccountMoveTests(MoveTestCase):
         ((key,),) = self.sql("two", "SELECT object_key FROM uploaded_blobs JOIN discarded_objects USING (object_key)")
         self.assertEqual(await (await self.cells.open_cell("two")).objects.get(str(key)), b"large")
 
-    async def test_old_cell_can_reuse_an_alias_after_it_is_removed_from_a_moved_account(self) -> None:
+    async def test_alias_can_be_reused_in_the_old_cell_after_a_moved_account_drops_the_alias(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.move("two")
         await self.two.accounts.remove_alias(self.account, ALIAS)
@@ -394,7 +394,7 @@ class InterruptedMoveTests(MoveTestCase):
         await self.move("two")
         await self.assert_served_by("two")
 
-    async def test_account_move_aborts_if_another_command_undoes_or_restarts_it_meanwhile(self) -> None:
+    async def test_account_move_aborts_if_another_command_takes_control_of_the_move(self) -> None:
         async def undo() -> None:
             await (await self.make_mover("two")).undo()
 
@@ -420,7 +420,7 @@ class SharingMoveTests(MoveTestCase):
             mailbox, identifier, RightsEdit.REPLACE, parse_rights(rights), negative=False
         )
 
-    async def test_account_move_is_refused_if_the_config_names_the_wrong_object_store_for_the_target_cell(self) -> None:
+    async def test_account_move_is_refused_if_the_object_store_of_the_target_cell_is_misconfigured(self) -> None:
         self.sql("two", "UPDATE own_cell SET objects = NULL")
         await self.assert_fails(Impossible, self.move("two"), "no node of two has started")
         self.cells = await self.open_cells()
@@ -460,7 +460,7 @@ class SharingMoveTests(MoveTestCase):
         await self.assert_fails(Impossible, moving, "shares INBOX with")
         self.assertEqual(await self.fill(1), [1])
 
-    async def test_moving_a_domain_includes_its_groups_shared_mailboxes_and_newly_created_accounts(self) -> None:
+    async def test_domain_move_includes_an_account_that_is_created_during_the_move(self) -> None:
         grants, rows = self.one.grants, {}
         await self.fill(1)
         await grants.create_group("$staff@example.org")

@@ -51,7 +51,7 @@ class StayingAccountTests(MoveTestCase):
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address
 
-    async def test_catch_all_takes_no_mail_from_existing_accounts_when_it_moves_to_another_cell(self) -> None:
+    async def test_moving_a_catch_all_to_another_cell_does_not_divert_the_mail_of_other_accounts(self) -> None:
         await self.one.accounts.create(BOB, HASH, FIRST)
         for alias in (CATCH_ALL, OLD):
             await self.one.accounts.add_alias(self.account, alias)
@@ -98,7 +98,7 @@ class DomainRuleTests(MoveTestCase):
         await self.two.second_factors.set_required("new.example", is_required=True)
         self.assertEqual(await self.cells.router.find_cell("new.example"), "two")
 
-    async def test_domain_still_requires_a_second_factor_after_it_moves_to_another_cell_and_back(self) -> None:
+    async def test_moving_a_domain_to_another_cell_and_back_keeps_the_second_factor_mandatory(self) -> None:
         await self.one.second_factors.set_required(DOMAIN, is_required=True)
         await self.move("two", DOMAIN)
         await place_domain(self.cells, DOMAIN, "one")
@@ -110,7 +110,7 @@ class DomainRuleTests(MoveTestCase):
 class AbandonedMoveTests(MoveTestCase):
     timeout = 300
 
-    async def test_interrupted_account_move_is_cleaned_up_after_the_cell_directory_has_forgotten_it(self) -> None:
+    async def test_interrupted_account_move_is_cleaned_up_once_the_cell_directory_drops_the_entry(self) -> None:
         await self.fill(1)
         for owner, step, cell in ((TargetMarks, "mark_arriving", "one"), (SourceMarks, "leave", "two")):
             await self.kill_after(owner, step)

@@ -194,7 +194,7 @@ class CellPlacementTests(DirectoryTests):
         self.assertEqual(found, ["one", "two", None])
 
     @returns_deferred
-    async def test_adding_a_cell_again_frees_the_stale_address_reservations_of_that_cell(self) -> None:
+    async def test_adding_a_cell_again_releases_its_expired_address_reservations(self) -> None:
         await self.create("one", "ann@a.example")
         await self.cells.directory.reserve_addresses("one", ["old@a.example"])
         self.sql("directory", "UPDATE addresses SET reserved_at = now() - interval '1 hour'")

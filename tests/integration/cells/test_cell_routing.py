@@ -163,7 +163,7 @@ class CellRoutingTests(CellTests):
             self.assertEqual((await in_thread(request, client, "GET", "/.well-known/jmap", None, headers))[0], 200)
 
     @returns_deferred
-    async def test_one_node_answers_postfix_lookups_and_admin_requests_for_all_cells(self) -> None:
+    async def test_one_node_serves_all_cells_for_postfix_lookups_and_for_admin_requests(self) -> None:
         await in_thread(self.ask_as_postfix)
         await in_thread(self.ask_as_administrator)
 

@@ -86,7 +86,7 @@ class MoveDetailTests(MoveTestCase):
         self.assertEqual(len(await self.two.push_subscriptions.claim_due([self.account], limit=9, lease=60)), 1)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_milter_still_enforces_the_sending_rules_of_a_moved_account(self) -> None:
+    async def test_sender_checks_and_the_rate_limit_still_apply_after_an_account_moves_to_another_cell(self) -> None:
         await self.one.accounts.add_alias(self.account, ALIAS)
         await self.one.accounts.create(BOB, HASH, FIRST)
         lookups: Any = AccountsOfAllCells(self.cells, "one", self.one, aio.get_reactor())

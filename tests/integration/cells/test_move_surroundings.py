@@ -47,7 +47,7 @@ class MoveSurroundingTests(CellTests):
         return client
 
     @returns_deferred
-    async def test_node_disconnects_a_moved_account_even_if_it_missed_the_notification(self) -> None:
+    async def test_node_disconnects_a_moved_account_even_if_the_move_notification_was_lost(self) -> None:
         self.patch(memory_tuning, "freeze_objects", lambda: None)
         for address in (ANN, BEN):
             await self.create_account(address)
@@ -101,7 +101,7 @@ class MoveSurroundingTests(CellTests):
         self.assertEqual(self.sql("two", "SELECT objects FROM own_cell"), [(None,)])
 
     @returns_deferred
-    async def test_lookup_of_account_ids_in_a_cell_reports_the_ids_that_are_missing(self) -> None:
+    async def test_cell_reports_which_of_the_given_account_ids_do_not_exist(self) -> None:
         present, collected = await self.create_account(ANN), AccountId(2**41)
         accounts = (await self.cells.open_cell("one")).store.accounts
         self.assertEqual(await accounts.find_absent_accounts([present, collected]), {collected})
@@ -130,7 +130,7 @@ class MoveSurroundingTests(CellTests):
         self.assertGreater(self.sql("two", new), [(forgotten,)])
 
     @returns_deferred
-    async def test_resuming_an_account_move_commits_a_write_in_both_cells_before_switching_over(self) -> None:
+    async def test_resumed_account_move_writes_to_both_cells_before_updating_the_cell_directory(self) -> None:
         await self.create_account(ANN)
         lockers = []
         with mock.patch.object(PostgresCellDirectory, "place", side_effect=DatabaseUnavailable("it is away")):

@@ -28,6 +28,6 @@ class MoveTableTests(DatabaseTests):
             elif table in MOVED:
                 self.assertLess(MOVED.index(parent), MOVED.index(table), table)
 
-    async def test_database_triggers_guard_every_table_of_a_moved_account_against_writes(self) -> None:
+    async def test_every_table_involved_in_account_moves_is_guarded_by_a_trigger(self) -> None:
         guards = {table.guarded_by or table.name for table in MOVED_TABLES}
         self.assertEqual({name for (name,) in self.sql(GUARDED)}, guards)

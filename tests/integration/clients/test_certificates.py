@@ -87,7 +87,7 @@ class CertificateTests(unittest.SynchronousTestCase):
             self.assertEqual(client.authenticate("EXTERNAL", lambda _, name=name: name)[0], "OK")
             self.assertEqual(client.select()[0], "OK")
 
-    def test_imap_auth_external_needs_a_client_certificate_for_the_requested_account(self) -> None:
+    def test_imap_login_by_client_certificate_cannot_access_another_account(self) -> None:
         other = self.server.lab.account().address.encode()
         client = self.imap()
         self.assertRaisesRegex(

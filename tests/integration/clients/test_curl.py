@@ -50,7 +50,7 @@ class CurlTests(ClientTestCase):
             self.curl("Drafts", "--upload-file", "up.eml", *self.make_trust_options(), tls=bool(number % 2))
         self.assertEqual([one.data for one in oracle.fetch_messages(self.lab, self.account, "Drafts")], sent)
 
-    def test_curl_searches_by_subject_flag_and_uid(self) -> None:
+    def test_curl_can_search_by_subject_or_by_flag_or_by_uid(self) -> None:
         oracle.append(self.lab, self.account, corpus.messages(12))
         oracle.change_flags(self.lab, self.account, [3, 4], "+FLAGS (\\Flagged)")
         self.assertEqual(self.curl("INBOX?SUBJECT%2000007").strip(), "* SEARCH 8")
@@ -59,7 +59,7 @@ class CurlTests(ClientTestCase):
             self.curl("INBOX?UID%2011:*%20UNSEEN", *self.make_trust_options(), tls=True).strip(), "* SEARCH 11 12"
         )
 
-    def test_curl_can_send_imap_create_store_copy_and_expunge_as_custom_requests(self) -> None:
+    def test_curl_can_send_custom_imap_commands_such_as_copy_and_expunge(self) -> None:
         oracle.append(self.lab, self.account, corpus.messages(3))
         self.curl("", "--request", "CREATE Projects/2024")
         self.curl("INBOX", "--request", "STORE 2 +FLAGS (\\Deleted)")

@@ -21,7 +21,7 @@ class DovecotTests(ProxyTests):
         start(self, self.state / "dovecot", ports)
         return ports
 
-    async def test_proxy_forwards_every_protocol_to_dovecot_and_passes_on_the_client_ip(self) -> None:
+    async def test_proxy_works_with_a_dovecot_backend_for_every_protocol(self) -> None:
         ports: dict[str, int] = await in_thread(self.dovecot)
         fronts = {name: (await self.proxy(f"{name}_proxy", port))[1] for name, port in ports.items()}
 

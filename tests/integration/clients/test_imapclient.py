@@ -60,7 +60,7 @@ class ImapclientTests(ClientTestCase):
         self.assertEqual((first[b"FLAGS"], first[b"INTERNALDATE"].date()), ((b"\\Recent",), date(2024, 3, 1)))
         self.assertEqual(fetched[2][b"BODY[]"], conversation()[1])
 
-    def test_imapclient_can_search_sort_and_thread(self) -> None:
+    def test_imapclient_gets_correct_results_from_searching_and_sorting_and_threading(self) -> None:
         self.select_conversation()
         client = self.client
         self.assertEqual(client.search(["SUBJECT", "GRÜSSE"], charset="UTF-8"), [2])
@@ -74,7 +74,7 @@ class ImapclientTests(ClientTestCase):
         self.assertEqual(client.thread(), ((1, 3, 5), (2,), (4,)))
         self.assertEqual(client.thread("ORDEREDSUBJECT", ["SUBJECT", "budget"]), ((1, (3,), (5,)),))
 
-    def test_imapclient_can_copy_move_and_expunge(self) -> None:
+    def test_imapclient_library_can_copy_and_move_messages(self) -> None:
         self.select_conversation()
         client = self.client
         client.create_folder("Bücher & Mehr")

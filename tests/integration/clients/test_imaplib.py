@@ -45,7 +45,7 @@ class ImaplibTests(ClientTestCase):
         self.assertRaisesRegex(imaplib.IMAP4.error, "AUTHENTICATIONFAILED", wrong.login, self.account.address, "no")
         checked(wrong.noop())
 
-    def test_imaplib_can_run_capability_namespace_enable_check_and_noop(self) -> None:
+    def test_imaplib_can_run_simple_commands_such_as_capability_and_noop(self) -> None:
         line = checked(self.client.capability())[-1]
         self.assertIn(b"IMAP4rev1", line.split())
         self.assertEqual(checked(self.client.namespace()), [b'(("" "/")) (("Other Users/" "/")) (("Shared/" "/"))'])
@@ -73,7 +73,7 @@ class ImaplibTests(ClientTestCase):
         self.assertEqual(client.create("INBOX")[0], "NO")
         self.assertEqual(client.delete("Nowhere")[0], "NO")
 
-    def test_imaplib_can_append_fetch_and_read_status(self) -> None:
+    def test_imaplib_can_fetch_the_messages_that_it_appended(self) -> None:
         sent = corpus.messages(7)
         for data in sent:
             checked(self.client.append("INBOX", "(\\Seen $Later)", '"02-Feb-2021 10:11:12 +0100"', data))
@@ -96,7 +96,7 @@ class ImaplibTests(ClientTestCase):
         got = checked(self.client.fetch("1", "(BODY.PEEK[]<10.20>)"))
         self.assertEqual(got[0][1], corpus.message(0)[10:30])
 
-    def test_imaplib_can_store_copy_move_and_expunge(self) -> None:
+    def test_imaplib_can_flag_and_copy_and_move_and_expunge_messages(self) -> None:
         self.fill(6)
         checked(self.client.select())
         checked(self.client.store("1:2", "+FLAGS", "(\\Deleted \\Answered)"))
@@ -184,7 +184,7 @@ class ImaplibTests(ClientTestCase):
         self.assertGreater(refused, 5)
         self.assertEqual(len(checked(client.fetch("1", "(UID)"))), 1)
 
-    def test_imaplib_can_use_sort_thread_and_quota(self) -> None:
+    def test_imaplib_can_use_extensions_such_as_sort_and_quota(self) -> None:
         self.fill(3)
         client = self.client
         checked(client.select())

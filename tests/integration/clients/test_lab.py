@@ -25,7 +25,7 @@ class RestartTests(unittest.SynchronousTestCase):
         oracle.expunge(lab, account, [2, 3])
         lab.admin("check", "--config", str(lab.config))
 
-    def test_messages_keep_their_content_flags_and_uids_across_a_server_restart(self) -> None:
+    def test_server_restart_leaves_delivered_and_appended_messages_unchanged(self) -> None:
         sent = corpus.messages(7)
         with Lab() as lab:
             account = lab.account()

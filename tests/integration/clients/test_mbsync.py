@@ -63,7 +63,7 @@ class MbsyncTests(ClientTestCase):
         self.assertEqual(near, far)
         return far
 
-    def test_mbsync_syncs_mail_flags_and_deletions_both_ways(self) -> None:
+    def test_mbsync_synchronizes_messages_and_their_flags_in_both_directions(self) -> None:
         wanted = messages_wanted(40)
         half = wanted // 2
         there, here = corpus.messages(half), corpus.messages(wanted - half, first=half)

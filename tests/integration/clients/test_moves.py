@@ -16,7 +16,7 @@ from tests.integration.serving import ANNA, HOST, in_thread
 class LiveMoveTests(MovingTests):
     """Migrations while the user is active."""
 
-    async def test_live_migration_from_dovecot_and_back_neither_loses_nor_duplicates_mail(self) -> None:
+    async def test_live_migration_between_dovecot_and_sora_loses_no_mail_in_either_direction(self) -> None:
         sender, reader = await self.start_workers()
         for options in (TO_SORA, TO_DOVECOT):
             self.assertEqual(await in_thread(self.migrate, *options), 0, self.said)

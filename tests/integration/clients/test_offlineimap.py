@@ -67,7 +67,7 @@ class OfflineimapTests(ClientTestCase):
         self.assertEqual(near, far)
         return far
 
-    def test_offlineimap_syncs_new_messages_flag_changes_and_deletions_in_both_directions(self) -> None:
+    def test_offlineimap_syncs_new_mail_and_other_changes_in_both_directions(self) -> None:
         wanted = messages_wanted(20)
         part = wanted // 10
         oracle.append(self.lab, self.account, corpus.messages(wanted))

@@ -116,7 +116,7 @@ class SubmissionTests(unittest.SynchronousTestCase):
                 return 421
         return 250
 
-    def test_postfix_refuses_a_wrong_password_a_forged_sender_and_an_unknown_recipient(self) -> None:
+    def test_postfix_refuses_invalid_submissions_such_as_mail_with_a_forged_sender(self) -> None:
         ann, bob = self.ann, self.bob
         detailed = ann.address.replace("@", "+x@")
         self.assertEqual(self.submit(ann, ann.address, bob.address), 250)

@@ -112,7 +112,7 @@ class DovecotPullTests(DatabaseTests):
         rows = (await self.store.mailboxes.read_listing(self.account)).mailboxes
         return {row.name: row.messages for row in rows if row.messages}
 
-    async def test_import_from_dovecot_over_imap_copies_all_mail_and_a_second_run_copies_the_changes(self) -> None:
+    async def test_repeated_import_from_dovecot_over_imap_copies_only_the_changes(self) -> None:
         report = await self.run_pull(master="admin", secret=Secret("wrong"))
         self.assertRegex(report.problems[0], f"{HOST} does not let {ANNA} in: ")
         report = await self.run_pull(master="admin", secret=Secret("of-the-master"))

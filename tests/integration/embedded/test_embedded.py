@@ -44,7 +44,7 @@ class EmbeddedTests(StateTests):
         self.assertEqual(await deferToThread(ask, at, "SELECT number FROM kept"), [(7,)])
         await second.stop()
 
-    def test_operators_can_change_the_settings_of_a_new_embedded_postgres(self) -> "Deferred[None]":
+    def test_embedded_postgres_keeps_a_manually_changed_setting_after_a_restart(self) -> "Deferred[None]":
         return run(self._changed_settings())
 
     async def _changed_settings(self) -> None:

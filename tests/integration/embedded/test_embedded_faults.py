@@ -121,7 +121,7 @@ class KillTests(StateTests):
         await server.stop()
         self.assertEqual(cluster.find_processes(self.data()), [])
 
-    def test_embedded_postgres_runs_initdb_again_if_it_was_interrupted(self) -> Any:
+    def test_embedded_postgres_repeats_an_interrupted_initdb(self) -> Any:
         return run(self._check_interrupted_initdb())
 
     async def _check_interrupted_initdb(self) -> None:
@@ -198,7 +198,7 @@ class CopyTests(StateTests):
         owner = OwnerProcess(self, self.state, nobody=True)
         self.assertEqual((await deferToThread(owner.read_status)).split()[0], "started")
 
-    async def test_server_drops_root_privileges_to_access_the_state_directory_of_another_unix_user(self) -> None:
+    async def test_server_started_as_root_accesses_the_state_directory_with_the_uid_of_the_owner(self) -> None:
         if not ROOT:
             raise unittest.SkipTest("needs root")
         self.state.mkdir()

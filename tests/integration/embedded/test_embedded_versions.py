@@ -32,7 +32,7 @@ class MoveTests(VersionTests):
         await server.stop()
         await self.start_and_check(binaries=self.new)
 
-    def test_next_start_finishes_a_postgres_upgrade_that_was_killed_between_directory_renames(self) -> Any:
+    def test_server_finishes_an_interrupted_postgres_upgrade_by_renaming_the_new_data_directory(self) -> Any:
         return run(self._check_kill_between_renames())
 
     async def _check_kill_between_renames(self) -> None:

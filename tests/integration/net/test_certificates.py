@@ -216,7 +216,7 @@ class CertificatesTests(unittest.TestCase):
         await self.node().order_due_certificates()
         self.assertApproximates(self.seconds_until((await self.row()).retry_at), 7_200.0, 30.0)
 
-    async def test_acme_client_retries_soon_if_the_ca_is_unreachable_slow_or_sends_garbage(self) -> None:
+    async def test_acme_client_schedules_a_retry_if_the_ca_gives_no_usable_answer(self) -> None:
         nonsense = {"/directory": b"<html>", "/newAccount": {}, "/newOrder": [], "/order/0": {"status": 7}}
         for path, content in nonsense.items():
             self.authority.fault = lambda asked, path=path, content=content: (  # type: ignore[misc]

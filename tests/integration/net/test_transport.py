@@ -322,7 +322,7 @@ class PlainContract(TransportContract):
 
     secure = False
 
-    def test_transport_discards_data_that_arrives_after_it_was_closed(self) -> None:
+    def test_transport_discards_incoming_data_once_it_starts_to_close(self) -> None:
         client = self.connect()
         self.server.transport.write(b"x" * LARGE_SIZE)
         self.server.transport.loseConnection()
@@ -400,7 +400,7 @@ class TlsContract(TransportContract):
         plain.setblocking(False)
         self.assertTrue(self.handshake(plain).getpeercert(binary_form=True) != first)
 
-    def test_tls_1_2_and_1_3_are_supported(self) -> None:
+    def test_transport_accepts_handshakes_with_both_tls12_and_tls13(self) -> None:
         for version, name in ((ssl.TLSVersion.TLSv1_2, "TLSv1.2"), (ssl.TLSVersion.TLSv1_3, "TLSv1.3")):
             plain = socket.create_connection(self.listening.getsockname())
             plain.setblocking(False)

@@ -175,7 +175,7 @@ class GrantsTests(DatabaseTests):
         self.assertEqual(await self.read(), 0)
         self.assertEqual(self.said[1:], ["the read endpoint answers again"])
 
-    async def test_check_of_the_read_replica_reports_which_table_the_database_user_may_not_read(self) -> None:
+    async def test_read_replica_check_names_the_table_that_the_database_user_may_not_read(self) -> None:
         reading = server().settings(self.settings.name, user="reader", writable=False)
         lacking = await examine_read_endpoint(reading, reactor, replica.READ_TABLES)
         self.assertEqual(lacking, "reader may not read the table messages: run what `sora-admin config grants` prints")

@@ -36,7 +36,7 @@ class TextTests(unittest.TestCase):
     """A server in memory."""
 
     # Covers L15 of docs/develop/promises.md.
-    async def test_undecodable_message_can_be_stored_fetched_and_found_by_its_header(self) -> None:
+    async def test_message_can_be_appended_and_searched_by_subject_even_if_its_body_is_undecodable(self) -> None:
         world = MemoryDialogServer(Dialog("text", [Account("demo@example.org", "secret", [])], {}, (), []))
         await world.set_up()
         world.factory = world.imap()

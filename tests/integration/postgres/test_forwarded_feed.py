@@ -85,7 +85,7 @@ class ForwardedFeedTests(DatabaseTests):
                 await one
             self.assertEqual([len(one.version.uids) for one in boxes], [count + 1] * 3)
 
-    async def test_all_workers_learn_when_change_notifications_are_interrupted(self) -> None:
+    async def test_every_worker_is_told_when_the_change_feed_is_interrupted(self) -> None:
         events: list[list[object]] = [[], []]
         steps: list[Deferred[None]] = [Deferred(), Deferred()]
 

@@ -74,7 +74,7 @@ class PackedSortKeyTests(DatabaseTests):
         )
         self.assertEqual(both.subjects, before[0].subjects + b"\0" + before[PER_PAGE].subjects)
 
-    async def test_sort_keys_are_packed_again_if_the_keys_for_from_to_and_cc_are_missing(self) -> None:
+    async def test_sort_keys_are_packed_again_if_the_keys_for_address_headers_are_missing(self) -> None:
         before = await self.read()
         await self.pack()
         self.sql("UPDATE packed_sort_keys SET sort_from = NULL, sort_to = NULL, sort_cc = NULL WHERE page = 1")
@@ -84,7 +84,7 @@ class PackedSortKeyTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(display_to) FROM packed_sort_keys"), [(2,)])
         self.assertEqual(await self.read(), before)
 
-    async def test_job_that_packs_sort_keys_tolerates_a_uid_range_without_messages(self) -> None:
+    async def test_packing_sort_keys_succeeds_even_if_a_uid_range_has_no_messages(self) -> None:
         self.sql(f"DELETE FROM messages WHERE uid <= {UIDS_IN_PAGE}")  # noqa: S608  a constant
         before = await self.read()
         self.assertEqual(await self.pack(), 2)

@@ -260,7 +260,7 @@ class AdapterTests(DatabaseTests):
             await store.database.fetch(statement)
             self.assertEqual(store.pool.counters.round_trips, before + 2, "they are prepared anew")
 
-    async def test_database_client_raises_feature_not_supported_for_unsupported_sql(self) -> None:
+    async def test_database_client_raises_the_original_psycopg2_error_for_unsupported_sql(self) -> None:
         impossible = "SELECT count(*) FROM mailboxes FOR UPDATE"
         for statement in (impossible, SqlStatement(impossible)):
             with self.assertRaises(psycopg2.errors.FeatureNotSupported):
@@ -387,7 +387,7 @@ class OpeningTests(DatabaseTests):
             opening.pop().errback(DatabaseUnavailable("gone"))
         self.assertEqual([kind for kind, _ in stopped], [DatabaseUnavailable])
 
-    async def test_connecting_to_a_nonexistent_database_fails_and_says_that_it_does_not_exist(self) -> None:
+    async def test_connecting_to_a_missing_database_fails_with_a_clear_error(self) -> None:
         with self.assertRaisesRegex(DatabaseUnavailable, "does not exist"):
             await ConnectionPool(server().settings("nobody_made_this"), reactor).start()
 
@@ -413,7 +413,7 @@ class HostResolutionTests(unittest.SynchronousTestCase):
     async def resolved(self, host: str) -> list[DatabaseAddress]:
         return await resolve_host(host, _Resolver({"db.example.org": ["192.0.2.1", "2001:db8::1"]}))
 
-    def test_database_client_resolves_a_host_to_pairs_of_host_name_and_ip_address(self) -> None:
+    def test_database_client_resolves_a_host_name_to_all_its_ip_addresses(self) -> None:
         self.assertEqual(
             self.successResultOf(self.resolved("db.example.org")),
             [("db.example.org", "192.0.2.1"), ("db.example.org", "2001:db8::1")],

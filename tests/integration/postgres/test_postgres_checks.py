@@ -269,7 +269,7 @@ class AuditTests(DatabaseTests):
             among = await self.store.checks.find_next_slice(among)
         return found
 
-    async def test_consistency_check_covers_each_table_exactly_once(self) -> None:
+    async def test_consistency_check_splits_each_table_into_ranges_without_gaps_or_overlaps(self) -> None:
         self.patch(consistency_checks, "_ROWS", 2)
         await self.store.accounts.create("bob@example.org", "hash", DEFAULT_MAILBOXES)
         slices = []
@@ -377,5 +377,5 @@ class CoverageTests(unittest.SynchronousTestCase):
     def test_every_query_of_the_database_consistency_check_has_a_test_case(self) -> None:
         self.assertEqual(set(BREAKS), {kind for queries in consistency_checks.QUERIES.values() for kind in queries})
 
-    def test_every_fault_that_the_storage_check_can_report_has_a_test(self) -> None:
+    def test_every_finding_of_the_storage_check_is_covered_by_a_test(self) -> None:
         self.assertEqual(set(BREAKS), set(REPAIRABLE) | NOT_REPAIRABLE | {"staged-late"})

@@ -71,7 +71,7 @@ class EpochTests(FlagTests):
         changes = [await log.list_changes(self.account, IDENTITY_TYPE, state) for state in known + skipped]
         self.assertEqual([found and len(found.created) for found in changes], [4, 3, 2, 1] + [None] * len(skipped))
 
-    async def test_uidnext_and_modseq_stay_consistent_on_the_first_write_after_a_failover(self) -> None:
+    async def test_first_write_after_a_failover_keeps_uidnext_and_modseq_consistent(self) -> None:
         messages, inbox = self.store.messages, self.inbox
         changes: dict[str, Callable[[], Awaitable[object]]] = {
             "one delivery": lambda: messages.insert([new_message(inbox)]),
@@ -109,7 +109,7 @@ class EpochTests(FlagTests):
         self.fail_over()
         self.assertEqual((await self.read_inbox()).uid_next, before.uid_next + 200_000)
 
-    async def test_uidnext_is_updated_in_the_database_after_a_failover_so_that_older_releases_see_it(self) -> None:
+    async def test_failover_stores_the_raised_uidnext_in_the_mailbox_row_for_older_sora_versions(self) -> None:
         known = (await self.read_inbox()).highest_modseq
         self.fail_over(2)
         present = await self.read_inbox()

@@ -271,7 +271,7 @@ class CrashTests(FlagTests):
         self.sql(counters, (highest, self.inbox))
         self.sql("TRUNCATE unbroken")
 
-    async def test_modseq_lost_in_a_database_crash_is_not_reused(self) -> None:
+    async def test_database_does_not_reuse_a_modseq_that_was_lost_in_a_crash(self) -> None:
         before = (await self.store.mailboxes.find(self.account, "INBOX")).highest_modseq
         (seen,) = await self.store_flags(self.inbox, (1,), SEEN)
         self._simulate_crash_rollback(before)
@@ -284,7 +284,7 @@ class CrashTests(FlagTests):
         self.assertEqual((list(later.columns.uids), later.is_complete), ([], False))
 
     # Covers P3 of docs/develop/promises.md.
-    async def test_uids_modseqs_and_ids_jump_ahead_after_a_failover(self) -> None:
+    async def test_uids_and_modseqs_jump_ahead_after_a_failover(self) -> None:
         """A standby that was promoted may lack mail, mailboxes and accounts that were acknowledged."""
         sequences = "SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = 'public'"
         given = dict(self.sql(sequences))

@@ -129,7 +129,7 @@ class LoginTests(unittest.TestCase):
         self.patch(trust, "BUNDLES", (str(self.authority.issue("other")[0]),))
         self.assertIn("certificate verify failed", await self.read_connect_error(settings))
 
-    async def test_ssl_cert_file_variable_overrides_the_system_ca_bundle_for_postgresql(self) -> None:
+    async def test_postgresql_client_prefers_the_ca_file_from_the_environment_to_the_system_bundle(self) -> None:
         settings = await self.start_tls_front()
         self.patch(trust, "BUNDLES", (str(self.authority.issue("other")[0]),))
         os.environ["SSL_CERT_FILE"] = str(self.authority.file)

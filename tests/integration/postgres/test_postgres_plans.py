@@ -67,7 +67,7 @@ class StaleStatisticsTests(DatabaseTests):
     def test_changing_the_flags_of_all_messages_reads_fewer_than_ten_rows_per_message(self) -> None:
         self.assertLess(self.rows_read(list(range(1, COUNT + 1)), times=1), 10 * COUNT)
 
-    def test_flagging_every_second_message_reads_few_database_rows(self) -> None:
+    def test_setting_a_flag_on_half_of_the_messages_reads_a_limited_number_of_database_rows(self) -> None:
         self.assertLess(self.rows_read(list(range(1, COUNT + 1, 2)), times=1), 5 * COUNT)
 
     async def test_changing_flags_returns_a_uid_only_once_even_if_it_was_given_twice(self) -> None:

@@ -75,7 +75,7 @@ class PoolerTests(DatabaseTests):
             self.sql("SELECT pg_terminate_backend(%s, 5000)", (process,))
         self.assertGreater(store.pool.counters.lost, 0)
 
-    async def test_setting_up_a_new_database_connection_takes_two_statements(self) -> None:
+    async def test_new_database_connection_is_set_up_with_only_two_sql_statements(self) -> None:
         store = await self.store_behind(Mode.SESSION)
         self.assertEqual({connection.statement_count for connection in store.pool.connections}, {2})
 

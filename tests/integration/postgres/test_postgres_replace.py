@@ -36,7 +36,7 @@ class ConcurrentReplaceTests(DatabaseTests):
             self.assertEqual((box.messages, box.uid_next), (3 * ROUNDS, 4 * ROUNDS + 1), box.name)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_concurrent_imap_replaces_between_two_mailboxes_do_not_deadlock(self) -> None:
+    async def test_concurrent_imap_replace_commands_in_opposite_directions_do_not_deadlock(self) -> None:
         await self.exchange()
 
     async def test_concurrent_imap_replace_commands_do_not_deadlock_when_a_quota_is_set(self) -> None:

@@ -114,7 +114,7 @@ class RoundTripTests(StoreTests):
         self.assertEqual([one.mailbox.id for one in found], [self.inbox, self.work, self.inbox])
         self.assertEqual((await self.store.mailboxes.find(self.account, "INBOX")).messages, 32)
 
-    async def test_batch_of_deliveries_is_split_if_its_messages_are_too_large_together(self) -> None:
+    async def test_batch_of_deliveries_is_split_if_the_total_size_is_too_large(self) -> None:
         body = new_body(message("large", text="x" * 1_500_000))
         insert = self.store.messages.insert
         trips = await self.trips(lambda: gather([insert([new_message(self.inbox, body=body)]) for _ in range(4)]))
@@ -279,7 +279,7 @@ class ParallelTests(StoreTests):
         await self.assert_consistent()
 
     # Covers V12 of docs/develop/promises.md.
-    async def test_moving_messages_both_ways_between_two_mailboxes_at_once_causes_no_deadlock_or_loss(self) -> None:
+    async def test_no_message_is_lost_when_concurrent_moves_go_in_opposite_directions(self) -> None:
         await self.fill(20)
         stores = await self.open_stores(3)
         everything = list(range(1, 200))
@@ -425,7 +425,7 @@ class ReadingTests(StoreTests):
         self.assertEqual([length for _, length in rows], [len(text)])
         self.assertIn(rows[0][0], (None, "lz4"))
 
-    async def test_postgresql_analyze_skips_large_text_columns_that_queries_never_compare(self) -> None:
+    async def test_postgresql_collects_no_statistics_for_large_text_columns(self) -> None:
         await self.fill(3)
         self.sql("ANALYZE bodies, body_texts, messages")
         rows = self.sql("SELECT attname FROM pg_stats WHERE tablename IN ('bodies', 'body_texts', 'messages')")
@@ -487,7 +487,7 @@ class FeedTests(StoreTests):
             await wake[-1]
         self.assertEqual(events[2].mailbox, self.inbox)
 
-    async def test_shutdown_cancels_a_pending_reconnect_of_the_postgresql_listen_connection(self) -> None:
+    async def test_change_feed_cancels_its_reconnect_timer_at_shutdown(self) -> None:
         store = await self.open()
         self.patch(store.feed._opener, "start", lambda: fail(DatabaseUnavailable("nobody answers")))
         lost: Deferred[object] = Deferred()

@@ -7,7 +7,7 @@ from tests.integration.database import DatabaseTests
 
 
 class LinkCleanUpTests(DatabaseTests):
-    async def test_message_ids_of_deleted_mail_are_purged_from_the_thread_table_after_10000_new_rows(self) -> None:
+    async def test_thread_links_of_deleted_mail_are_purged_once_10000_new_links_have_been_added(self) -> None:
         account = await self.store.accounts.create("ann@example.org", "hash", DEFAULT_MAILBOXES)
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id
         counts = []

@@ -95,7 +95,7 @@ class PrivateSeenTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT count(*), sum(seen) FROM private_readers"), [(2, 40)])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    async def test_garbage_collection_removes_private_seen_flags_in_the_mailboxes_of_a_deleted_account(self) -> None:
+    async def test_garbage_collection_removes_private_seen_flags_after_the_mailbox_owner_is_deleted(self) -> None:
         await self.change_flags(tuple(range(1, 21)), SEEN, FlagChangeMode.ADD, self.readers[0])
         await self.store.accounts.set_status(self.owner, AccountStatus.DELETED)
         self.assertEqual((await self.collect())[-1], 0)

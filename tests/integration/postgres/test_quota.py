@@ -45,7 +45,7 @@ class SeveralProcessesTests(DatabaseTests):
             self.assertEqual(kinds, [InsertedMessage.__name__, OverQuota.__name__])
         self.assertEqual((await self.store.quotas.read_account_usage(self.account)).messages, ROUNDS)
 
-    async def test_concurrent_copy_rename_and_delivery_do_not_deadlock(self) -> None:
+    async def test_deliveries_do_not_deadlock_with_concurrent_copies_and_mailbox_renames(self) -> None:
         await self.store.quotas.set_limits(self.account, QuotaLimits(messages=10_000, mailboxes=1_000))
         (first,) = await self.store.messages.insert([new_message(self.boxes[0], message("first"))])
         assert isinstance(first, InsertedMessage)

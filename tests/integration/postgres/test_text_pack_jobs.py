@@ -60,7 +60,7 @@ class PackJobCase(test_text_packs.TextPackCase):
 
 
 class SecondNodeTests(PackJobCase):
-    async def test_packing_a_message_again_removes_it_from_the_old_text_pack(self) -> None:
+    async def test_repacked_message_is_removed_from_its_old_text_pack(self) -> None:
         await self.add_uploaded(2)
         await self.settle()
         self.sql("INSERT INTO waiting_texts SELECT min(body_id), 0, now() FROM packed_texts")
@@ -135,7 +135,7 @@ class RaceTests(PackJobCase):
         await self.settle(converts=True)
         self.assertEqual([await self.search_word(word) for word in ("secret", "outdated")], [([1], []), ([2], [])])
 
-    async def test_new_text_pack_is_not_recorded_if_garbage_collection_is_about_to_delete_it(self) -> None:
+    async def test_new_text_pack_is_not_added_to_the_database_if_it_is_already_due_for_deletion(self) -> None:
         await self.add_uploaded(2)
 
         async def expire_announcement() -> None:
@@ -193,7 +193,7 @@ class UnreadableTests(PackJobCase):
             await self.settle()
             self.assertEqual(self.sql("SELECT object_key FROM text_packs"), packs)
 
-    async def test_parser_crash_on_one_message_does_not_keep_other_messages_out_of_the_text_pack(self) -> None:
+    async def test_other_messages_still_reach_the_text_pack_if_one_message_crashes_the_parser(self) -> None:
         await self.add_uploaded(3)
         self.empty_caches()
         self.reader.run_parsing = lambda parse, raw: (
@@ -211,7 +211,7 @@ class LoadTests(PackJobCase):
         await self.settle()
         self.assertEqual(self.sql("SELECT bodies FROM text_packs"), [(2,), (2,)])
 
-    async def test_fetching_previews_with_large_headers_does_not_block_the_event_loop(self) -> None:
+    async def test_fetching_previews_yields_to_the_event_loop_if_the_messages_have_large_headers(self) -> None:
         recipients = b"To: " + b",\r\n ".join(b"user%d@example.org" % n for n in range(100)) + b"\r\n"
         await self.add(self.inbox, [recipients + mail for mail in make_numbered_mail(4)], packed=True)
         self.patch(message_columns, "_DECODED_AT_ONCE", 8_000)
@@ -230,7 +230,7 @@ class LoadTests(PackJobCase):
         self.patch(self.directory, "get_range", lambda *call: requests.append(call) or fail(ObjectStoreUnavailable("")))
         self.assertEqual((await self.search_word("secret"), len(requests)), (([], [1, 2, 3]), 1))
 
-    async def test_new_mail_stays_searchable_without_s3_while_old_mail_is_moved_to_text_packs(self) -> None:
+    async def test_search_in_new_mail_needs_no_s3_even_while_old_mail_is_being_packed(self) -> None:
         self.patch(text_packing, "PACK_BODIES_MAX", 1)
         await self.add(self.work, make_numbered_mail(5), packed=False)
         await self.add(self.inbox, make_numbered_mail(2), packed=True)

@@ -30,7 +30,7 @@ class RemovedKeyTests(test_text_packs.TextPackCase):
         await self.settle(converts=True)
         self.restart_with_keys(FIRST_KEY)
 
-    async def test_removing_an_encryption_key_empties_only_the_previews_that_were_encrypted_with_it(self) -> None:
+    async def test_preview_is_empty_only_if_its_encryption_key_was_removed(self) -> None:
         await self.convert_with_key_that_is_then_removed()
         await self.add(self.inbox, make_numbered_mail(2, 2), packed=True)
         with capturedLogs() as events:

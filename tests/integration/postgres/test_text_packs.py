@@ -291,7 +291,7 @@ class OutageTests(TextPackCase):
             file.write_bytes(len(frame).to_bytes(4, "little") + frame)
         self.assertEqual(await self.search_word("secret"), ([1, 2], []))
 
-    async def test_text_pack_is_scheduled_for_deletion_if_recording_it_in_the_database_fails(self) -> None:
+    async def test_text_pack_is_scheduled_for_deletion_if_the_database_fails_to_record_the_pack(self) -> None:
         await self.add(self.inbox, make_numbered_mail(2), packed=True)
         self.patch(self.store.texts, "record_pack", lambda *_, **__: fail(ConnectionError()))
         with self.assertRaises(ConnectionError):

@@ -155,7 +155,7 @@ class ProxyFactTests(ProxyTests):
         rows = control_requests.run_request(sora.servers, {"errand": "backends list"})
         return {row["backend"].rpartition(":")[2]: row["state"] for row in rows}
 
-    async def test_proxy_tells_other_nodes_when_an_admin_drains_a_backend_or_pins_a_user_to_one(self) -> None:
+    async def test_proxy_tells_other_nodes_about_drained_backends_and_backend_affinities(self) -> None:
         ports = [self.start_scripted_server(b"* OK ready\r\n")[0] for _ in range(2)]
         one, two = await self.nodes(*ports)
         await one.handle_request({"errand": "backends drain", "backend": f"{HOST}:{ports[0]}"})

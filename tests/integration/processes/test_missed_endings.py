@@ -7,7 +7,7 @@ from tests.integration.serving import ServiceTests, in_thread
 
 
 class MissedEndingTests(ServiceTests):
-    async def test_late_order_to_kick_a_user_does_not_close_connections_opened_after_the_order(self) -> None:
+    async def test_delayed_kick_closes_only_connections_that_were_open_when_the_kick_was_issued(self) -> None:
         node, running = await self.serve()
         assert isinstance(node.servers, MailListeners)
         feed = node.servers.storage.store.feed

@@ -189,7 +189,7 @@ class BodyTests(ServiceTests):
 class LifecycleTests(ServiceTests):
     """Starting, stopping, starting again, and two of them at once."""
 
-    async def test_server_shutdown_sends_bye_and_releases_ports_threads_and_connections(self) -> None:
+    async def test_server_sends_bye_and_releases_its_resources_at_shutdown(self) -> None:
         before = set(threading.enumerate())
         sora, answers = await self.serve()
         idler = await self.idle(answers)
@@ -209,7 +209,7 @@ class LifecycleTests(ServiceTests):
         )
         await self.until(lambda: self.sql(question) == [(left,)])
 
-    async def test_mail_flags_and_uids_are_the_same_after_a_restart(self) -> None:
+    async def test_messages_and_their_flags_are_unchanged_after_the_service_restarts(self) -> None:
         def read_inbox_state() -> Any:
             with answers.connect() as client:
                 client.select("INBOX")

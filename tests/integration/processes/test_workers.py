@@ -512,7 +512,7 @@ class LogTests(WorkerTests):
 
 
 class StopTests(WorkerTests):
-    def test_server_shutdown_finishes_deliveries_sends_bye_and_refuses_new_clients(self) -> None:
+    def test_server_shutdown_refuses_new_clients_but_finishes_a_running_delivery(self) -> None:
         process = self.serve()
         left = children(process.pid).values()
         idlers = [self.idler_in(process, slot) for slot in ("0", "1")]

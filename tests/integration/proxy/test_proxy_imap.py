@@ -49,7 +49,7 @@ class ImapProxyTests(ProxyTests):
         await self.wait_until_disconnected(sora)
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_imap_proxy_forwards_in_order_all_commands_that_are_pipelined_after_login(self) -> None:
+    async def test_imap_proxy_keeps_the_order_of_commands_that_are_pipelined_after_login(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
 
@@ -200,7 +200,7 @@ class ImapProxyTests(ProxyTests):
         self.assertTrue((await in_thread(try_login, "127.0.0.2")).startswith(b"a OK"))
 
     # Covers L1 of docs/develop/promises.md.
-    async def test_imap_proxy_disconnects_a_client_that_floods_it_before_login(self) -> None:
+    async def test_imap_proxy_disconnects_an_unauthenticated_client_that_sends_a_flood_of_data(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
 

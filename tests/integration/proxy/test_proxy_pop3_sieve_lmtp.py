@@ -14,7 +14,7 @@ class Pop3ProxyTests(ProxyTests):
     """POP3."""
 
     # Covers P1 of docs/develop/promises.md.
-    async def test_pop3_proxy_forwards_commands_pipelined_after_login_once_and_in_order(self) -> None:
+    async def test_pop3_proxy_forwards_each_command_that_is_pipelined_after_the_login(self) -> None:
         backend = await self.backend(POP3)
         await in_thread(backend.deliver, message("one"))
         sora, port = await self.proxy("pop3_proxy", backend.ports["pop3"])

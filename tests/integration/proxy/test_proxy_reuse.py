@@ -120,7 +120,7 @@ class ReuseTests(ProxyTests):
         self.assertTrue(wrong.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong)
         await self.wait_until_disconnected(sora)
 
-    async def test_pop3_proxy_deletes_messages_at_quit_even_if_the_backend_connection_is_reused(self) -> None:
+    async def test_pop3_proxy_commits_deletions_at_quit_and_still_reuses_the_backend_connection(self) -> None:
         backend = await self.backend(POP3)
         for text in ("one", "two", "three"):
             await in_thread(backend.deliver, message(text))

@@ -41,7 +41,7 @@ class MasterTests(ProxyTests):
         self.assertIsNotNone(sora.storage)
         return answers.ports["imap_proxy"]
 
-    async def test_proxy_verifies_password_and_logs_in_to_backend_as_master(self) -> None:
+    async def test_proxy_verifies_the_password_and_then_uses_a_master_login_at_the_backend(self) -> None:
         await self.store.masters.add(NewMaster(name="front", hash=PASSWORD_HASH))
         backend = await self.backend()
         port = await self.proxy_with_database(backend.ports["imap"])
@@ -135,7 +135,7 @@ class MaintenanceTests(ProxyTests):
         self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)
         self.assertEqual(len(self.send_request(sora, "backends list")), 1)
 
-    async def test_draining_an_unknown_proxy_backend_fails_with_an_error_that_names_it(self) -> None:
+    async def test_draining_an_unknown_proxy_backend_fails_with_the_backend_name_in_the_error(self) -> None:
         backend = await self.backend()
         sora, _ = await self.proxy("imap_proxy", backend.ports["imap"])
         with self.assertRaisesRegex(ValueError, "no proxy on this node has the backend mail9"):

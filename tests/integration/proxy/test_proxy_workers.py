@@ -30,7 +30,7 @@ class ProxyWorkerTests(ProcessTests):
             self.assertLess(time.monotonic(), deadline, self.log.read_text())
             time.sleep(0.05)
 
-    def test_proxy_workers_reload_their_backends_on_sighup_without_a_database(self) -> None:
+    def test_sighup_reloads_the_backend_list_in_every_proxy_worker(self) -> None:
         self.configure_backend(1)
         process = self.twistd(ports=(self.imap,))
         self.until((self.state / SOCKET_NAME).exists)

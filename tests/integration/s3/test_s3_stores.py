@@ -71,7 +71,7 @@ class UploadTests(StoreCase):
         await store.put("a", DATA)
         self.assertEqual(await store.get("a"), DATA)
 
-    async def test_s3_client_passes_an_unknown_400_error_on_to_the_caller(self) -> None:
+    async def test_s3_client_raises_an_exception_for_an_unknown_400_error(self) -> None:
         self.s3.refuse = lambda _: Refusal(400, "KMS.DisabledException")
         store = self.store()
         error = await self.refused(store.put("a", DATA), S3Refused)
@@ -471,7 +471,7 @@ class ClockAndEndpointTests(StoreCase):
         self.assertEqual(await store.get("domain/a"), DATA)
         self.assertEqual(list(self.s3.objects), ["domain/a"])
 
-    async def test_s3_client_reports_a_missing_bucket_as_no_such_bucket(self) -> None:
+    async def test_s3_client_reports_nosuchbucket_if_the_bucket_does_not_exist(self) -> None:
         names = FakeResolver(".store.test")
         self.addCleanup(reactor.installNameResolver, reactor.installNameResolver(names))
         endpoint = self.server.endpoint.replace("127.0.0.1", "s3.store.test")

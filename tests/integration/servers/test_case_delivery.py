@@ -69,7 +69,7 @@ class DeliveryTests(DatabaseTests):
         self.assertEqual([len(await self.rows(name)) for name in NAMES], [2, 2, 2])
 
     # Covers D9 of docs/develop/promises.md.
-    async def test_another_node_can_read_a_body_before_during_and_after_its_upload(self) -> None:
+    async def test_message_body_stays_readable_on_another_node_throughout_the_upload(self) -> None:
         await self.deliver(MAIL, NAMES[0])
         other = await self.open()
         (row,) = await self.rows(NAMES[0], other)

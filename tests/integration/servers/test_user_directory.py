@@ -159,7 +159,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.sync()
         self.assertIsNone(await self.sign_in(BEN, "new"))
 
-    async def test_renamed_ldap_user_keeps_the_account_and_its_local_alias(self) -> None:
+    async def test_renaming_an_ldap_user_preserves_the_account_and_a_locally_added_alias(self) -> None:
         dn = self.add_person("ben")
         await self.attach(self.make_text())
         account = await self.sign_in(BEN, "ben's wörd")
@@ -309,7 +309,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.attach(self.make_text(**trusted))
         self.assertIsNotNone(await self.users.find_person(BEN))
 
-    async def test_ldap_sync_job_imports_names_quotas_and_nested_groups(self) -> None:
+    async def test_ldap_sync_job_imports_user_attributes_and_nested_groups(self) -> None:
         dn = self.add_person("ben", cn="Ben Ö", roomNumber="2G")
         inner, outer = f"cn=Sales Team,{self.base}", f"cn=all,{self.base}"
         self.slapd.add(inner, objectClass="groupOfNames", cn="Sales Team", member=[dn, outer])
@@ -339,7 +339,7 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual((await self.sync()).changed, 1)
         self.assertEqual((await self.store.quotas.read_account_usage(account)).limits.storage, 5_000)
 
-    async def test_ldap_sync_creates_accounts_for_the_members_of_a_group_that_is_a_forward_target(self) -> None:
+    async def test_ldap_sync_creates_accounts_for_group_members_if_mail_is_forwarded_to_the_group(self) -> None:
         for name, uid in (("sales", "ben"), ("other", "cy")):
             self.slapd.add(f"cn={name},{self.base}", objectClass="groupOfNames", cn=name, member=self.add_person(uid))
         await self.attach(self.make_text(group_base=self.base))
@@ -424,7 +424,7 @@ class SqlDirectoryTests(DirectoryCase):
         self.assertEqual(await self.sync(), DirectorySyncReport(people=1, suspended=1))
         self.assertIsNone(await self.sign_in(CY, password))
 
-    async def test_sql_user_directory_finds_no_user_if_its_database_cannot_encode_the_address(self) -> None:
+    async def test_sql_user_directory_treats_an_address_outside_the_database_charset_as_unknown(self) -> None:
         server, name = database.server(), f"{self.settings.name}_latin"
         server.execute("postgres", f"CREATE DATABASE {name} ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0")
         self.addCleanup(server.drop, name)

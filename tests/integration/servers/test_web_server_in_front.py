@@ -86,7 +86,7 @@ class WebServerTests(ServiceTests):
         await in_thread(wait_until_listening, own, process, log)
         return own
 
-    async def test_user_can_log_in_upload_mail_and_receive_events_through_nginx(self) -> None:
+    async def test_user_api_works_behind_nginx(self) -> None:
         _, answers = await self.serve(TABLE)
         person = ApiClient(await self.nginx(answers.ports["http_user_api"]))
         await in_thread(person.sign_in)

@@ -78,7 +78,7 @@ class DashboardTests(ServiceTests):
         manage("PATCH", f"/accounts/{ANNA}", {"status": "suspended"})
         self.assertEqual(list_accounts(cookie), 401)
 
-    async def test_admin_dashboard_shows_server_health_and_can_suspend_an_account_by_keyboard(self) -> None:
+    async def test_administrator_can_use_the_keyboard_to_suspend_an_account_on_the_admin_page(self) -> None:
         if program() is None:
             self.skipTest("there is no Chromium")
         sora, _ = await self.serve(TABLE)

@@ -200,7 +200,7 @@ class ReadingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_displays_an_invitation_an_attachment_and_the_source_of_a_message(self) -> None:
+    async def test_webmail_displays_a_calendar_invitation_and_previews_an_attachment(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.browser.ask("Emulation.setTimezoneOverride", timezoneId="Asia/Tokyo")
             self.answers.deliver(make_message("Plan", INVITATION, more="Content-Type: multipart/mixed; boundary=x\r\n"))
@@ -286,7 +286,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_allows_a_new_login_after_the_response_to_its_first_jmap_request_was_lost(self) -> None:
+    async def test_webmail_user_can_log_in_again_after_a_lost_jmap_response(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.hold_answer("Identity/get")
             user.sign_in()
@@ -299,7 +299,7 @@ class SlowNetworkTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_ignores_a_late_401_response_from_before_the_user_signed_in_again(self) -> None:
+    async def test_webmail_stays_signed_in_if_a_request_of_the_previous_session_gets_a_late_401(self) -> None:
         def visit(user: WebmailUser) -> None:
             jmap = write_import("jmap/connection.js")
             user.sign_in()

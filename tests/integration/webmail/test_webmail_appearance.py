@@ -39,7 +39,7 @@ def call(user: WebmailUser, module: str, expression: str) -> Any:
 class AppearanceTests(WebmailTests):
     needs_complete_browser = True
 
-    async def test_webmail_shows_the_configured_name_logo_and_colour(self) -> None:
+    async def test_webmail_shows_the_configured_branding(self) -> None:
         logo = Path(self.mktemp() + ".svg").absolute()
         logo.write_bytes((OWN_FOLDER / "icon.svg").read_bytes().replace(b"0 0 32 32", b"0 0 64 32"))
         self.tables = f'{TABLE}\n[appearance]\nname = "{NAME}"\nlogo = "{logo}"\ncolour = "#064"\n'

@@ -158,7 +158,7 @@ class WebmailContactTests(WebmailTests):
         user.browser.run(CHOOSE_FILE % json.dumps(["club.csv", text]))
         user.wait_for_text(preview)
 
-    async def test_webmail_imports_and_exports_contacts_as_vcard_and_as_google_or_outlook_csv(self) -> None:
+    async def test_webmail_can_import_and_export_contacts_as_vcard_or_csv(self) -> None:
         def visit(user: WebmailUser) -> None:
             def run(function: str, data: bytes, more: str = "") -> Any:
                 return user.browser.run(f"{function}({list(data)}{more})")
@@ -203,7 +203,7 @@ class WebmailContactTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_user_can_import_edit_and_export_contacts(self) -> None:
+    async def test_webmail_user_can_import_contacts_and_then_edit_them(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.click("Contacts")

@@ -219,7 +219,7 @@ class CorrespondenceTests(WebmailTests):
             draft = {"isPlain": True, "text": text, "subject": "Re: attached", "references": [], "attachments": []}
             self.assertIs(bool(self.call(user, "writing/reminders.js", f"findReminder({json.dumps(draft)})")), is_asked)
 
-    async def test_webmail_editor_supports_inline_replies_formatting_and_signatures(self) -> None:
+    async def test_webmail_user_can_reply_between_quoted_lines_and_format_the_text(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Questions", QUESTIONS, more=HTML))
             self.answers.deliver(make_message("Plan: A/B", more=ONE))
@@ -322,7 +322,7 @@ class CorrespondenceTests(WebmailTests):
                 self.call(user, "views/sender-warnings.js", f"failsDmarc({json.dumps(email)})"), fails, fields
             )
 
-    async def test_webmail_opens_winmail_dat_and_smime_mail_and_can_answer_an_invitation(self) -> None:
+    async def test_webmail_handles_special_mail_such_as_tnef_attachments_and_invitations(self) -> None:
         files = write_parts(
             ("application/ms-tnef; name=winmail.dat", WINMAIL),
             ('text/plain; name="a:.txt"', b"1"),

@@ -159,7 +159,7 @@ SCRIPT = """Promise.all([%s]).then(async (modules) => {
 
 @skipIf(SKIP_LONG, SKIP_LONG)
 class InterruptedActionTests(WebmailTests):
-    async def test_delete_and_undo_work_in_the_webmail_even_if_other_clients_change_the_same_mail(self) -> None:
+    async def test_webmail_can_delete_mail_and_undo_the_deletion_despite_changes_by_other_clients(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             user.wait_for_text("No messages here.")

@@ -94,7 +94,7 @@ class ListTests(WebmailTests):
         user.wait(f"document.querySelector('dialog[open] h2').innerText === {json.dumps(question)}")
         user.browser.run("document.querySelector('dialog .primary').click()")
 
-    async def test_webmail_can_apply_and_undo_an_action_on_a_whole_folder_or_search_result(self) -> None:
+    async def test_webmail_applies_bulk_actions_to_a_whole_folder_or_to_all_search_results(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
 
@@ -264,7 +264,7 @@ class ListTests(WebmailTests):
         members = (ForwardTarget(ANNA, self.account),)
         await self.store.accounts.set_forward(team, ForwardRow(targets=members, keep_copy=True, members_may_send=True))
 
-    async def test_webmail_accepts_a_calendar_invitation_in_a_shared_folder_on_behalf_of_the_owner(self) -> None:
+    async def test_webmail_user_can_accept_an_invitation_on_behalf_of_the_owner_of_a_shared_folder(self) -> None:
         def visit(user: WebmailUser) -> None:
             invitation = make_message("Fair", INVITATION, more="Content-Type: multipart/mixed; boundary=x\r\n")
             self.append("Sales", invitation, address=TEAM)

@@ -45,7 +45,7 @@ PASTED = {
 class ModuleTests(WebmailTests):
     """What functions return, for texts as other programs write them."""
 
-    async def test_javascript_parsers_of_the_webmail_read_invitations_addresses_urls_and_search_queries(self) -> None:
+    async def test_javascript_modules_of_the_webmail_parse_input_such_as_invitations_correctly(self) -> None:
         def visit(user: WebmailUser) -> None:
             page = urllib.request.urlopen(user.url).read().decode()  # noqa: S310  our own server
             [version] = set(re.findall(r"webmail/([0-9a-f]{12})/", page))

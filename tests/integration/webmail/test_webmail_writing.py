@@ -180,7 +180,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_opened_during_an_outage_shows_a_notice_and_retries(self) -> None:
+    async def test_webmail_shows_an_error_and_retries_if_the_server_is_unreachable_at_page_load(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Waiting"))
             user.sign_in()
@@ -291,7 +291,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_cancels_sending_if_the_message_is_edited_right_after_clicking_send(self) -> None:
+    async def test_webmail_cancels_sending_if_the_user_clicks_send_and_then_keeps_typing(self) -> None:
         def visit(user: WebmailUser) -> None:
             user.sign_in()
             begin_message(user, "zoe@example.net")
@@ -506,7 +506,7 @@ class WritingTests(WebmailTests):
 
         await self.visit(visit)
 
-    async def test_webmail_autocompletes_an_address_and_schedules_a_plain_text_message(self) -> None:
+    async def test_webmail_user_can_write_a_plain_text_message_and_send_it_later(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.answers.deliver(make_message("Hello"))
             user.sign_in()

@@ -117,7 +117,7 @@ class UsageTests(CliTestCase):
                 self.assertEqual(result.exit_code, 2)
                 self.assertIn(hint, result.stderr)
 
-    def test_cli_does_not_suggest_the_email_option_if_no_address_is_given_as_a_bare_argument(self) -> None:
+    def test_cli_omits_the_hint_about_the_email_option_for_unrelated_usage_errors(self) -> None:
         for words in (("accounts", "show"), ("accounts", "show", "--email", USER, "more"), ("none",)):
             self.assertNotIn("the account as", self.admin(*words).stderr)
 
@@ -205,7 +205,7 @@ class AccountsTests(CliTestCase):
         self.assertEqual(shown, ["a@example.com", "b@example.com", "c@example.net"])
         self.assertEqual(len(self.run_ok("accounts", "list", "--domain", "EXAMPLE.net").splitlines()), 1)
 
-    def test_cli_can_change_the_password_aliases_and_status_of_an_account(self) -> None:
+    def test_cli_can_update_account_details_such_as_the_password_and_the_aliases(self) -> None:
         self.create()
         self.run_ok("accounts", "update", "--config", str(self.config), "--email", USER, "--password", "newpass")
         self.assertTrue(verify_password(b"newpass", self.hash_of()))
@@ -232,7 +232,7 @@ class AccountsTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--status", "active")
         self.assertIn("active", self.run_ok("accounts", "show", "--email", USER))
 
-    def test_cli_exits_with_1_when_asked_to_show_update_or_delete_an_unknown_account(self) -> None:
+    def test_cli_exits_with_code_1_if_the_given_account_does_not_exist(self) -> None:
         for command in (("show",), ("delete", "--yes"), ("update", "--status", "active")):
             result = self.admin("accounts", command[0], "--email", "none@example.com", *command[1:])
             self.assertEqual(result.exit_code, 1, result.output)
@@ -299,7 +299,7 @@ class CheckTests(CliTestCase):
         self.install_bodies(*(self.body(n, key) for n, key in enumerate("ab", 1)), self.body(3, "c", staged=True))
         self.assertIn("3 bodies, 2 objects: nothing is wrong", self.run_ok("check"))
 
-    def test_storage_check_finds_missing_orphaned_and_wrong_sized_objects(self) -> None:
+    def test_storage_check_reports_faults_such_as_missing_or_orphaned_objects(self) -> None:
         self.put("short", b"bod")
         self.put("long", b"body and more")
         self.put("orphan")

@@ -26,7 +26,7 @@ try sora-admin mailbox
 class ShellTests(CliTestCase):
     """Scripts for shells."""
 
-    def test_bash_completes_commands_options_and_their_values(self) -> None:
+    def test_bash_completion_suggests_commands_and_options(self) -> None:
         bash = shutil.which("bash")
         if bash is None:
             raise unittest.SkipTest("there is no bash")

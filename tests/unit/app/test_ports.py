@@ -16,20 +16,20 @@ from sora.tap import Options
 class PortsTests(unittest.SynchronousTestCase):
     """`--ports`."""
 
-    def test_command_line_can_override_the_imap_and_lmtp_ports_without_changing_the_imaps_port(self) -> None:
+    def test_ports_option_changes_only_the_servers_that_it_names(self) -> None:
         configuration = apply_ports(parse_configuration(""), parse_ports("imap=1144, lmtp=2004"))
         addresses = {name: server.addr for name, server in configuration.servers.items()}
         self.assertEqual((addresses["imap"], addresses["lmtp"]), ("127.0.0.1:1144", "127.0.0.1:2004"))
         self.assertEqual(addresses["imaps"], "127.0.0.1:1993")
 
-    def test_overriding_a_port_on_the_command_line_keeps_the_host_of_the_listen_address(self) -> None:
+    def test_ports_option_changes_only_the_port_of_a_listen_address(self) -> None:
         text = '[servers.a]\ntype = "imap"\naddr = "[::1]:143"\n[servers.b]\ntype = "lmtp"\naddr = "unix:/run/b"\n'
         self.assertEqual(apply_ports(parse_configuration(text), {"a": 5}).servers["a"].addr, "[::1]:5")
         for name in ("b", "c"):
             error = self.assertRaises(ConfigurationInvalid, apply_ports, parse_configuration(text), {name: 5})
             self.assertEqual(error.complaints, [f"there is no server {name} with a port; there are a"])
 
-    def test_ports_option_refuses_an_invalid_port_and_quotes_it_in_the_error(self) -> None:
+    def test_ports_option_refuses_an_invalid_entry_and_quotes_the_entry_in_the_error(self) -> None:
         for wrong in ("1144", "imap=", "imap=0", "imap=65536", "=5", "imap=x"):
             error = self.assertRaises(usage.UsageError, Options().parseOptions, ["--ports", f"lmtp=5 {wrong}"])
             self.assertIn(f"--ports: {wrong} is not a server name with a port", str(error))

@@ -34,7 +34,7 @@ class NoticeTests(unittest.SynchronousTestCase):
             notify_ready({SOCKET_VARIABLE: named})
             return manager.recv(100)
 
-    def test_systemd_ready_notification_works_with_path_and_abstract_sockets(self) -> None:
+    def test_systemd_can_be_notified_through_a_socket_file_or_an_abstract_socket(self) -> None:
         with tempfile.TemporaryDirectory() as folder:
             path = str(Path(folder, "notify"))
             self.assertEqual(self.receive_notification(path, path), b"READY=1")

@@ -32,7 +32,7 @@ def certificate(*alternatives: x509.GeneralName, **subject: str) -> x509.Certifi
 
 
 class FieldTests(SynchronousTestCase):
-    def test_login_names_are_read_from_each_supported_field_of_a_client_certificate(self) -> None:
+    def test_every_supported_field_of_a_client_certificate_can_supply_the_login_name(self) -> None:
         principal = b"\x0c\x10ann@corp.example"
         shown = certificate(
             x509.DNSName("host.example"),

@@ -137,7 +137,7 @@ class LoginTestCase(unittest.SynchronousTestCase):
 class SignInTests(LoginTestCase):
     """Which sign-ins are accepted."""
 
-    def test_login_accepts_aliases_subaddresses_and_any_letter_case(self) -> None:
+    def test_login_accepts_other_forms_of_the_address_such_as_an_alias(self) -> None:
         for login in (USER, "USER@Example.ORG", "user+detail@example.org", "alias-" + USER):
             self.assertEqual(
                 self.successResultOf(self.sign_in(login)), SignedIn(self.account, USER, has_only_inbox=True)
@@ -238,7 +238,7 @@ class CacheTests(LoginTestCase):
         self.successResultOf(self.sign_in())
 
     # Covers A3 of docs/develop/promises.md.
-    def test_login_cache_key_depends_on_the_account_the_mechanism_and_the_password(self) -> None:
+    def test_login_cache_uses_a_different_key_if_any_detail_of_the_login_differs(self) -> None:
         self.create("other@example.org", "secret")
         login = self.successResultOf(self.store.accounts.find_login_account(USER))
         assert login is not None
@@ -355,7 +355,7 @@ class AppPasswordTests(LoginTestCase):
         self.assertEqual(self.refusal(), REFUSAL_TEXT)
         self.successResultOf(self.sign_in(password="app"))
 
-    def test_refused_login_computes_a_dummy_hash_if_the_only_app_password_is_for_another_protocol(self) -> None:
+    def test_login_computes_a_dummy_hash_if_the_account_has_no_password_for_the_protocol(self) -> None:
         self.add(protocols=("smtp",))
         self.successResultOf(self.store.accounts.set_password(self.account, None))
         self.refusal(password="app")
@@ -631,7 +631,7 @@ class ProcessesTests(LoginTestCase):
         self.hashing.release()
         self.successResultOf(second)
 
-    def test_login_gets_a_busy_error_if_the_worker_stops_while_another_worker_checks_the_password(self) -> None:
+    def test_stopping_a_worker_gives_its_waiting_login_a_busy_error(self) -> None:
         self.hashing.held = True
         first, second = self.sign_in(), self.sign_in_there()
         self.successResultOf(start(self.there.stop()))
@@ -695,7 +695,7 @@ class DelayTests(LoginTestCase):
             self.successResultOf(self.sign_in("alias-" + USER))
         self.successResultOf(self.sign_in())
 
-    def test_wrong_passwords_delay_only_the_first_correct_login_that_follows(self) -> None:
+    def test_only_the_first_correct_login_is_delayed_after_wrong_passwords(self) -> None:
         self.successResultOf(self.sign_in())
         self.refusal(password="wrong")
         self.refusal(password="wrong too")
@@ -768,7 +768,7 @@ class DelayTests(LoginTestCase):
             [HashingPriority.NEXT, HashingPriority.NEXT, HashingPriority.LAST, HashingPriority.FIRST],
         )
 
-    def test_client_with_a_failed_login_is_refused_at_once_while_password_hashing_is_overloaded(self) -> None:
+    def test_client_is_refused_at_once_if_its_last_login_failed_and_password_hashing_is_overloaded(self) -> None:
         self.refusal(password="wrong")
         self.patch(self.store.accounts, "find_login_account", None)
         self.hashing.busy = True
@@ -811,12 +811,12 @@ class UnfinishedGuessTests(LoginTestCase):
         self.abandon_guesses([PEER] * 20)
         self.assert_needs_hash(PEER)
 
-    def test_login_cache_is_not_used_after_20_guesses_have_hit_a_full_hashing_queue(self) -> None:
+    def test_even_a_cached_password_gets_a_busy_error_after_20_guesses_on_an_overloaded_server(self) -> None:
         self.hashing.busy = True
         for password in (*(f"guess {number}" for number in range(20)), "secret"):
             self.failureResultOf(self.sign_in(password=password, peer=self.OTHER), Busy)
 
-    def test_login_cache_is_bypassed_after_a_client_cancels_many_logins_to_the_same_account(self) -> None:
+    def test_login_cache_is_bypassed_after_a_client_cancels_20_guesses_for_one_account(self) -> None:
         login = self.successResultOf(self.store.accounts.find_login_account(USER))
         self.patch(self.authenticator, "_find_cached_login", lambda _: login)
         self.abandon_guesses([self.OTHER] * 20)
@@ -905,7 +905,7 @@ class SimultaneousGuessTests(LoginTestCase):
         for guess in guesses:
             self.failureResultOf(guess, AuthenticationFailed)
 
-    def test_earlier_successful_login_does_not_exempt_queued_password_guesses_from_a_block(self) -> None:
+    def test_queued_password_guesses_are_blocked_even_if_the_client_logged_in_earlier(self) -> None:
         self.successResultOf(self.sign_in_behind([]))
         self.test_queued_password_guesses_are_not_hashed_once_the_client_is_blocked()
 

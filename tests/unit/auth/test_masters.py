@@ -69,14 +69,14 @@ class MasterTests(LoginTestCase):
         for password in (*(f"guess {number}" for number in range(20)), "sesame"):
             self.failureResultOf(self.open(password=password), Busy)
 
-    def test_allowed_networks_of_a_master_user_are_checked_against_the_proxy_and_not_the_client(self) -> None:
+    def test_network_restriction_of_a_master_user_applies_to_the_ip_address_of_the_proxy(self) -> None:
         self.add_master("proxy", networks=(ip_network("198.51.100.0/24"),))
         name = f"{USER}*proxy"
         self.successResultOf(self.open(name, hop="198.51.100.1"))
         self.failureResultOf(self.open(name, peer="198.51.100.1", hop="192.0.2.1"), AuthenticationFailed)
         self.assertEqual([use.peer for use in self.uses()], [PEER])
 
-    def test_master_user_login_fails_if_it_cannot_be_recorded(self) -> None:
+    def test_master_user_login_fails_if_the_database_cannot_store_the_log_entry(self) -> None:
         self.patch(self.store.masters, "record_use", lambda *_, **__: fail(DatabaseUnavailable("read only")))
         self.failureResultOf(self.open(), DatabaseUnavailable)
 

@@ -85,7 +85,7 @@ class DocumentsTests(SynchronousTestCase):
         self.refusal(form={"code": "x"}, user=("sora", "a+b"))
         self.assertEqual(self.provider.shown, [b"sora:a%2Bb"])
 
-    def test_oauth_client_reports_status_401_if_the_provider_rejects_its_credentials(self) -> None:
+    def test_oauth_client_reports_status_401_if_the_provider_rejects_the_client_secret(self) -> None:
         self.assertIn("the status 401", self.refusal(form={"token": "x"}, user=("sora", "a+b")))
         self.assertIn("the status 401", self.refusal(form={"token": "x"}, user=("sora", "ab")))
         self.assertEqual(len(self.provider.shown), 3)

@@ -32,7 +32,7 @@ class SharedLoginCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(self.cache.find(digest(1, 7)), (0.0, 0))
         self.assertEqual(self.cache.find(digest(1, 0)), (NOW + 100, 7))
 
-    def test_login_cache_does_not_evict_a_successful_login_for_one_that_is_still_being_checked(self) -> None:
+    def test_login_cache_does_not_evict_a_successful_login_to_make_room_for_a_pending_login(self) -> None:
         for number in range(8):
             self.assertTrue(self.store_entry(1, number, NOW + 100))
         self.assertFalse(self.store_entry(1, 8, -NOW - 10))

@@ -459,7 +459,7 @@ class ReplicationTests(unittest.SynchronousTestCase):
         self.assertEqual(later.find_delay("bert@example.org", "192.0.2.2"), math.inf)
         self.assertEqual(later.find_delay("carl@example.org", "192.0.2.3"), 2.0)
 
-    def test_login_throttle_reports_repeated_logins_of_a_user_to_other_processes_only_once_a_day(self) -> None:
+    def test_login_throttle_tells_other_processes_about_a_repeated_login_only_once_a_day(self) -> None:
         self.here.record_failure("anna@example.org", "192.0.2.1", "old")
         for _ in range(3):
             self.here.record_success("bert@example.org", "192.0.2.1")

@@ -62,7 +62,7 @@ class SignedTokensTests(TokensCase):
         self.assertEqual(self.good(self.issuer.token(aud=["x", "other"])).name, NAME)
         self.assertEqual(self.issuer.asked, ["/.well-known/openid-configuration", "/keys"])
 
-    def test_jwt_with_a_wrong_issuer_audience_or_validity_period_is_refused(self) -> None:
+    def test_jwt_is_refused_if_a_claim_such_as_issuer_or_audience_is_invalid(self) -> None:
         now = int(time.time())
         for flaw, words in (
             ({"iss": "https://evil.example"}, "Invalid issuer"),
@@ -231,7 +231,7 @@ class IntrospectedTokensTests(TokensCase):
         self.clock.advance(10)
         self.assertIn("expired", self.refused("good"))
 
-    def test_revoked_token_is_refused_after_the_cache_expires(self) -> None:
+    def test_revoked_oauth_token_is_refused_after_the_cached_introspection_result_expires(self) -> None:
         self.good("good")
         del self.issuer.active["good"]
         self.clock.advance(60)

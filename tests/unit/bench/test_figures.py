@@ -65,7 +65,7 @@ class RoundFiguresTests(unittest.SynchronousTestCase):
 class CompareRoundsTests(unittest.SynchronousTestCase):
     """Ratios are computed for each round."""
 
-    def test_benchmark_comparison_gives_the_median_minimum_and_maximum_ratio(self) -> None:
+    def test_benchmark_comparison_gives_the_median_and_the_range_of_the_ratios(self) -> None:
         ratio = compare_rounds([10.0, 40.0, 90.0], [10.0, 20.0, 30.0])
         assert ratio is not None
         self.assertEqual((ratio.middle, ratio.low, ratio.high), (2.0, 1.0, 3.0))
@@ -83,7 +83,7 @@ class CompareRoundsTests(unittest.SynchronousTestCase):
 class FitSlopeTests(unittest.SynchronousTestCase):
     """The slope per hour and its standard error."""
 
-    def test_benchmark_fits_a_slope_with_zero_error_to_points_on_a_straight_line(self) -> None:
+    def test_linear_regression_in_the_benchmark_finds_the_exact_slope_of_a_straight_line(self) -> None:
         slope = fit_slope([0.0, 10.0, 20.0, 30.0], [5.0, 6.0, 7.0, 8.0])
         self.assertAlmostEqual(slope.per_hour, 360.0)
         self.assertAlmostEqual(slope.error, 0.0)

@@ -10,7 +10,7 @@ from twisted.trial import unittest
 class PageCacheTests(unittest.SynchronousTestCase):
     """The pages of files that are in memory."""
 
-    def test_benchmark_counts_the_pages_of_a_file_in_the_page_cache(self) -> None:
+    def test_benchmark_measures_how_much_of_a_file_is_in_the_page_cache(self) -> None:
         folder = Path(self.mktemp())
         folder.mkdir()
         path = folder / "file"

@@ -23,7 +23,7 @@ class ParserTests(unittest.SynchronousTestCase):
         text = "4711 (a (b) c) S 12 4711 4711 0 -1 4194560 1 2 3 4 150 50 25 75 20 0 3 0 999"
         self.assertEqual(parse_stat(text), (4711, "a (b) c", 12, 100 * TICK))
 
-    def test_benchmark_converts_memory_sizes_from_proc_to_octets(self) -> None:
+    def test_benchmark_converts_the_memory_size_of_a_process_from_kilobytes_to_octets(self) -> None:
         self.assertEqual(parse_size("Rss:   99 kB\nPss:   12 kB\nPss_Dirty:   3 kB\n", "Pss"), 12 * 1024)
 
     def test_benchmark_reads_the_memory_usage_as_zero_from_an_empty_proc_file(self) -> None:

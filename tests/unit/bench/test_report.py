@@ -37,7 +37,7 @@ class ReportTests(unittest.SynchronousTestCase):
     def read_cells(self, table: str, row: int) -> list[str]:
         return [cell.strip() for cell in table.splitlines()[row + 2].split("|")[1:-1]]
 
-    def test_benchmark_report_shows_the_rate_latency_and_cpu_time_in_one_row(self) -> None:
+    def test_benchmark_report_shows_all_measurements_of_a_workload_in_one_row(self) -> None:
         expected = ["append", "sora", "300", "4.00", "4.00", "1,000", "667", "333", "0", "1.50", "0.50", ""]
         self.assertEqual(self.read_cells(format_results(self.make_results()), 0), expected)
 
@@ -73,7 +73,7 @@ class ReportTests(unittest.SynchronousTestCase):
         self.assertEqual(ratios, [("dovecot-mdbox", 0.25), ("dovecot", 2.0)])
         self.assertIsNone(workloads["store"]["dovecot"]["rate_ratio"])
 
-    def test_benchmark_summarizes_repeated_queries_separately_from_the_other_workloads(self) -> None:
+    def test_benchmark_overview_has_a_separate_row_for_workloads_that_repeat_a_query(self) -> None:
         rates = {"store": 50, "append": 90, "copy": 300, "sort": 20_000}
         results = {name: self.make_rounds(sora=rate, dovecot=100) for name, rate in rates.items()}
         table = format_overview({**results, "size": self.make_rounds(sora=0, dovecot=0)}, ["sort"])

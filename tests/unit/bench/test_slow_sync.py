@@ -39,6 +39,6 @@ class SlowSyncTests(unittest.SynchronousTestCase):
         *durations, error = output.split()
         self.assertEqual(([float(seconds) >= SECONDS for seconds in durations], error), ([True, True], "EBADF"))
 
-    def test_benchmark_notices_if_a_process_has_not_loaded_the_library_for_slow_fsync(self) -> None:
+    def test_benchmark_detects_a_process_that_runs_without_the_fsync_delay_library(self) -> None:
         tree = ProcessTree(os.getpid(), {}, "all")
         self.assertGreater(tree.count_without_library(self.slow_sync.library), 0)

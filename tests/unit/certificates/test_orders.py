@@ -55,7 +55,7 @@ class OrderPollingTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(found).status, "valid")
         self.assertEqual(pauses, [2.0, 15.0, 2.0])
 
-    def test_acme_polling_times_out_despite_a_long_retry_after(self) -> None:
+    def test_acme_polling_times_out_even_if_the_server_asks_the_client_to_wait_a_day(self) -> None:
         found, pauses = self.poll_order(("processing", 86_400.0))
         self.failureResultOf(found, AuthorityUnavailable)
         self.assertEqual(pauses, [60.0])

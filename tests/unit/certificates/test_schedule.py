@@ -41,7 +41,7 @@ class ScheduleTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual((schedule.is_due(row, NOW), schedule.is_suggestion_due(row, NOW)), (due, asks), row)
 
-    def test_acme_retry_backoff_is_capped_and_honours_retry_after(self) -> None:
+    def test_acme_client_honours_the_retry_after_header_up_to_a_maximum_delay(self) -> None:
         self.patch(random, "random", lambda: 0.0)
         away, refused = AuthorityUnavailable("no"), AuthorityRefused("no")
         for failures, why, seconds in (

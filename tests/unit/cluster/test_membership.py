@@ -105,7 +105,7 @@ class MembershipTests(unittest.SynchronousTestCase):
         self.assertLess(network.run(15.0, network.agree), 15.0)
         self.assertEqual(nodes[0].membership.others["node-002"].claim.address, "192.0.2.9:7946")
 
-    def test_cluster_keeps_only_one_of_two_nodes_with_the_same_name_after_a_partition_heals(self) -> None:
+    def test_one_of_two_identically_named_nodes_is_excluded_when_a_network_partition_heals(self) -> None:
         network = Network(1)
         network.passes = lambda one, other: (one.number < 4) == (other.number < 4)
         nodes = [network.start(number, ["192.0.2.1:7946"]) for number in (1, 2, 3)]

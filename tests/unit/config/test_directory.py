@@ -21,6 +21,6 @@ class LdapFilterSettingTests(unittest.SynchronousTestCase):
                 with self.assertRaisesRegex(ConfigurationInvalid, f"ldap.{name}: has the placeholder"):
                     parse_configuration(f'{_TEXT}{name} = "(&(objectClass=person)(mail={value}))"')
 
-    def test_ldap_filter_may_have_percent_signs_braces_and_dollars_in_values(self) -> None:
+    def test_ldap_filter_may_contain_literal_characters_such_as_a_percent_sign(self) -> None:
         for filter in ("(title=100%)", "(!(sAMAccountName=*$))", "(userPassword={SASL}*)"):
             self.assertEqual(parse_configuration(f'{_TEXT}filter = "{filter}"').directory.ldap.filter, filter)

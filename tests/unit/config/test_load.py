@@ -138,7 +138,7 @@ class OwnersExamplesTests(unittest.SynchronousTestCase):
 class MistakesTests(unittest.SynchronousTestCase):
     """An invalid file is refused with all its mistakes."""
 
-    def test_all_config_errors_are_reported_at_once_with_file_line_and_key(self) -> None:
+    def test_all_config_errors_are_reported_together_and_each_names_its_line_and_key(self) -> None:
         told = list_complaints(MISTAKEN)
         places = [complaint.split(": ")[:2] for complaint in told]
         self.assertEqual(
@@ -158,7 +158,7 @@ class MistakesTests(unittest.SynchronousTestCase):
         self.assertIn("did you mean append_limit?", told[0])
         self.assertIn("SORA_TEST_MISSING is not set", told[4])
 
-    def test_unknown_config_section_and_server_type_are_errors(self) -> None:
+    def test_config_loader_reports_an_unknown_section_and_an_unknown_server_type(self) -> None:
         told = list_complaints('[databse]\nhosts = ["x"]\n[servers.mail]\naddr = ":1"\n')
         self.assertEqual(len(told), 2)
         self.assertIn("sora.toml:1: databse: unknown key; did you mean database?", told[0])
@@ -249,7 +249,7 @@ class MistakesTests(unittest.SynchronousTestCase):
             told, "sora.toml:2: servers.lmtp.addr: has a path of 108 octets; a unix socket's has at most 107"
         )
 
-    def test_config_loader_reports_conflicting_settings_and_invalid_values_together(self) -> None:
+    def test_config_loader_reports_several_kinds_of_mistakes_in_one_run(self) -> None:
         told = list_complaints('[s3]\nendpoint = "http://store"\n[tls]\ncert_file = "a"\n[auth]\nbcrypt_cost = 1\n')
         self.assertEqual(
             [line.split(": ")[1] for line in told],
@@ -364,7 +364,7 @@ class ValuesTests(unittest.SynchronousTestCase):
             },
         )
 
-    def test_config_parser_reads_durations_sizes_and_server_types(self) -> None:
+    def test_config_parser_reads_durations_and_sizes_with_units(self) -> None:
         configuration = parse_configuration(
             '[cleanup]\ngrace_period = "14d"\n[limits]\nmessage_max = "25mb"\n'
             '[servers.submission]\ntype = "lmtp"\naddr = "unix:/run/sora/lmtp"\nmax_message_size = "10mb"\n',
@@ -397,7 +397,7 @@ class ValuesTests(unittest.SynchronousTestCase):
         self.assertEqual(sorted(configuration.servers), ["a", "b"])
         self.assertEqual(configuration.servers["a"].client_filters[0].client_name, "X")
 
-    def test_config_accepts_the_timeouts_of_a_server_in_a_nested_timeouts_table(self) -> None:
+    def test_config_accepts_a_nested_timeouts_table_in_a_server_section(self) -> None:
         text = '[servers.imap]\naddr = ":143"\nidle_timeout = "1h"\n[servers.imap.timeouts]\n%s'
         server = parse_configuration(text % 'command_timeout = "5m"\nmin_bytes_per_minute = 0', None, {}).servers[
             "imap"
@@ -426,7 +426,7 @@ class ValuesTests(unittest.SynchronousTestCase):
         self.assertEqual((database.hosts, database.user, database.query_timeout), (("db1", "db2"), "me", 5.0))
         self.assertEqual((database.read_endpoint.hosts, database.read_endpoint.user), (("db3",), "me"))
 
-    def test_database_sslmode_defaults_to_verify_full_only_for_remote_hosts(self) -> None:
+    def test_database_certificate_is_verified_by_default_only_for_remote_hosts(self) -> None:
         modes = {}
         for host in ("db.example.org", "127.0.0.1", "/run/postgresql", "::1", "[::1]"):
             database = parse_configuration(f'[database]\nhosts = ["{host}"]\n', None, {}).database
@@ -465,7 +465,7 @@ class ValuesTests(unittest.SynchronousTestCase):
 class SecretsTests(unittest.SynchronousTestCase):
     """Secrets are loaded and never shown."""
 
-    def test_config_secret_can_be_a_literal_an_environment_variable_or_a_file(self) -> None:
+    def test_config_can_read_a_secret_from_an_environment_variable_or_from_a_file(self) -> None:
         folder = Path(self.mktemp())
         folder.mkdir()
         (folder / "pw").write_text("from file\r\n  \r\n", "utf-8-sig")
@@ -479,7 +479,7 @@ class SecretsTests(unittest.SynchronousTestCase):
             values.append(database.password.reveal())
         self.assertEqual(values, ["plain", "from env", "from file"])
 
-    def test_s3_endpoint_bucket_and_access_key_can_come_from_a_variable_or_a_file(self) -> None:
+    def test_s3_access_key_can_come_from_an_environment_variable_or_a_file(self) -> None:
         folder = Path(self.mktemp())
         folder.mkdir()
         (folder / "key").write_text("from file\n")

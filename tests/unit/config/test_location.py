@@ -36,7 +36,7 @@ class LocationTests(unittest.SynchronousTestCase):
             self.assertIsNone(locate_server(self.file, None), text)
         self.assertIsNone(locate_server(self.folder / "none", None))
 
-    def test_cli_ignores_the_config_in_etc_if_the_working_directory_has_a_local_object_store(self) -> None:
+    def test_cli_ignores_the_system_wide_config_if_the_working_directory_holds_an_object_store(self) -> None:
         self.assertIsNone(find_host_file())
         self.file.write_text("")
         self.assertEqual(find_host_file(), self.file)

@@ -26,7 +26,7 @@ class OAuthTests(SynchronousTestCase):
         for settings in (VALID, INTROSPECTION, {}, {**VALID, "issuer": '"http://127.0.0.1:8080/realm"'}):
             self.assertEqual(self.read(settings), [])
 
-    def test_config_refuses_oauth_with_plain_http_urls_no_audience_or_unsafe_algorithms(self) -> None:
+    def test_config_refuses_unsafe_oauth_settings_such_as_an_issuer_without_https(self) -> None:
         for settings, name in (
             ({**VALID, "issuer": '"http://login.example.org/"'}, "issuer"),
             ({**VALID, "issuer": '"login.example.org"'}, "issuer"),

@@ -14,7 +14,7 @@ class RunForEachTests(unittest.SynchronousTestCase):
         self.under_way[item] = Deferred()
         return self.under_way[item]
 
-    def test_async_for_each_helper_respects_its_concurrency_limit(self) -> None:
+    def test_concurrent_loop_helper_runs_no_more_tasks_at_once_than_its_limit(self) -> None:
         doing = aio.start(aio.run_for_each(range(4), self.work, concurrency=2))
         self.assertEqual(list(self.under_way), [0, 1])
         self.under_way[1].callback(10)

@@ -21,7 +21,7 @@ class BoundedCacheTests(SynchronousTestCase):
             self.cache.put("a", value)
         self.assertEqual((self.cache.get("a"), self.cache.weight, len(self.cache)), ("1", 1, 1))
 
-    def test_cache_stores_an_oversized_value_only_if_configured_to_keep_the_newest_entry(self) -> None:
+    def test_bounded_cache_refuses_an_oversized_value_by_default(self) -> None:
         self.cache.put("a", "x" * 11)
         self.assertEqual((self.cache.get("a"), self.cache.weight), (None, 0))
         cache = BoundedCache[str, str](10, len, keeps_newest=True)

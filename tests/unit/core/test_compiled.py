@@ -35,7 +35,7 @@ class CompiledTests(unittest.SynchronousTestCase):
             text = f"a{chr(code)}b"
             self.assertEqual(module.join_words(text), " ".join(text.split()))
 
-    def test_c_line_splitter_does_not_corrupt_pythons_cached_single_byte_strings(self) -> None:
+    def test_compiled_line_splitter_does_not_corrupt_the_one_byte_strings_that_python_caches(self) -> None:
         for code in range(256):
             split_lines(bytes([code]) + b": x", 1)
             self.assertEqual(bytes([code])[0], code)

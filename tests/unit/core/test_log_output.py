@@ -6,7 +6,7 @@ from sora.core.log_output import LogDestination, LogOutput, parse_log_output
 
 
 class LogOutputTests(unittest.SynchronousTestCase):
-    def test_log_output_setting_accepts_stderr_syslog_journald_or_a_file_path(self) -> None:
+    def test_log_output_setting_accepts_every_kind_of_destination(self) -> None:
         for text, place in (
             ("stderr", LogOutput(LogDestination.STDERR)),
             ("syslog", LogOutput(LogDestination.SYSLOG)),
@@ -18,6 +18,6 @@ class LogOutputTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(parse_log_output(text), place)
 
-    def test_syslog_url_with_an_invalid_host_port_or_scheme_is_refused(self) -> None:
+    def test_malformed_syslog_url_is_refused(self) -> None:
         for text in ("syslog+udp://", "syslog+udp://h:99999", "syslog+tls://h", "syslog+unix:log", "syslog+tcp://a b"):
             self.assertRaises(ValueError, parse_log_output, text)

@@ -23,7 +23,7 @@ class RightsTests(unittest.SynchronousTestCase):
         for letters in ("L", "lq", "l ", "0", "-l"):
             self.assertRaises(ValueError, parse_rights, letters)
 
-    def test_negative_acl_rights_override_grants_in_any_order(self) -> None:
+    def test_negative_acl_rights_override_granted_rights_regardless_of_the_order_of_entries(self) -> None:
         given, more, taken = (
             RightsGrant(parse_rights("lrs")),
             RightsGrant(parse_rights("wi")),

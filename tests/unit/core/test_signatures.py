@@ -94,7 +94,7 @@ class SignatureTests(unittest.SynchronousTestCase):
         noise = random.Random(4).randbytes(60_000).hex()  # noqa: S311  the same each time
         self.assertEqual(find_candidates(build_bits([noise, "word"]), 2, "nothing of it"), [0])
 
-    def test_nul_and_lone_surrogate_are_normalized_in_the_search_text(self) -> None:
+    def test_text_index_ignores_nul_and_treats_a_lone_surrogate_as_a_question_mark(self) -> None:
         self.assertEqual(find_needle_places("ab\0cd"), find_needle_places("abcd"))
         self.assertEqual(find_needle_places("ab\ud800cd"), find_needle_places("ab?cd"))
 

@@ -7,7 +7,7 @@ from tests.cpu_time import read_cpu_time
 
 
 class SpacedTests(unittest.SynchronousTestCase):
-    def test_squeeze_spaces_replaces_each_run_of_spaces_and_tabs_with_one_space(self) -> None:
+    def test_consecutive_spaces_and_tabs_are_collapsed_into_one_space(self) -> None:
         for text, expected in {
             "": "",
             "a b": "a b",

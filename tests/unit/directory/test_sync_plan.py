@@ -32,7 +32,7 @@ class SyncPlanTests(unittest.SynchronousTestCase):
         self.assertFalse(plan_sync(make_people(90), LINKS).is_suspicious(10))
         self.assertTrue(plan_sync(make_people(89), LINKS).is_suspicious(10))
 
-    def test_ldap_sync_is_flagged_as_suspicious_if_many_accounts_would_lose_their_id_or_aliases(self) -> None:
+    def test_ldap_sync_counts_as_suspicious_if_it_would_change_many_user_ids_or_aliases(self) -> None:
         self.assertTrue(plan_sync(make_people(100, id="new"), LINKS).is_suspicious(100))
         self.assertTrue(plan_sync(make_people(100, locals="a"), LINKS).is_suspicious(10))
 

@@ -66,7 +66,7 @@ class ExampleFileTests(unittest.SynchronousTestCase):
                     self.assertRegex(texts[1], rf"(?m)^\| `{name}` \|")
         self.assertTrue(seen > 100)
 
-    def test_settings_reference_shows_the_default_and_range_of_numbers_and_durations(self) -> None:
+    def test_documentation_shows_the_default_and_the_allowed_range_of_numeric_settings(self) -> None:
         text = make_document()
         self.assertIn("| `bcrypt_cost` | `12` | 10 to 14 |", text)
         self.assertIn('| `tls_handshake_timeout` | `"30s"` | duration, 1s to 5m |', text)

@@ -27,7 +27,7 @@ class BinariesChoiceTests(unittest.SynchronousTestCase):
         choice = embedded_binaries.choose_binaries(Path("/absent"), account, None, made_by, prefer_system=prefer_system)
         return choice.binaries.major, None if choice.former is None else choice.former.major
 
-    def test_embedded_database_uses_the_system_postgresql_binaries_if_prefer_system_is_set(self) -> None:
+    def test_embedded_database_can_be_configured_to_prefer_the_postgresql_binaries_of_the_system(self) -> None:
         self.install_versions(18, 15)
         self.assertEqual(self.choose_versions(None, prefer_system=True), (15, None))
         self.assertEqual(self.choose_versions(None, prefer_system=False), (18, None))

@@ -30,7 +30,7 @@ def filtered(dump: str) -> str:
 class DumpTests(unittest.TestCase):
     """Minor releases of November 2026 give each column an option that servers from before do not know."""
 
-    def test_postgres_upgrade_filters_the_column_option_pg_attver_out_of_the_dump(self) -> None:
+    def test_postgresql_upgrade_removes_the_pg_attver_parameter_from_the_dump(self) -> None:
         for column in ("id", '"a name"', '"SET (x"'):
             with self.subTest(column=column):
                 statement = f"ALTER TABLE ONLY public.notes ALTER COLUMN {column} SET (pg_attver=22228488);\n"
@@ -47,7 +47,7 @@ class DumpTests(unittest.TestCase):
                 start = "ALTER TABLE ONLY public.notes ALTER COLUMN id SET"
                 self.assertEqual(filtered(f"{start} ({given});\n"), f"{start} ({kept});\n")
 
-    def test_postgres_upgrade_leaves_table_rows_unchanged_even_if_they_look_like_sql(self) -> None:
+    def test_postgres_upgrade_does_not_rewrite_table_rows_that_look_like_sql(self) -> None:
         self.assertEqual(filtered(ROWS * 2), ROWS * 2)
 
     def test_downgrade_to_postgres_16_removes_builtin_locales_from_the_dump(self) -> None:
@@ -86,7 +86,7 @@ class FailedUpgradeTests(unittest.TestCase):
         with self.assertRaisesRegex(moves.VersionMoveFailed, "has 4096 MB"):
             self.move._check_free_space(4 << 30)
 
-    def test_postgresql_upgrade_may_be_retried_if_it_failed_on_the_column_option_pg_attver(self) -> None:
+    def test_postgresql_upgrade_may_be_retried_after_an_unrecognized_pg_attver_parameter(self) -> None:
         self.move._record_failure('ERROR:  unrecognized parameter "pg_attver"')
         self.move._check_former_failure()
         self.assertEqual(list(self.home.iterdir()), [])

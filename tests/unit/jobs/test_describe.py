@@ -82,7 +82,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.assertEqual(len(self.reader.calls), 3)
         self.assertFalse(self.step())
 
-    def test_reparsing_job_pauses_6_seconds_after_2_seconds_of_work_if_limited_to_25_percent(self) -> None:
+    def test_reparsing_job_pauses_so_that_it_works_only_the_configured_share_of_the_time(self) -> None:
         self.store_outdated(2)
         self.reader.holding = {"read_bodies"}
         ended = start(self.make_describer(share=25).step())
@@ -94,7 +94,7 @@ class DescriberTests(unittest.SynchronousTestCase):
         self.clock.advance(0.2)
         self.assertTrue(self.successResultOf(ended))
 
-    def test_reparsing_job_resumes_when_an_older_sora_release_stores_another_message(self) -> None:
+    def test_reparsing_job_resumes_when_a_message_is_stored_with_an_outdated_parser_version(self) -> None:
         self.store_outdated(1)
         self.assertEqual([self.step(), self.step()], [True, False])
         self.fixture.get_result(

@@ -102,7 +102,7 @@ class RelayTestCase(SynchronousTestCase):
 class RelayTests(RelayTestCase):
     """Messages on their way."""
 
-    def test_newly_queued_outgoing_mail_is_sent_at_once_with_its_body(self) -> None:
+    def test_outgoing_mail_is_sent_as_soon_as_it_is_queued(self) -> None:
         raw = message("On")
         self.add(body=new_body(raw), head=b"X-Loop: 1\r\n", dsn_options=DsnOptions(notify="NEVER"))
         (letter,) = self.carrier.letters
@@ -112,7 +112,7 @@ class RelayTests(RelayTestCase):
         )
         self.assertEqual((letter.dsn_options.notify, self.queue()), ("NEVER", []))
 
-    def test_sent_postponed_and_refused_outgoing_messages_are_counted_in_a_metric(self) -> None:
+    def test_metric_counts_outgoing_messages_by_the_outcome_of_the_delivery_attempt(self) -> None:
         name = "sora_relay_queue_operations_total"
         for answer, done in (
             (lambda _: succeed(CarrierAccepted("smtp.example.net")), "mark_success"),
@@ -211,7 +211,7 @@ class RelayTests(RelayTestCase):
         self.assertEqual([row.recipient for row in self.queue()], ["bad@example.net"])
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_relay_queue_defers_a_message_with_an_unreadable_body_without_counting_an_attempt(self) -> None:
+    def test_outgoing_queue_counts_no_delivery_attempt_if_the_message_body_is_unreadable(self) -> None:
         self.add(body=new_body(message("x"), staged=False))
         (row,) = self.queue()
         self.assertEqual((len(self.carrier.letters), row.error, row.attempts), (0, "its body cannot be read now", 0))
@@ -392,7 +392,7 @@ class RelayTests(RelayTestCase):
         limits = [one.dsn_options.by for one in self.carrier.letters]
         self.assertEqual(limits, ["100;R", "100;N", "39;R", "39;N"])
 
-    def test_sender_gets_one_delay_report_when_the_deliverby_deadline_passes_in_notify_mode(self) -> None:
+    def test_sender_gets_one_delay_report_if_mail_misses_a_notify_only_deliverby_deadline(self) -> None:
         self.successResultOf(self.relay.stopService())
         self.make(max_attempts=9, max_age=100_000.0)
         self.carrier.answer = lambda letter: (

@@ -10,7 +10,7 @@ from sora.jobs.sort_keys import SortKeyPacker
 class SortKeyPackerTests(unittest.SynchronousTestCase):
     """jobs/sort_keys.py"""
 
-    def test_background_job_pauses_between_batches_when_it_packs_sort_keys(self) -> None:
+    def test_job_for_packing_sort_keys_pauses_between_batches(self) -> None:
         clock, asked = Clock(), list[Deferred[bool]]()
 
         class Messages:

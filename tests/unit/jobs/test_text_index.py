@@ -60,7 +60,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.assertEqual(self.indexes.calls, ["claim_mailbox", "read_texts", "read_texts", "add_segment"])
         self.assertEqual(self.segments(), [[1, 2, 3, 4]])
 
-    def test_text_indexer_postpones_indexing_if_an_expunge_leaves_too_few_messages(self) -> None:
+    def test_text_indexer_waits_for_more_mail_if_an_expunge_leaves_a_batch_incomplete(self) -> None:
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         self.indexes.holding.add("claim_mailbox")
@@ -78,7 +78,7 @@ class TextIndexerTests(unittest.SynchronousTestCase):
         self.step()
         self.assertEqual(self.segments(), [[1, 3, 4, 5]])
 
-    def test_search_indexer_discards_its_batch_if_its_lock_expired_meanwhile(self) -> None:
+    def test_text_indexer_discards_a_batch_if_the_lease_expires_during_indexing(self) -> None:
         self.fixture.deliver(*[None] * SEGMENT)
         self.want()
         bits: Deferred[bytes] = Deferred()

@@ -148,7 +148,7 @@ class UploaderTests(unittest.SynchronousTestCase):
     def settle(self) -> None:
         self.clock.pump([0] * 5)
 
-    def test_uploader_retries_failed_uploads_at_most_once_a_minute_when_s3_recovers(self) -> None:
+    def test_s3_recovery_triggers_a_retry_of_failed_uploads_at_most_once_a_minute(self) -> None:
         self.uploader.startService()
         releases = []
         for number, error in enumerate((None, ObjectStoreUnavailable("away"), None) * 2):
@@ -255,7 +255,7 @@ class UploaderTests(unittest.SynchronousTestCase):
             self.settle()
         self.assertEqual(len(self.bodies.log), 12)
 
-    def test_uploader_runs_no_other_upload_while_it_sends_a_body_larger_than_its_memory_limit(self) -> None:
+    def test_body_is_uploaded_alone_if_it_exceeds_the_memory_limit_of_the_uploader(self) -> None:
         self.bodies.stage(1, b"x" * 5000)
         self.bodies.stage(2, b"y")
         self.uploader.startService()

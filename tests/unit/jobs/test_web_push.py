@@ -86,7 +86,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.clock.pump((GATHER_TIME, PAUSE))
         self.assertEqual([one["changed"][f"A{self.account}"]["Email"] for one in self.client.sent], ["s2", "s4"])
 
-    def test_web_push_subscription_gets_only_the_jmap_types_that_it_asked_for(self) -> None:
+    def test_web_push_is_not_sent_for_a_jmap_data_type_that_the_client_did_not_subscribe_to(self) -> None:
         self.subscribe()
         subscription = attrs.evolve(SUBSCRIPTION, types=("Mailbox",), is_verified=True)
         self.successResultOf(self.store.push_subscriptions.update(self.owner, subscription))
@@ -123,7 +123,7 @@ class WebPushTests(unittest.SynchronousTestCase):
         self.clock.pump([600] * 10)
         self.assertEqual(len(self.client.sent), 1)
 
-    def test_web_push_honours_retry_after_from_the_push_service(self) -> None:
+    def test_web_push_waits_as_long_as_the_push_service_asks_before_retrying(self) -> None:
         self.subscribe()
         self.client.error = PushFailed("429", was_received=True, retry_after=3_000)
         self.change("s2")

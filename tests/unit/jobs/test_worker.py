@@ -53,7 +53,7 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.clock.advance(0.2)
         self.assertEqual(self.job.rounds, 2)
 
-    def test_waking_a_job_runs_it_immediately(self) -> None:
+    def test_background_job_runs_immediately_when_it_is_woken(self) -> None:
         self.job.startService()
         self.job.wake()
         self.assertEqual(self.job.rounds, 2)

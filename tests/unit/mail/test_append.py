@@ -35,12 +35,12 @@ class AppendTests(DeliverCase):
         self.assertEqual((body.data, body.size, body.scope), (SMALL, 1000, "domain/example.org"))
         self.assertEqual(self.objects.objects, {})
 
-    def test_large_message_body_is_uploaded_to_the_object_store_before_the_insert(self) -> None:
+    def test_large_message_body_is_uploaded_directly_instead_of_being_staged_in_the_database(self) -> None:
         body = self.run_now(prepare_body(self.appender, LARGE, account=AccountId(7), address="a@example.org"))
         self.assertIsNone(body.data)
         self.assertEqual(list(self.objects.objects), [body.object_key])
 
-    def test_object_key_of_a_body_consists_of_its_domain_its_hash_and_a_unique_suffix(self) -> None:
+    def test_object_key_of_a_body_contains_the_domain_and_the_hash_and_is_unique(self) -> None:
         bodies = [
             self.run_now(prepare_body(self.appender, SMALL, account=AccountId(7), address="a@example.org"))
             for _ in range(2)
@@ -163,7 +163,7 @@ class AppendTests(DeliverCase):
         assert first.body is not None
         self.assertEqual(list(self.objects.objects), [first.body.object_key])
 
-    def test_multiappend_sends_a_body_straight_to_the_object_store_if_the_staging_limit_is_reached(self) -> None:
+    def test_multiappend_uploads_a_body_at_once_if_the_limit_for_staged_bodies_is_reached(self) -> None:
         self.patch(append, "STAGED_TOGETHER_MAX", 2000)
         done = self.successResultOf(self.append_all(SMALL, b"t" * 900, b"u" * 500, b"v" * 90))
         staged = [one.body is not None and one.body.staged for one in done]

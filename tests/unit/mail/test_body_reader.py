@@ -119,7 +119,7 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.bodies.calls, [[1, 2, 3, 4, 5]])
 
     # Covers D9 of docs/develop/promises.md.
-    def test_body_reader_falls_back_from_the_database_to_the_object_store(self) -> None:
+    def test_body_reader_uses_the_object_store_if_a_staged_body_has_left_the_database(self) -> None:
         self.objects.held["key/1"] = b"uploaded"
         self.assertEqual(self.read(ref(1, b"uploaded", staged=True)), {1: b"uploaded"})
 
@@ -303,7 +303,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.held["key/1"] = b"one"
 
     # Covers U8 of docs/develop/promises.md.
-    def test_body_can_be_read_again_from_inside_the_callback_of_its_first_read(self) -> None:
+    def test_read_callback_can_request_the_same_message_body_again(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)
         one = ref(1, b"large")

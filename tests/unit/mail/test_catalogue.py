@@ -24,7 +24,7 @@ def make_location(**changed: Any) -> CatalogueLocation:
 class LabelTests(unittest.SynchronousTestCase):
     """Labels."""
 
-    def test_object_label_preserves_the_mailbox_name_the_uid_and_the_flags_of_a_message(self) -> None:
+    def test_message_locations_in_an_object_label_survive_encoding_and_decoding(self) -> None:
         places = [make_location(), make_location(mailbox="INBOX", special_use=None, keywords=(), flags=0, uid=8)]
         text = catalogue.encode_label(places)
         self.assertTrue(text.isascii() and text.isprintable() and " " not in text)

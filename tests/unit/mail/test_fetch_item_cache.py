@@ -37,7 +37,7 @@ class FetchItemCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(self.get_texts([3, 4]), [])
         self.assertEqual(self.get_texts(what=b"BODY"), [])
 
-    def test_envelope_cache_returns_nothing_if_one_requested_uid_is_missing(self):
+    def test_envelope_cache_returns_nothing_unless_it_has_all_the_requested_uids(self):
         self.assertIsNone(self.kept.get_all(self.box, b"ENVELOPE", UIDS))
         self.keep()
         counted = read_value(TEXTS_KEPT), read_value(TEXTS_READ)

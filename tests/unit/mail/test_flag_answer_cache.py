@@ -50,7 +50,7 @@ class FlagAnswerCacheTests(SynchronousTestCase):
         self.get_answer("inbox", version(), b"first", part)
         self.assertEqual(self.get_answer("inbox", version(flags=(0, 0, 9)), b"second", part), b"first")
 
-    def test_cache_of_fetch_flags_responses_evicts_the_least_recently_used_one(self):
+    def test_cache_for_fetched_flags_evicts_the_least_recently_used_response(self):
         self.kept = FlagAnswerCache(10_000)
         for which in ("first", "second", "first", "third"):
             self.get_answer(which, version(), which.encode() * 700)
@@ -58,13 +58,13 @@ class FlagAnswerCacheTests(SynchronousTestCase):
         found = [self.get_answer(which, version(), b"") != b"" for which in ("first", "third", "second")]
         self.assertEqual(found, [True, True, False])
 
-    def test_replacing_a_cached_imap_flags_response_does_not_increase_the_cache_size(self):
+    def test_cache_of_imap_flags_does_not_grow_when_an_entry_is_replaced(self):
         self.get_answer("inbox", version(), b"text")
         before = self.kept.octets
         self.get_answer("inbox", version(flags=(1, 1, 1)), b"text")
         self.assertEqual(self.kept.octets, before)
 
-    def test_responses_to_fetch_flags_are_not_cached_if_the_cache_size_is_zero(self):
+    def test_cache_for_imap_flag_responses_stores_nothing_if_its_size_is_zero(self):
         self.kept = FlagAnswerCache(0)
         self.get_answer("inbox", version(), b"first")
         self.assertEqual((self.get_answer("inbox", version(), b"second"), self.kept.octets), (b"second", 0))

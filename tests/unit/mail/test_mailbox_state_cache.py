@@ -134,7 +134,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.assertEqual(list(opened.opened_version.uids), uids[2:])
         self.assertIsNone(self.successResultOf(self.opened_since(since + 9)).vanished_uids)
 
-    def test_qresync_does_not_use_a_list_of_vanished_uids_that_was_read_before_an_expunge(self):
+    def test_qresync_discards_its_list_of_vanished_uids_after_a_concurrent_expunge(self):
         fixture = self.fixture
         uids = fixture.deliver(None, None, flags=DELETED)
         mailbox = fixture.open()
@@ -147,7 +147,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertIsNone(opened.vanished_uids)
         self.assertEqual(list(opened.opened_version.uids), uids[1:])
 
-    def test_listing_uids_that_vanished_since_the_newest_modseq_needs_no_database_query(self):
+    def test_listing_vanished_uids_needs_no_database_query_if_the_mailbox_is_unchanged(self):
         fixture = self.fixture
         fixture.deliver(flags=DELETED)
         mailbox = fixture.open()
@@ -197,7 +197,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture.mailboxes.release()
         self.assertEqual(list(self.successResultOf(opening).version.uids), [1])
 
-    def test_open_sessions_see_their_mailbox_as_deleted_when_its_uidvalidity_changes(self):
+    def test_open_mailbox_is_treated_as_deleted_when_its_uidvalidity_changes(self):
         fixture = self.fixture
         idle, held = fixture.open(), fixture.open()
         idle.close()
@@ -225,7 +225,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             start(fixture.mailbox_states.open(fixture.account, "Junk", claim_recent=True)), NoSuchMailbox
         )
 
-    def test_concurrent_refreshes_of_a_mailbox_need_only_two_queries(self):
+    def test_six_concurrent_checks_for_mailbox_changes_need_only_two_database_queries(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.calls.clear()
@@ -242,7 +242,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             self.successResultOf(one)
         self.assertEqual(fixture.mailboxes.calls.count("read_changes"), 2)
 
-    def test_cancelled_mailbox_refresh_does_not_affect_concurrent_refreshes(self):
+    def test_cancelling_one_query_for_mailbox_changes_does_not_affect_concurrent_queries(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.holding.add("read_changes")
@@ -255,7 +255,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.successResultOf(first)
         self.successResultOf(third)
 
-    def test_mailbox_refresh_fails_during_a_database_outage_and_succeeds_afterwards(self):
+    def test_updating_a_cached_mailbox_fails_only_while_the_database_is_down(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")
@@ -307,7 +307,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(fixture.mailboxes.calls, [])
         self.assertEqual((list(mailbox.version.flags), mailbox.version.keywords), ([SEEN, 0], {1: ("Work",)}))
 
-    def test_cached_mailbox_catches_up_with_missed_new_mail_when_a_flag_is_changed(self):
+    def test_changing_a_flag_also_loads_missed_messages_into_the_cached_mailbox(self):
         fixture = self.fixture
         fixture.deliver(None, None)
         mailbox = fixture.open()
@@ -330,7 +330,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         )
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.flags)), ([], [SEEN, 0]))
 
-    def test_session_sees_a_message_that_was_delivered_while_its_store_command_was_running(self):
+    def test_session_sees_a_message_that_arrives_during_a_flag_change(self):
         fixture = self.fixture
         fixture.deliver(None)
         mailbox = fixture.open()
@@ -345,7 +345,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         self.successResultOf(storing)
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), (["read_changes"], [1, 2]))
 
-    def test_change_notification_during_a_mailbox_refresh_causes_one_more_refresh(self):
+    def test_cached_mailbox_queries_the_database_again_if_a_change_arrives_during_a_query(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.calls.clear()
@@ -357,7 +357,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
         fixture.mailboxes.release()
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), (["read_changes"] * 2, [1, 2]))
 
-    def test_append_waits_for_a_running_mailbox_refresh_instead_of_starting_another(self):
+    def test_append_starts_no_second_query_while_the_changes_of_the_mailbox_are_being_read(self):
         fixture = self.fixture
         mailbox = fixture.open()
         fixture.mailboxes.calls.clear()
@@ -378,7 +378,7 @@ class MailboxStateCacheTests(unittest.SynchronousTestCase):
             fixture.get_result(mailbox.absorb_inserted(attrs.evolve(inserted, same_modseq=came)))
         self.assertEqual((fixture.mailboxes.calls, list(mailbox.version.uids)), ([], [1]))
 
-    def test_append_that_races_with_a_delivery_causes_only_one_mailbox_refresh(self):
+    def test_mailbox_changes_are_queried_only_once_if_an_append_races_with_a_delivery(self):
         fixture = self.fixture
         mailbox = fixture.open()
         with mailbox.hold_for_write():
@@ -423,7 +423,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         changes = [FlagChange((1,), FlagChangeMode.ADD, flags, ())]
         return self.successResultOf(start(MessageChanger(self.fixture.messages).store(mailbox, changes)))
 
-    def test_shared_mailbox_is_cached_separately_for_the_owner_and_for_another_user(self):
+    def test_owner_and_reader_of_a_shared_mailbox_get_separate_cache_entries(self):
         self.assertIs(self.first.version, self.second.version)
         self.assertIsNot(self.first.version, self.owners.version)
         self.assertEqual((self.owners.reader, self.first.reader), (None, self.bob))
@@ -448,7 +448,7 @@ class OwnSeenTests(unittest.SynchronousTestCase):
         self.assertEqual(self.owners.version.flags[0], DELETED)
         self.assertEqual(self.first.version.flags[0], SEEN | DELETED)
 
-    def test_owner_and_reader_share_one_cached_mailbox_version_if_seen_flags_are_not_private(self):
+    def test_two_users_of_a_mailbox_share_one_cached_version_if_seen_flags_are_not_private(self):
         mailbox_states = MailboxStateCache(
             self.fixture.mailboxes,
             self.fixture.store.feed,

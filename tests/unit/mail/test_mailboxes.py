@@ -65,7 +65,7 @@ class UseCaseTests(unittest.SynchronousTestCase):
     def refused(self, error, work):
         self.failureResultOf(start(work), error)
 
-    def test_creating_default_mailboxes_on_a_full_disk_logs_no_warning(self):
+    def test_no_warning_is_logged_if_a_full_disk_prevents_creating_the_default_mailboxes(self):
         log = self.cases.log = Mock()
         for error, warnings in ((StorageFull("the disk is full"), 0), (DatabaseUnavailable("it is away"), 1)):
             self.patch(self.fixture.store.mailboxes, "create_first_mailboxes", lambda *_, error=error: fail(error))

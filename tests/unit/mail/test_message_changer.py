@@ -31,7 +31,7 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual((gone, list(self.mailbox.version.uids)), ([1], [2, 3]))
         self.assertEqual(self.fixture.mailboxes.calls, [])
 
-    def test_cached_mailbox_shows_both_flag_changes_when_two_are_stored_in_one_call(self):
+    def test_cached_mailbox_shows_every_flag_change_of_a_batch(self):
         self.disconnect_feed()
         changes = [
             FlagChange((1,), FlagChangeMode.ADD, DELETED, ()),
@@ -80,14 +80,14 @@ class ChangeTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, ["copy"])
         self.assertEqual(list(self.fixture.open("Sent").version.uids), [1])
 
-    def test_mailbox_is_reloaded_after_a_move_of_messages_with_an_unknown_commit_outcome(self):
+    def test_mailbox_is_reloaded_if_it_is_unknown_whether_a_move_was_committed(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         moving = start(self.changer.move(self.mailbox, [1], self.fixture.id("Sent"), self.fixture.actor))
         self.failureResultOf(moving, CommitUnknown)
         self.assertEqual(list(self.mailbox.version.uids), [2, 3])
 
-    def test_moving_a_message_raises_commit_unknown_if_the_database_goes_down_during_the_commit(self):
+    def test_moving_a_message_has_an_unknown_outcome_if_the_database_fails_during_the_commit(self):
         self.disconnect_feed()
         self.fixture.messages.failing["move"] = CommitUnknown("lost")
         self.fixture.mailboxes.failing["read_changes"] = DatabaseUnavailable("away")

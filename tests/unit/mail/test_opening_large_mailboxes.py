@@ -40,7 +40,7 @@ class OpeningLargeMailboxesTests(unittest.SynchronousTestCase):
         self.flag(uids, DELETED)
         self.fixture.get_result(self.fixture.store.messages.expunge(self.fixture.id("INBOX"), uids, self.fixture.actor))
 
-    def test_small_mailbox_is_loaded_before_select_is_answered(self):
+    def test_imap_select_answers_only_after_loading_all_messages_if_the_mailbox_is_small(self):
         self.fixture.deliver(*[None] * 4)
         opened = self.successResultOf(self.open())
         self.assertIsNone(self.early_answer)
@@ -99,7 +99,7 @@ class OpeningLargeMailboxesTests(unittest.SynchronousTestCase):
         opening = self.fixture.mailbox_states.open(self.fixture.account, box, claim_recent=True, answer_early=answer)
         self.failureResultOf(start(opening), NoSuchMailbox)
 
-    def test_two_sessions_opening_a_large_mailbox_at_once_miss_no_expunge(self):
+    def test_no_expunge_is_missed_when_two_sessions_open_a_large_mailbox_at_the_same_time(self):
         self.fixture.deliver(*[None] * 7)
         held = self.fixture.mailboxes
 

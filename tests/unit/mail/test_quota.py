@@ -54,7 +54,7 @@ class UseCaseTests(unittest.TestCase):
             with self.assertRaises(NoSuchAccount):
                 await self.quotas.read_root(root, self.ids[ANN], ANN)
 
-    async def test_admin_can_read_and_set_quotas_only_in_their_domain(self) -> None:
+    async def test_domain_administrator_cannot_set_quotas_in_another_domain(self) -> None:
         await self.quotas.change_limits(make_root_name(ANN), BOB, QuotaLimits(messages=3))
         self.assertEqual(
             (await self.quotas.read_root(make_root_name(ANN), self.ids[BOB], BOB)).limits, QuotaLimits(messages=3)

@@ -54,7 +54,7 @@ class AddressListTests(unittest.SynchronousTestCase):
 
 
 class AddressSearchTests(unittest.SynchronousTestCase):
-    def test_sender_address_is_searchable_even_if_it_is_folded_encoded_or_contains_comments(self) -> None:
+    def test_sender_address_is_searchable_despite_comments_or_line_folds_or_encoded_words(self) -> None:
         """RFC 3501 6.4.4, FROM: in the envelope structure's FROM field."""
         for value, sought in (
             (b'"Joe \\"Q\\" Public" <joe . doe (home) @ example . org>', 'joe "q" public <joe.doe@example.org>'),
@@ -66,6 +66,6 @@ class AddressSearchTests(unittest.SynchronousTestCase):
             self.assertIn(sought, described.fields["from"])
             self.assertIn(sought, described.header_text)
 
-    def test_well_formed_to_address_appears_only_once_in_the_searchable_text(self) -> None:
+    def test_well_formed_recipient_address_appears_only_once_in_the_search_text(self) -> None:
         value = b'Ann Bell <ann@example.org>, ben@example.org, "C, D" <c@example.org>, e@example.org (Eve)'
         self.assertEqual(make_description(b"To: " + value + b"\r\n\r\n").fields["to"], value.decode().lower())

@@ -31,7 +31,7 @@ class FoldPositionTests(unittest.SynchronousTestCase):
         for one in fold_everywhere(value):
             self.assertEqual(read(one), read(value), one)
 
-    def test_addresses_are_parsed_the_same_wherever_the_header_line_is_folded(self) -> None:
+    def test_folding_an_address_header_at_any_position_does_not_change_the_parsed_addresses(self) -> None:
         self.assert_folds_ignored(
             _mailboxes, b'"Ben" <ben@department.example.org>, Cleo Doe <cleo@x.example.org>, dora@example.org'
         )

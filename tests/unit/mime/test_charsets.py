@@ -91,7 +91,7 @@ class TextDecodingTests(unittest.SynchronousTestCase):
         self.assertEqual(decode.decode_text("wörter".encode("utf-16"), b"us-ascii"), "wörter")
         self.assertEqual(decode.decode_text(b"plain", b"utf-16"), "plain")
 
-    def test_text_in_utf_7_iso_2022_kr_or_hz_is_decoded(self) -> None:
+    def test_text_in_rare_7_bit_charsets_such_as_utf_7_is_decoded(self) -> None:
         self.assertEqual(decode.decode_text(b"Gr+APwA3w-e", b"utf-7"), "Grüße")
         self.assertEqual(decode.decode_text("안녕".encode("iso2022_kr"), b"iso-2022-kr"), "안녕")
         self.assertEqual(decode.decode_text("己所".encode("hz"), b"hz-gb-2312"), "己所")

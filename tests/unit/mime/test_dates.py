@@ -38,7 +38,7 @@ class DateTests(unittest.SynchronousTestCase):
         self.assertEqual(parse_date(b"1 Jun 2026 12:05 PM"), datetime(2026, 6, 1, 12, 5, tzinfo=UTC))
         self.assertEqual(parse_date(b"1 Jun 2026 12:05 am"), datetime(2026, 6, 1, 0, 5, tzinfo=UTC))
 
-    def test_date_with_an_extreme_zone_offset_keeps_its_day(self) -> None:
+    def test_extreme_time_zone_offset_does_not_change_the_day_on_which_a_message_was_sent(self) -> None:
         for zone, moment in (
             (b"+2359", datetime(2026, 5, 31, 0, 31, tzinfo=UTC)),
             (b"-2359", datetime(2026, 6, 2, 0, 29, tzinfo=UTC)),

@@ -49,7 +49,7 @@ class HostileMailTests(unittest.SynchronousTestCase):
         self.assertLess(peak, max(4 * len(raw), FLOOR))
 
     # Covers L7 of docs/develop/promises.md.
-    def test_mime_parser_stops_at_its_depth_limit_in_10000_nested_multiparts(self) -> None:
+    def test_mime_parser_stops_at_the_depth_limit_if_a_message_has_10000_nested_multiparts(self) -> None:
         raw = nested(10_000)
         self.assert_bounded_memory(raw)
         found = parse_message(raw).parts

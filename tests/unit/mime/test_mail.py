@@ -55,14 +55,14 @@ class StructureTests(unittest.SynchronousTestCase):
     def test_multipart_without_a_boundary_is_treated_as_plain_text(self) -> None:
         self.assertTrue(structure(b"Content-Type: multipart/mixed\r\n\r\nx").startswith(b'("text" "plain" NIL'))
 
-    def test_bodystructure_of_an_attached_message_has_envelope_body_and_lines(self) -> None:
+    def test_bodystructure_includes_the_envelope_and_the_structure_of_an_attached_message(self) -> None:
         self.assertIn(
             b'("message" "rfc822" NIL NIL NIL "7bit" 41 (NIL "inner" ((NIL NIL "x" "y")) ((NIL NIL "x" "y")) '
             b'((NIL NIL "x" "y")) NIL NIL NIL NIL NIL) ("text" "plain" NIL NIL NIL "7bit" 12 1 NIL NIL NIL NIL) 4 ',
             structure(OUTER),
         )
 
-    def test_bodystructure_shows_message_delivery_status_as_a_single_part(self) -> None:
+    def test_bodystructure_includes_the_mime_type_of_a_delivery_status_report(self) -> None:
         self.assertIn(b'"delivery-status"', structure(b"Content-Type: message/delivery-status\r\n\r\nA: b\r\n"))
 
     def test_malformed_content_type_is_treated_as_text_plain(self) -> None:
@@ -77,7 +77,7 @@ class StructureTests(unittest.SynchronousTestCase):
         raw = b"Content-Type: multipart/digest; boundary=b\r\n\r\n--b\r\n\r\nSubject: x\r\n\r\ny\r\n--b--\r\n"
         self.assertIn(b'"message" "rfc822"', structure(raw))
 
-    def test_bodystructure_joins_rfc_2231_continuations_and_keeps_other_parameters(self) -> None:
+    def test_bodystructure_joins_the_pieces_of_an_rfc_2231_parameter(self) -> None:
         for sent, shown in {
             b'a=b; Name="x y"': b'("a" "b" "Name" "x y")',
             b"name*=utf-8''%C3%BC; size=1": b'("name*" "utf-8\'\'%C3%BC" "size" "1")',
@@ -193,7 +193,7 @@ class HeaderFieldTests(unittest.SynchronousTestCase):
         }.items():
             self.assertEqual(parse_addresses(value), expected, value)
 
-    def test_date_parser_keeps_the_time_zone_and_day_of_the_sender(self) -> None:
+    def test_date_parser_keeps_the_original_time_zone_instead_of_converting_to_utc(self) -> None:
         moment = parse_date(b"Mon, 1 Jan 2024 00:30:00 +0200 (CEST)")
         assert moment is not None
         self.assertEqual((moment.date(), moment.utcoffset()), (date(2024, 1, 1), timedelta(hours=2)))

@@ -19,7 +19,7 @@ BODY = b"--b\r\n\r\nGr\xc3\xbc\xc3\x9fe\r\n" + b"--b\r\n\r\nx\r\n" * 5_000
 
 
 class OutlineTests(unittest.SynchronousTestCase):
-    def test_fallback_mime_parser_returns_the_same_envelope_and_header_as_the_full_parser(self) -> None:
+    def test_fallback_mime_parser_and_full_parser_return_the_same_envelope(self) -> None:
         raw = HEADER + b"\r\n" + BODY
         found, whole = make_minimal_description(raw), make_description(raw)
         for name in ("envelope", "header", "subject", "sort_from", "message_id", "thread"):

@@ -12,7 +12,7 @@ PART = b"Content-Type: application/octet-stream\r\nContent-Transfer-Encoding: bi
 
 
 class NulPartTests(unittest.SynchronousTestCase):
-    def test_mime_part_with_nul_bytes_is_fetched_as_base64_and_bodystructure_shows_that_size(self) -> None:
+    def test_mime_part_with_nul_bytes_is_presented_as_base64_in_both_fetch_and_bodystructure(self) -> None:
         for length in (1, 2, 3, 56, 57, 58, 114, 115, 1_000):
             data = (b"\0\1\2" * length)[:length]
             raw = PART + data

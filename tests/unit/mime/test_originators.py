@@ -18,7 +18,7 @@ ANN = "ann@example.org"
 
 
 class OriginatorTests(SynchronousTestCase):
-    def test_author_address_is_found_in_a_from_header_with_quotes_comments_or_encoded_words(self) -> None:
+    def test_author_address_is_extracted_from_unusually_formatted_from_headers(self) -> None:
         for value in (
             ANN,
             f"<{ANN}>",
@@ -42,7 +42,7 @@ class OriginatorTests(SynchronousTestCase):
             found = read_originators(f"Subject: x\r\nFROM : {value}\r\n\r\nFrom: boss@example.org\r\n".encode())
             self.assertEqual(found.addresses, {ANN}, value)
 
-    def test_from_header_is_refused_if_its_address_is_malformed_or_ambiguous(self) -> None:
+    def test_malformed_or_ambiguous_author_address_in_a_message_header_is_refused(self) -> None:
         for value in (
             "",
             "Ann",
@@ -64,7 +64,7 @@ class OriginatorTests(SynchronousTestCase):
             with self.subTest(value), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: {value}\r\n\r\n".encode())
 
-    def test_from_address_with_invisible_or_ambiguous_characters_is_refused(self) -> None:
+    def test_author_address_is_refused_if_it_contains_invisible_or_ambiguous_characters(self) -> None:
         for local in ("ann+\u00a0boss", "ann+\u2028boss", "ann+\ufeffboss", "\u202eann", '"ann+ boss"', '"ann+<boss"'):
             with self.subTest(local), self.assertRaises(OriginatorsInvalid):
                 read_originators(f"From: <{local}@example.org>\r\n\r\n".encode())
@@ -163,7 +163,7 @@ class PlainFormTests(SynchronousTestCase):
             self.assertNotEqual(self.rewrite(f"{name} <{ANN}>"), f"{name} <{ANN}>")
             self.assert_plain(f"{name} <{ANN}>")
 
-    def test_normalizing_a_from_header_leaves_no_address_hidden_in_an_encoded_display_name(self) -> None:
+    def test_normalizing_the_from_header_leaves_no_address_inside_an_encoded_word(self) -> None:
         for name in (
             "=?iso-8859-1?q?=FF=FE_=3Cboss=40example=2Eorg=3E_?=",
             "=?UTF-8?B?/v8gPGJvc3NAZXhhbXBsZS5vcmc+IA==?=",
@@ -196,6 +196,6 @@ class PlainFormTests(SynchronousTestCase):
         expected = b"From: A <a@b>, c@d\r\nTo: a@b (A)\r\nSender: A <a@b>\r\nResent-From: a@b\r\n\r\n"
         self.assertEqual(rewrite_originators(header), expected)
 
-    def test_size_limit_for_originator_headers_includes_the_header_names(self) -> None:
+    def test_field_names_count_towards_the_size_limit_for_headers_that_name_the_sender(self) -> None:
         header = b"From: a@b\r\n" + b"Resent-From:%b@b\r\n" % (b"a" * (limits.ORIGINATOR_FIELDS_MAX // 80 - 8)) * 80
         self.assertIn("octets", str(self.assertRaises(OriginatorsInvalid, read_originators, header)))

@@ -65,7 +65,7 @@ class ParameterTests(unittest.SynchronousTestCase):
         }.items():
             self.assertEqual(parameters.find_parameter(parameters.split_parameters(value)[1], b"name"), name, value)
 
-    def test_content_type_written_as_an_encoded_word_is_decoded_unless_it_is_multipart(self) -> None:
+    def test_mime_parser_accepts_an_encoded_word_as_the_content_type_except_for_multiparts(self) -> None:
         picture, container = (
             parameters.parse_declaration_block(b"Content-Type: =?utf-8?Q?%b?=\r\n" % word)
             for word in (b"image/png=3B_name=3D=22=C3=BC.png=22", b"multipart/mixed=3B_boundary=3Db")
@@ -75,7 +75,7 @@ class ParameterTests(unittest.SynchronousTestCase):
         )
         self.assertIsNone(container.type)
 
-    def test_rfc_2231_parameter_continuations_are_joined_in_any_order(self) -> None:
+    def test_rfc_2231_parameter_continuations_are_joined_even_if_they_are_out_of_order(self) -> None:
         _, found = parameters.split_parameters(
             b"a/b; filename*2=c.pdf; FILENAME*0*=utf-8''a%20; x=y; filename*1*=b%C3%BC"
         )

@@ -20,7 +20,7 @@ class HtmlTests(unittest.SynchronousTestCase):
         self.assertEqual(text, "please bring the quarterly budget summary along.")
         self.assertEqual(preview, "Please bring the quarterly budget summary along.")
 
-    def test_html_links_and_alt_text_are_searchable_but_not_in_the_preview(self) -> None:
+    def test_link_urls_and_image_descriptions_are_searchable_but_omitted_from_the_preview(self) -> None:
         text, preview = html(
             "<p><A HREF=\"https://shop.example.org/Order?a=1&amp;b=2\">Your order</A> <img src=cid:1 alt='Sun flower'>"
             '<a href=mailto:ann@example.org>Ann</a><img alt="a > b"></p>'
@@ -33,7 +33,7 @@ class HtmlTests(unittest.SynchronousTestCase):
         markup = "<p>Dear <b>Ann</b>,</P><div>one<br/>two</div><style>a<br>b</style><li>three</li>&amp; four"
         self.assertEqual(html_to_lines(markup), "Dear Ann,\none\ntwo\nthree\n& four")
 
-    def test_html_comments_scripts_and_styles_are_not_extracted_as_text(self) -> None:
+    def test_html_to_text_conversion_omits_invisible_content_such_as_scripts(self) -> None:
         page = "<STYLE>x</STYLE>a<!-- <a href='b'> --><script type='c'>var d = '<p>'</script>e<style>never closed"
         self.assertEqual(html_to_text(page), ("a e", ""))
 
@@ -84,7 +84,7 @@ class FlowedTextTests(unittest.SynchronousTestCase):
         }.items():
             self.assertEqual(join_flowed_lines(text, delsp=False), shown)
 
-    def test_format_flowed_with_delsp_drops_the_space_before_a_soft_line_break(self) -> None:
+    def test_flowed_text_loses_the_space_before_a_soft_line_break_if_delsp_is_set(self) -> None:
         self.assertEqual(join_flowed_lines("四半期 \r\n予算", delsp=True), "四半期予算")
         described = make_description(
             b"Content-Type: text/plain; format=flowed; delsp=yes; charset=utf-8\r\n\r\nAB \r\nCD\r\n"

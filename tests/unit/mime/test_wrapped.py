@@ -148,7 +148,7 @@ class RtfTests(unittest.SynchronousTestCase):
             data = write_tnef(write_properties(1, write_property(0x1009, compressed)))
             self.assertEqual(unwrap_message(data, 1_000) is not None, is_read)
 
-    def test_rtf_text_is_decoded_by_its_code_page_its_fonts_and_unicode_escapes(self) -> None:
+    def test_rtf_parser_decodes_code_pages_and_unicode_escapes(self) -> None:
         text = (
             rb"{\rtf1\ansicpg1250{\fonttbl{\f1\fcharset204 Arial;}}\'e8 {\f1\'e8}\par\u-10179?\u-8704?\{\'e8{\*\x y}}"
         )
@@ -193,6 +193,6 @@ class SignedDataTests(unittest.SynchronousTestCase):
         ):
             self.assertIsNone(unwrap_message(data))
 
-    def test_mime_parser_does_not_treat_encrypted_or_plain_content_as_a_wrapped_message(self) -> None:
+    def test_mime_parser_does_not_mistake_encrypted_or_plain_content_for_smime_signed_data(self) -> None:
         for data in (write_element(0x30, ENVELOPED_DATA), ENTITY, b""):
             self.assertFalse(is_wrapped_message(data))

@@ -120,7 +120,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertTrue(self.transport.disconnecting)
         self.assertEqual(len(self.flushLoggedErrors(ZeroDivisionError)), 1)
 
-    def test_connection_passes_an_event_from_push_event_to_its_protocol_handler(self) -> None:
+    def test_connection_passes_an_internally_generated_event_to_the_protocol_handler(self) -> None:
         self.echo.push_event(b"p")
         self.assertEqual(self.transport.value(), b"p")
 
@@ -238,7 +238,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertLessEqual(max(after - before for before, after in pairwise(turns)), 2)
 
     # Covers L12 of docs/develop/promises.md.
-    def test_client_disconnect_ends_a_protocol_handler_that_is_paused_for_fairness(self) -> None:
+    def test_protocol_handler_ends_if_the_client_disconnects_while_the_handler_awaits_its_turn(self) -> None:
         self.echo.dataReceived(b"w")
         self.clock.rightNow += 2 * limits.TURN_TIME_MAX
         self.echo.gate.callback(None)

@@ -451,7 +451,7 @@ class ClientConnectionTests(SynchronousTestCase):
         verdict.callback(SignedIn(AccountId(1), "ann"))
         self.assertGreater(toy[0].expires_at, self.clock.seconds() + 299)
 
-    def test_client_is_disconnected_as_too_slow_only_while_it_is_sending_a_command(self) -> None:
+    def test_minimum_transfer_rate_applies_only_while_the_client_is_sending_a_command(self) -> None:
         self.factory = self.server(min_bytes_per_minute=600, idle_timeout=1_000.0)
         slow, quick, silent = self.connect(), self.connect(), self.connect()
         for toy in (slow, quick, silent):

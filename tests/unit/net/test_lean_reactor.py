@@ -128,7 +128,7 @@ class ReactorTests(SynchronousTestCase):
         self.assertTrue(lean_reactor.prepare_reactor(self.reactor, lean=True))
         self.assertIn("doIteration", vars(self.reactor))
 
-    def test_epoll_events_are_dispatched_to_read_and_write_handlers(self) -> None:
+    def test_reactor_calls_the_matching_handler_for_each_epoll_event(self) -> None:
         reads, writes = Selectable(), Selectable()
         poller = self.turn((7, select.EPOLLIN), (8, select.EPOLLOUT), (9, select.EPOLLIN), _7=reads, _8=writes)
         self.assertEqual((reads.calls, writes.calls), (["read"], ["write"]))

@@ -86,7 +86,7 @@ class LeanTests(SynchronousTestCase):
         connection.begin()
         return connection
 
-    def test_ipv4_ipv6_and_unix_socket_names_are_converted_to_twisted_addresses(self) -> None:
+    def test_socket_addresses_of_each_family_are_converted_to_twisted_address_objects(self) -> None:
         for family, name, address in (
             (socket.AF_INET, ("192.0.2.1", 143), IPv4Address("TCP", "192.0.2.1", 143)),
             (socket.AF_INET6, ("2001:db8::1", 143, 0, 0), IPv6Address("TCP", "2001:db8::1", 143)),
@@ -104,7 +104,7 @@ class LeanTests(SynchronousTestCase):
         self.assertEqual(connection.fileno(), -1)
         self.assertRaises(OSError, connection.getHost)
 
-    def test_lean_transport_disconnects_at_once_if_the_protocol_closes_it_while_handling_input(self) -> None:
+    def test_lean_transport_closes_at_once_if_datareceived_calls_loseconnection(self) -> None:
         connection = self.connect()
         lost: list[Failure] = []
         self.protocol.dataReceived = lambda data: connection.loseConnection()  # type: ignore[method-assign]
@@ -151,7 +151,7 @@ class LeanTests(SynchronousTestCase):
         connection.doRead()
         self.assertEqual((self.reactor.registrations[-1], self.protocol.received), ("+read", b"hello"))
 
-    def test_transport_accepts_only_one_producer_and_only_a_streaming_one(self) -> None:
+    def test_transport_refuses_a_second_producer_or_a_non_streaming_producer(self) -> None:
         connection = self.connect()
         self.assertRaises(RuntimeError, connection.registerProducer, object(), False)
         connection.registerProducer(object(), True)

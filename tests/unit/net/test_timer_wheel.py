@@ -41,7 +41,7 @@ class WheelTests(SynchronousTestCase):
             self.assertGreaterEqual(member.expired[0], member.expires_at)
             self.assertLess(member.expired[0], member.expires_at + 2)
 
-    def test_timer_wheel_records_the_duration_of_a_check_only_while_timeouts_are_pending(self) -> None:
+    def test_timer_wheel_measures_its_expiry_checks_only_while_a_deadline_is_pending(self) -> None:
         name = "sora_timeout_scheduler_check_duration_seconds"
         before = read_metric(name, shard="0")
         self.watch(2)

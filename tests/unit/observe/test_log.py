@@ -65,7 +65,7 @@ class LevelTests(LogTests):
     def test_unknown_log_level_is_refused(self) -> None:
         self.assertRaises(KeyError, log.configure_log, level="loud", json_lines=False)
 
-    def test_log_event_without_level_and_time_defaults_to_info(self) -> None:
+    def test_log_level_of_an_event_defaults_to_info(self) -> None:
         self.observe({"log_format": "plain"})
         self.assertEqual(self.stream.getvalue(), "1970-01-01T00:00:00.000+00:00 info  plain\n")
 
@@ -106,10 +106,10 @@ class ContextTests(LogTests):
             token = variable.set(value)
             self.addCleanup(variable.reset, token)
 
-    def test_plain_text_log_line_ends_with_the_protocol_the_session_and_the_account(self) -> None:
+    def test_plain_text_log_line_ends_with_context_fields_such_as_the_session_id(self) -> None:
         self.assertTrue(self.line("x").endswith(" x protocol=imap session=s7 account=anna@example.org\\nx\n"))
 
-    def test_json_log_lines_include_protocol_session_and_account_as_fields(self) -> None:
+    def test_json_log_line_includes_context_fields_such_as_the_session_id(self) -> None:
         log.configure_log(level="info", json_lines=True)
         fields = self.fields("x")
         self.assertEqual(

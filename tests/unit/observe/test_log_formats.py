@@ -18,7 +18,7 @@ def record(message: str = "hello", level: str = "warn", **more: Any) -> LogRecor
 
 
 class TextTests(unittest.SynchronousTestCase):
-    def test_log_line_has_time_in_utc_level_message_and_context(self) -> None:
+    def test_text_log_line_starts_with_the_utc_time_and_ends_with_the_context_fields(self) -> None:
         self.assertEqual(
             log_formats.format_text(record(context={"peer": "192.0.2.1"})),
             b"2023-11-14T22:13:20.125+00:00 warn  hello peer=192.0.2.1\n",

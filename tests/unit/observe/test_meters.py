@@ -26,7 +26,7 @@ class MeterTests(unittest.SynchronousTestCase):
         counter.labels('b"').inc(0.5)
         self.assertEqual(self.lines(), ['t_total{kind="a"} 3.0', 't_total{kind="b\\""} 0.5'])
 
-    def test_histogram_has_buckets_count_and_sum(self) -> None:
+    def test_histogram_exports_cumulative_buckets_together_with_the_count_and_the_sum(self) -> None:
         histogram = self.registry.add_histogram("t_seconds", "Waits.", buckets=(0.1, 1))
         for value in (0.1, 0.5, 0.5, 7.0):
             histogram.observe(value)
@@ -88,7 +88,7 @@ class MetricsTests(unittest.SynchronousTestCase):
             self.assertEqual(name.endswith("_total"), family.kind in ("counter", "untyped"), name)
             self.assertGreaterEqual(len(family.text.split()), 5, name)
 
-    def test_process_and_plugin_metrics_are_exported_once_each(self) -> None:
+    def test_metrics_export_includes_plugin_metrics_and_has_no_duplicates(self) -> None:
         counter = prometheus_client.Counter("t_plugin_greetings", "Greetings.")
         self.addCleanup(prometheus_client.REGISTRY.unregister, counter)
         self.assertIn("| `sora_logins_total` | counter | `outcome` |", make_metrics_page())

@@ -27,7 +27,7 @@ class SumTests(unittest.SynchronousTestCase):
     def test_large_histogram_bucket_bounds_are_written_without_an_exponent(self) -> None:
         self.assertIn('t_wait_seconds_bucket{le="1048576.0"} 1.0', self.lines(self.make_snapshot(0, 0.0, (2.0,))))
 
-    def test_counters_gauges_and_histograms_are_summed_across_processes(self) -> None:
+    def test_metrics_from_several_processes_are_summed(self) -> None:
         lines = self.lines(self.make_snapshot(3, 1.0, (0.5,)), self.make_snapshot(4, 1.0, (0.5, 2.0)))
         self.assertIn('t_logins_total{outcome="ok"} 7.0', lines)
         self.assertIn("t_open 4.0", lines)

@@ -108,7 +108,7 @@ class WatchdogTests(unittest.SynchronousTestCase):
         self.assertIn("test_watchdog_logs_the_stack_of_a_reactor_stall", self.lines[0])
         self.assertNotIn(__file__, linecache.cache, "the program's own text would stay in memory")
 
-    def test_watchdog_does_not_reuse_an_old_stack_trace_when_it_logs_a_new_reactor_stall(self) -> None:
+    def test_watchdog_does_not_log_a_stack_trace_from_an_earlier_reactor_stall(self) -> None:
         self.reactor._poller.poll(0.0, 1)
         self.now += 0.2
         self.watchdog.record_stack(threading.get_ident(), self.now)

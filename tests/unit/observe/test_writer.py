@@ -154,7 +154,7 @@ class OutletTests(unittest.SynchronousTestCase):
         self.assertEqual(file.write([b"two\n"]), 1)
         self.assertEqual(path.read_bytes(), b"one\ntw\ntwo\n")
 
-    def test_log_writes_to_a_pipe_are_split_at_line_ends_to_stay_atomic(self) -> None:
+    def test_logger_writes_whole_lines_to_a_pipe_in_chunks_small_enough_to_be_atomic(self) -> None:
         reading, writing = os.pipe()
         self.addCleanup(os.close, reading)
         pieces = []

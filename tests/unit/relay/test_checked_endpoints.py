@@ -12,12 +12,12 @@ fec0::1 64:ff9b:1::a00:1 ::10.0.0.1 ::8.8.8.8 ::ffff:0:a00:1 4000::1
 
 
 class AddressTests(unittest.TestCase):
-    def test_ssrf_protection_classifies_private_and_reserved_ip_addresses_as_not_public(self) -> None:
+    def test_ssrf_protection_distinguishes_public_ip_addresses_from_internal_ones(self) -> None:
         for address in INSIDE.split():
             self.assertFalse(is_public(address), address)
         for address in ("8.8.8.8", "2606:4700::1111"):
             self.assertTrue(is_public(address), address)
 
-    def test_ssrf_protection_recognises_the_servers_own_ip_address(self) -> None:
+    def test_ssrf_protection_recognises_an_ip_address_of_the_local_host(self) -> None:
         # The second is answered from 127.0.0.1, as another host would be.
         self.assertEqual([is_own_address("127.0.0.1"), is_own_address("127.0.0.2")], [True, False])

@@ -113,7 +113,7 @@ class ConversionTests(SynchronousTestCase):
         self.assertTrue(converted.isascii())
         self.assertIn(f"--b\r\n{signed}A\r\n--b".encode(), converted)
 
-    def test_conversion_to_7bit_encodes_message_global_parts_but_refuses_message_partial(self) -> None:
+    def test_conversion_to_7bit_encodes_an_attached_utf8_message_but_refuses_a_partial_message(self) -> None:
         message = self.convert_to_7bit(mixed("Content-Type: message/global\r\n\r\nFrom: jürgen@example.org\r\n\r\nÄ"))
         (part,) = cast(Any, message).iter_parts()
         self.assertEqual(part["content-transfer-encoding"], "quoted-printable")

@@ -68,7 +68,7 @@ class PostingTests(TestCase):
         await self.trainer.send(OutgoingLetter("", "spam", b"x" * 101))
         self.assertEqual(self.filter.requests, [])
 
-    async def test_spam_training_is_retried_if_rspamd_answers_401_403_or_5xx_but_not_400(self) -> None:
+    async def test_spam_training_is_retried_after_an_authentication_error_or_a_server_error(self) -> None:
         for code, kind in (
             (400, CarrierRefused),
             (403, CarrierPostponed),
@@ -90,7 +90,7 @@ class PostingTests(TestCase):
         with self.assertRaises(CarrierUnreachable):
             await carrier.send(OutgoingLetter("", "b@example.net", MAIL))
 
-    async def test_http_relay_client_refuses_mail_that_has_a_deliverby_deadline_in_return_mode(self) -> None:
+    async def test_http_relay_client_refuses_mail_that_must_bounce_after_a_deliverby_deadline(self) -> None:
         carrier = HttpCarrier(self.url, None, reactor)
         with self.assertRaises(CarrierRefused):
             await carrier.send(OutgoingLetter("", "b@example.net", MAIL, DsnOptions(by="600;R")))

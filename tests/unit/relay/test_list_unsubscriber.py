@@ -43,7 +43,7 @@ class UnsubscribingTests(unittest.SynchronousTestCase):
         self.assertEqual((url, headers), (URL, {"Content-Type": "application/x-www-form-urlencoded"}))
         self.assertEqual(body, {"data": b"List-Unsubscribe=One-Click", "allow_redirects": False})
 
-    def test_one_click_unsubscribe_fails_if_the_list_server_answers_302_404_or_500(self) -> None:
+    def test_one_click_unsubscribe_fails_on_an_http_redirect_or_error(self) -> None:
         for code in (302, 404, 500):
             self.patch(Poster, "answer", code)
             error = self.failureResultOf(self.unsubscribe(URL), UnsubscribingFailed)
@@ -54,7 +54,7 @@ class UnsubscribingTests(unittest.SynchronousTestCase):
             self.failureResultOf(self.unsubscribe(url), UnsubscribingFailed)
         self.assertEqual(Poster.sent, [])
 
-    def test_one_click_unsubscribe_needs_an_https_url_and_a_list_unsubscribe_post_header(self) -> None:
+    def test_unsubscribing_with_one_click_needs_an_https_url_and_the_header_of_rfc_8058(self) -> None:
         wish = "List-Unsubscribe=One-Click"
         self.assertEqual(find_one_click_url(["mailto:a@example.org", URL], wish), URL)
         for targets, given in (([URL], None), ([URL], "x"), (None, wish), (["http://a.example/"], wish)):

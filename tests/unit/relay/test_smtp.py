@@ -138,7 +138,7 @@ class DialogTests(SynchronousTestCase):
         self.pump()
         self.assertIn("R3LDvMOfZQ==", self.sent_lines())
 
-    def test_smtp_client_fails_before_mail_from_if_the_server_lacks_a_needed_extension(self) -> None:
+    def test_smtp_client_starts_no_transaction_if_the_server_lacks_a_needed_extension(self) -> None:
         for letter, offered, status in (
             (OutgoingLetter("", "bö@example.net", b""), ("8BITMIME",), "5.6.7"),
             (OutgoingLetter("ä@example.net", "b@example.net", b""), (), "5.6.7"),
@@ -248,7 +248,7 @@ class DialogTests(SynchronousTestCase):
             self.assertIn(reason, str(self.outcome()))
             self.assertTrue(self.transport.disconnected)
 
-    def test_smtp_client_authenticates_with_plain_or_login(self) -> None:
+    def test_smtp_client_supports_the_sasl_mechanisms_plain_and_login(self) -> None:
         letter = OutgoingLetter("a@example.org", "b@example.net", b"x")
         self.begin(letter, "AUTH LOGIN PLAIN", username="u", password="p")
         self.assertEqual(self.sent_lines(), ["AUTH PLAIN AHUAcA=="])

@@ -164,7 +164,7 @@ class ScriptTests(ManageSieveCase):
         super().setUp()
         self.talk(SIGN_IN)
 
-    def test_managesieve_stores_activates_renames_reads_and_deletes_a_script(self) -> None:
+    def test_managesieve_supports_every_step_from_uploading_a_script_to_deleting_it(self) -> None:
         self.assertEqual(self.talk(b'HAVESPACE "my rules" 5000\r\n'), 'OK "there is room"\r\n')
         self.assertEqual(self.talk(b'PUTSCRIPT "my rules" {7+}\r\nkeep;\r\n\r\n'), 'OK "stored"\r\n')
         self.assertEqual(self.talk(b'SETACTIVE "my rules"\r\n'), 'OK "done"\r\n')
@@ -195,7 +195,7 @@ class ScriptTests(ManageSieveCase):
         self.assertRegex(self.talk(b'PUTSCRIPT "\xff" "keep;"\r\n'), '^NO "a script\'s name is UTF-8"')
         self.assertRegex(self.talk(b'PUTSCRIPT "" "keep;"\r\n'), '^NO "the script\'s name is empty"')
 
-    def test_managesieve_noop_echoes_its_tag_and_logout_closes_the_connection(self) -> None:
+    def test_managesieve_echoes_the_tag_of_noop_and_disconnects_after_logout(self) -> None:
         self.assertEqual(self.talk(b'NOOP "x"\r\n'), 'OK (TAG "x") "done"\r\n')
         self.assertEqual(self.talk(b"LOGOUT\r\n"), 'OK "goodbye"\r\n')
         self.assertTrue(self.transport.disconnecting)

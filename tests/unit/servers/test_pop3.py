@@ -191,7 +191,7 @@ class SigningInTests(Pop3Case):
         self.patch(self.store.accounts, "find_login_account", login)
         self.assertTrue(self.talk(SIGN_IN).endswith("+OK 3 messages\r\n"))
 
-    def test_pop3_login_with_user_and_pass_succeeds(self) -> None:
+    def test_pop3_login_with_a_user_name_and_a_password_succeeds(self) -> None:
         self.assertEqual(self.transport.value(), b"+OK sora ready\r\n")
         self.assertEqual(self.talk(SIGN_IN), "+OK and the password\r\n+OK 3 messages\r\n")
         self.assertEqual(self.talk(SIGN_IN), "-ERR you have signed in already\r\n" * 2)
@@ -258,7 +258,7 @@ class SigningInTests(Pop3Case):
             self.protocol, self.transport = self.connect()
             self.assertEqual(self.talk(SIGN_IN).splitlines()[1], wanted)
 
-    def test_pop3_answers_the_capa_lang_and_utf8_commands(self) -> None:
+    def test_pop3_lists_its_capabilities_and_languages(self) -> None:
         said = self.talk(b"CAPA\r\n")
         self.assertTrue(said.startswith("+OK ") and said.endswith("\r\n.\r\n"))
         for capability in ("USER", "SASL PLAIN LOGIN", "PIPELINING", "EXPIRE NEVER", "LOGIN-DELAY 0", "UTF8 USER"):

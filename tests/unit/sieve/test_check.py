@@ -43,7 +43,7 @@ class CheckTests(SynchronousTestCase):
         self.assertEqual(self.check(HEAD, WORK, NEWS), [HEAD, WORK, NEWS])
         self.assertEqual(self.check(HEAD, NEWS, "keep;\n", WORK), [HEAD, "keep;\n" + WORK])
 
-    def test_sieve_syntax_check_reports_a_script_after_its_require_line_is_removed(self) -> None:
+    def test_sieve_check_reports_a_missing_require_command_even_if_the_other_lines_are_cached(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(WORK),
@@ -56,7 +56,7 @@ class CheckTests(SynchronousTestCase):
             self.list_mistakes(HEAD, WORK, "if true {\n  fly;\n}\n", NEWS), ["line 6, column 3: fly is not a command"]
         )
 
-    def test_sieve_validation_refuses_a_late_require_even_if_the_rest_of_the_script_is_cached(self) -> None:
+    def test_sieve_check_refuses_a_misplaced_require_command_even_if_the_other_lines_are_cached(self) -> None:
         self.check(HEAD, WORK)
         self.assertEqual(
             self.list_mistakes(HEAD, WORK, 'require "copy";\n'),

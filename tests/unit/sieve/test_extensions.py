@@ -128,7 +128,7 @@ class FlagsTests(ScriptTests):
         assert isinstance(action, FileAction)
         return action.flags
 
-    def test_sieve_setflag_addflag_and_removeflag_change_the_message_flags(self) -> None:
+    def test_sieve_script_can_add_and_remove_message_flags(self) -> None:
         self.assertEqual(self.flags(r'setflag "\\Seen A"; addflag ["B", "a"]; removeflag "b";'), ("\\Seen", "A"))
         self.assertEqual(self.flags(r'addflag "\\Seen"; keep;'), ("\\Seen",))
         self.assertEqual(self.flags(r'addflag "\\Seen"; keep :flags "\\Flagged";'), ("\\Flagged",))
@@ -212,7 +212,7 @@ class BodyTests(ScriptTests):
     requires = "body variables"
     message = MIXED
 
-    def test_sieve_body_test_supports_the_options_text_content_and_raw(self) -> None:
+    def test_sieve_can_match_the_decoded_body_or_the_raw_body_or_selected_mime_parts(self) -> None:
         self.assert_true(
             'body :contains "grüne wiese"',
             'body :text :contains "a green meadow"',
@@ -244,7 +244,7 @@ class PartsTests(ScriptTests):
         assert action.changed_message is not None
         return message_from_bytes(action.changed_message, policy=policy.default)
 
-    def test_sieve_matches_the_headers_of_mime_parts_if_the_script_uses_the_mime_option(self) -> None:
+    def test_sieve_mime_option_lets_a_script_test_the_headers_of_mime_parts(self) -> None:
         self.assert_true(
             'header :mime :type "content-type" "multipart"',
             'header :mime :anychild :contenttype "Content-Type" "text/html"',
@@ -264,7 +264,7 @@ class PartsTests(ScriptTests):
         )
         self.assertEqual(self.mailboxes(inner), [".x"])
 
-    def test_sieve_break_ends_the_loop_that_it_names(self) -> None:
+    def test_sieve_break_command_can_exit_an_outer_loop_by_name(self) -> None:
         script = (
             'foreverypart :name "o" { set "n" "${n}1"; foreverypart { set "n" "${n}2"; break %s; } } fileinto "${n}";'
         )
@@ -319,7 +319,7 @@ class EditheaderTests(ScriptTests):
         self.assertEqual(found[0], ("X-A", "é"))
         self.assertEqual(found[-1], ("X-B", "b Bcc: c@example.org"))
 
-    def test_sieve_header_test_matches_a_field_that_addheader_added_earlier(self) -> None:
+    def test_sieve_condition_matches_a_header_that_the_script_added_earlier(self) -> None:
         script = (
             'if header :contains "x-a" "1" { stop; }'
             'addheader "X-A" "1"; if header :contains "x-a" "1" { fileinto "a"; }'
@@ -357,7 +357,7 @@ class RejectTests(ScriptTests):
             self.run_script('ereject "no";').actions, (RejectAction(line=1, reason="no", in_protocol=True),)
         )
 
-    def test_sieve_reject_combined_with_keep_fileinto_redirect_or_vacation_is_an_error(self) -> None:
+    def test_sieve_script_fails_if_the_reject_action_is_combined_with_an_action_such_as_fileinto(self) -> None:
         for other in ('fileinto "a";', "keep;", 'redirect "a@example.org";', 'vacation "x";'):
             self.assertIn("does not go together", str(self.failure(f'reject "no"; {other}')))
 
@@ -373,7 +373,7 @@ class VacationTests(ScriptTests):
         assert isinstance(kept, FileAction)
         return answer
 
-    def test_sieve_vacation_reads_its_days_addresses_subject_and_from_options(self) -> None:
+    def test_sieve_vacation_accepts_options_such_as_days_and_subject(self) -> None:
         found = self.answer(
             'vacation :days 23 :addresses "tjs@example.edu" :subject "Away\r\nBcc: x"'
             ' :from "T <t@example.org>" "Gone.";'
@@ -404,7 +404,7 @@ class NotifyTests(ScriptTests):
 
     requires = "enotify variables"
 
-    def test_sieve_notify_accepts_a_mailto_uri_with_importance_and_message(self) -> None:
+    def test_sieve_notify_action_accepts_the_importance_and_message_options(self) -> None:
         told, _ = self.run_script('notify :importance "1" :message "News" "mailto:a@example.org?body=x";').actions
         assert isinstance(told, NotifyAction)
         self.assertEqual((told.method, told.importance, told.message), ("mailto:a@example.org?body=x", 1, "News"))
@@ -495,7 +495,7 @@ class ExternalFactTests(ScriptTests):
         actions.ListExistsFact("tag:example.org,2026:all"): True,
     }
 
-    def test_sieve_conditions_can_query_mailboxes_metadata_and_external_lists(self) -> None:
+    def test_sieve_conditions_can_query_server_data_such_as_mailbox_metadata(self) -> None:
         self.assert_true(
             'mailboxexists "Lists"',
             'not mailboxexists ["Lists", "None"]',
@@ -557,7 +557,7 @@ class ExternalFactTests(ScriptTests):
         around = {"environment": {"domain": "example.org", "remote-ip": "192.0.2.1"}}
         self.assert_true('environment :contains "domain" "EXAMPLE"', 'not environment "vnd.x.y" ""', **around)
 
-    def test_sieve_redirect_supports_external_lists_dsn_and_deliverby(self) -> None:
+    def test_sieve_redirect_supports_external_lists_and_dsn_and_deliverby(self) -> None:
         sent = self.run_script('redirect :list "tag:example.org,2026:all";').actions
         self.assertEqual([one.address for one in sent], ["a@example.org", "b@example.org"])  # type: ignore[attr-defined]
         (one,) = self.run_script(

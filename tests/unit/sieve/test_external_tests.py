@@ -29,7 +29,7 @@ class UnknownTests(ScriptTests):
             environment=given,
         )
 
-    def test_sieve_evaluates_notify_method_capability_to_false_for_an_unknown_capability(self) -> None:
+    def test_sieve_query_for_an_unknown_notification_capability_evaluates_to_false(self) -> None:
         self.assert_true(
             'notify_method_capability "mailto:a@example.org" "Online" "maybe"',
             'notify_method_capability "mailto:" "fcc" "yes"',

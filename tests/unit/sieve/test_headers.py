@@ -94,7 +94,7 @@ class AddressTests(ScriptTests):
             f'address :count "eq" {NUMBER} "To" "3"',
         )
 
-    def test_sieve_address_test_accepts_uncommon_headers_such_as_mail_copies_to(self) -> None:
+    def test_sieve_address_test_accepts_uncommon_address_headers(self) -> None:
         self.assert_true('address :domain "For-Approval" "example.org"')
         for name in [
             "Read-Receipt-To",
@@ -137,7 +137,7 @@ class ValueTests(ScriptTests):
         self.assertFalse(self.holds('header "subject" "a b"', message))
         self.assertTrue(self.holds('header "subject" "a\tb"', message))
 
-    def test_sieve_index_option_counts_across_all_listed_header_names(self) -> None:
+    def test_sieve_index_option_treats_the_fields_of_several_header_names_as_one_list(self) -> None:
         message = b"A: 1\r\nB: 2\r\nA: 3\r\n\r\n"
         for place, value in ((":index 1", 1), (":index 2", 3), (":index 3", 2), (":index 1 :last", 2)):
             self.assertTrue(self.holds(f'header {place} ["A", "B"] "{value}"', message), place)

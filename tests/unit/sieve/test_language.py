@@ -14,7 +14,7 @@ class ReadingTests(ScriptTests):
 
     SCRIPT = 'require "fileinto";\nif header :contains "subject" "present" {\n  fileinto "Géschenke";\n}\n'
 
-    def test_sieve_compiler_accepts_scripts_in_utf8_utf16_or_cp1252_with_any_line_ends(self) -> None:
+    def test_sieve_compiler_accepts_scripts_with_different_encodings_and_line_endings(self) -> None:
         for octets in (
             self.SCRIPT.encode(),
             self.SCRIPT.replace("\n", "\r\n").encode(),
@@ -141,7 +141,7 @@ class ActionTests(ScriptTests):
         self.assertEqual(action, FileAction(mailbox=action.mailbox, is_explicit=False))  # type: ignore[attr-defined]
         self.assertEqual(self.mailboxes("stop; discard;"), ["INBOX"])
 
-    def test_sieve_cancels_the_implicit_keep_after_discard_redirect_or_fileinto(self) -> None:
+    def test_sieve_actions_such_as_fileinto_cancel_the_implicit_keep(self) -> None:
         self.requires = "fileinto copy"
         self.assertEqual([type(one) for one in self.run_script("discard;").actions], [DiscardAction])
         (sent,) = self.run_script('redirect "Bart <bart@example.com>";').actions
@@ -179,7 +179,7 @@ class ChoiceTests(ScriptTests):
         for first, second, mailbox in (("true", "true", "1"), ("false", "true", "2"), ("false", "false", "3")):
             self.assertEqual(self.mailboxes(script % (first, second)), [mailbox])
 
-    def test_sieve_evaluates_the_logical_operators_allof_anyof_and_not(self) -> None:
+    def test_sieve_evaluates_allof_and_anyof_and_negation(self) -> None:
         self.assert_true("allof(true, true)", "anyof(false, true)", "not false", "not allof(true, false)")
         self.assert_false("allof(true, false)", "anyof(false, false)", "not true")
 
@@ -204,7 +204,7 @@ class HeaderTests(ScriptTests):
         message = b"Subject: =?iso-8859-1?q?Gr=FC=DFe?=\r\n\r\n"
         self.assertTrue(self.holds('header :is "subject" "Grüße"', message))
 
-    def test_sieve_can_match_the_local_part_domain_user_or_detail_of_an_address(self) -> None:
+    def test_sieve_can_match_one_part_of_an_address_such_as_the_domain(self) -> None:
         self.assert_true(
             'address :localpart "to" "roadrunner"',
             'address :domain "to" "EXAMPLE.net"',
@@ -248,7 +248,7 @@ class HeaderTests(ScriptTests):
             ["INBOX"],
         )
 
-    def test_sieve_match_type_count_compares_the_number_of_headers_or_addresses(self) -> None:
+    def test_sieve_can_compare_the_number_of_headers_or_addresses_with_a_given_value(self) -> None:
         # RFC 5231 4.2.
         self.assert_true(
             'header :count "eq" :comparator "i;ascii-numeric" "received" "2"',

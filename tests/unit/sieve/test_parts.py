@@ -61,7 +61,7 @@ class BodyTests(ScriptTests):
             'body :content "multipart/alternative" :contains "Words"',
         )
 
-    def test_empty_search_string_in_sieve_matches_a_multipart_body_that_has_no_preamble(self) -> None:
+    def test_sieve_finds_the_empty_string_in_a_multipart_body_even_if_the_preamble_is_missing(self) -> None:
         bare = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n\r\nx\r\n--b--\r\n"
         self.assertTrue(self.holds('body :content "multipart" :contains ""', bare))
         self.assertFalse(self.holds('body :content "multipart" :contains "b"', bare))

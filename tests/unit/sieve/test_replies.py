@@ -41,7 +41,7 @@ class SenderTests(ScriptTests):
 
     requires = "vacation enotify replace variables"
 
-    def test_compiled_sieve_script_lists_the_from_address_of_its_notify_action(self) -> None:
+    def test_sieve_compiler_extracts_the_sender_address_of_a_notify_action(self) -> None:
         program = self.compile(
             'set "x" "y";\nnotify :from "Ann <a@example.org>" "mailto:b@example.org";\n'
             'replace :from "c@example.org" "x";\nvacation :from "d@example.org, ${x}@example.org" "x";'

@@ -51,7 +51,7 @@ class WorkTests(ScriptTests):
         result = execute_scripts(programs, LARGE, make_run_context(max_compared_characters=500_000))
         self.assertEqual((len(result.failures), result.actions[0].mailbox.name), (1, "Next"))
 
-    def test_sieve_aborts_a_script_that_compares_too_many_characters_on_the_reactor_thread(self) -> None:
+    def test_sieve_aborts_a_script_that_would_block_the_reactor_with_long_comparisons(self) -> None:
         program = compile_script(b'require "body"; if body :contains "x" { discard; }')
         with self.assertRaises(BudgetExceeded):
             execute_scripts([program], LARGE, make_run_context(max_compared_characters=500_000, at_once=True))

@@ -22,7 +22,7 @@ class WildcardTests(unittest.TestCase):
         WildcardPattern(pattern).match(text, spent.append)
         return sum(spent)
 
-    def test_stars_in_a_sieve_wildcard_pattern_match_non_greedily(self) -> None:
+    def test_asterisk_in_a_sieve_pattern_matches_as_few_characters_as_possible(self) -> None:
         self.assertEqual(self.parts("*-*", "a-b-c"), ["a", "b-c"])
         self.assertEqual(self.parts("*a?c*", "xabcabc"), ["x", "b", "abc"])
         self.assertEqual(self.parts("??*", "ab"), ["a", "b", ""])

@@ -50,7 +50,7 @@ class WebmailSourceTests(unittest.SynchronousTestCase):
         for broken in ("f(", "f(]", "`${a`", 'f("a);\n', "}", "`a\n  // b`"):
             self.assertRaises(ScriptBroken, check_brackets, broken)
 
-    def test_every_import_in_the_webmail_scripts_exists_and_is_used(self) -> None:
+    def test_webmail_javascript_has_no_broken_or_unused_imports(self) -> None:
         wrong = []
         for path in list_modules():
             text = path.read_text()

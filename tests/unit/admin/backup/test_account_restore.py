@@ -179,7 +179,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             passwords = len(self.wait(self.live.credentials.list_credentials(account.id)))
             self.assertEqual((account.status, script.active, passwords), (AccountStatus.SUSPENDED, True, 2), step)
 
-    def test_second_restore_of_an_account_brings_back_a_deleted_sieve_script_as_inactive(self) -> None:
+    def test_deleted_sieve_script_is_restored_as_inactive_even_if_the_account_was_restored_before(self) -> None:
         self.lose_everything()
         self.restore()
         self.test_deleted_sieve_script_is_restored_as_inactive()
@@ -336,7 +336,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         found = self.wait(self.read(self.live, self.live_bodies))
         self.assertEqual((sorted(found), found["Done"][2]), (["Done", "INBOX", "aliases"], [2]))
 
-    def test_mailbox_gets_a_greater_uidvalidity_when_it_is_restored_a_second_time(self) -> None:
+    def test_second_restore_of_a_deleted_mailbox_assigns_a_greater_uidvalidity(self) -> None:
         validities = []
         for _ in range(2):
             account, work = self.wait(self.find("Work"))
@@ -414,7 +414,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "Work", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["INBOX"])
 
-    def test_negative_acl_rights_of_a_group_still_apply_to_a_member_restored_from_a_backup(self) -> None:
+    def test_restored_group_member_is_still_denied_access_by_a_negative_acl_entry(self) -> None:
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group("$guests@example.org"))
             self.wait(store.grants.set_group_membership("$guests@example.org", BOB, member=True))
@@ -422,7 +422,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "Work", "$guests@example.org", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), [])
 
-    def test_restored_user_is_still_denied_access_to_a_mailbox_that_was_renamed_after_the_backup(self) -> None:
+    def test_restored_user_stays_locked_out_of_a_mailbox_even_if_the_mailbox_was_renamed(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
             self.share(store, "Work/Open", "anyone")
@@ -431,7 +431,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Done/New", "anyone")
         self.assertEqual(self.restore_bob_and_list_readable(), ["Done/Open"])
 
-    def test_restore_renames_a_sieve_script_so_that_the_active_script_does_not_include_it(self) -> None:
+    def test_restore_renames_a_sieve_script_if_the_active_script_would_otherwise_include_it(self) -> None:
         for address in (ANN, BOB):
             account = self.wait(self.live.accounts.read_account(address)).id
             text = b'require "include"; include :optional "main";'
@@ -471,7 +471,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertTrue(self.wait(store.mailboxes.adopt_uid_numbering(row.id, 14, 1)))
         return row
 
-    def test_restoring_acls_does_not_confuse_mailboxes_with_the_same_uidvalidity(self) -> None:
+    def test_restore_assigns_acls_correctly_even_if_several_mailboxes_have_the_same_uidvalidity(self) -> None:
         for store in (self.backup, self.live):
             for name in ("A", "B", "C"):
                 self.import_mailbox(store, name)
@@ -479,7 +479,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "B", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["A", "C"])
 
-    def test_restore_into_another_account_skips_a_target_mailbox_that_anyone_can_read(self) -> None:
+    def test_restore_into_another_account_writes_no_mail_into_a_public_mailbox(self) -> None:
         former = self.import_mailbox(self.backup, "Team")
         self.wait(self.backup.messages.insert([new_message(former.id, message("secret"))]))
         self.share(self.backup, "Team")
@@ -514,7 +514,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(public, "anyone", "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_does_not_write_into_an_unrelated_public_mailbox_with_the_same_uidvalidity(self) -> None:
+    def test_restore_does_not_mistake_a_public_mailbox_for_a_lost_one_with_the_same_uidvalidity(self) -> None:
         public = self.lose_imported_mailbox("News")
         self.assert_refused(self.restore(), public, "anyone")
 
@@ -561,21 +561,21 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.wait(self.backup.grants.set_group_membership(team, BOB, member=True))
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_shared_mailbox_if_a_different_account_now_has_access_to_it(self) -> None:
+    def test_restore_skips_a_shared_mailbox_if_the_grantees_address_has_a_new_owner(self) -> None:
         for store, year in ((self.backup, 2021), (self.live, 2022)):
             self.wait(store.accounts.create("cy@example.org", HASH, [], created_at=DATE.replace(year=year)))
             self.share(store, "Work", "cy@example.org")
         work = self.empty_work()
         self.assert_refused(self.restore(), work, "cy@example.org")
 
-    def test_restore_recovers_mail_in_a_mailbox_whose_only_grantee_was_deleted(self) -> None:
+    def test_restore_recovers_mail_in_a_mailbox_that_is_shared_only_with_a_deleted_account(self) -> None:
         for store, address in ((self.backup, "cy@example.org"), (self.live, "(deleted-3)cy@example.org")):
             self.wait(store.accounts.create(address, HASH, [], created_at=DATE))
             self.share(store, "Work", address)
         self.empty_work()
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_newly_shared_mailbox_even_if_the_grantee_has_been_deleted(self) -> None:
+    def test_restore_skips_a_mailbox_that_is_now_shared_with_a_deleted_account(self) -> None:
         address = "(deleted-3)cy@example.org"
         reader = self.wait(self.live.accounts.create(address, HASH, [], created_at=DATE))
         self.share(self.live, "Work", address)
@@ -585,7 +585,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.grant(work, parse_identifier(address), "")
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_if_the_backup_denies_access_to_a_user_who_now_has_access(self) -> None:
+    def test_restore_skips_a_mailbox_if_a_negative_acl_entry_was_removed_since_the_backup(self) -> None:
         for store in (self.backup, self.live):
             self.share(store, "Work", "anyone")
         self.share(self.backup, "Work", negative=True)
@@ -594,7 +594,7 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Work", negative=True)
         self.assertEqual(self.restore().messages, 1)
 
-    def test_restore_skips_a_mailbox_if_another_user_now_has_the_admin_right_on_it(self) -> None:
+    def test_restore_skips_a_mailbox_that_another_user_may_now_administer(self) -> None:
         _, work = self.wait(self.find("Work"))
         self.wait(self.live.messages.remove(work.id, [1], ACTOR))
         self.grant(work, BOB, "la")

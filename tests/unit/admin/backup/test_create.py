@@ -124,7 +124,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(count_problems(self.back_up(1)), (0, 0))
         self.assertEqual(self.read_copy(key), b"mail")
 
-    def test_backup_periodically_repairs_its_damaged_copies_of_messages(self) -> None:
+    def test_periodic_verification_repairs_a_damaged_message_in_the_backup(self) -> None:
         key = self.add_body(b"mail")
         self.back_up(0)
         repairs = 0
@@ -150,7 +150,7 @@ class CreateTests(MemoryBackupCase):
         self.assertEqual(len(self.back_up(1).lost), 1)
         self.assertEqual(self.wait(self.repository.objects.get_range(pack, 1000, 500)), b"c" * 500)
 
-    def test_backup_rebuilds_an_object_from_two_partly_damaged_copies(self) -> None:
+    def test_backup_repairs_a_pack_by_combining_the_intact_parts_of_two_damaged_copies(self) -> None:
         pack = self.add_pack(b"a" * 70_000, b"b" * 70_000, b"c" * 70_000)
         whole = self.objects.objects[pack][0]
         self.back_up(0)
@@ -206,7 +206,7 @@ class CreateTests(MemoryBackupCase):
             self.back_up(day, keep=DAY * 14)
         self.assertEqual(self.list_days(), [60, 90])
 
-    def test_expiry_of_backups_keeps_the_latest_one_even_if_another_is_dated_in_the_future(self) -> None:
+    def test_latest_backup_does_not_expire_even_if_another_backup_is_dated_in_the_future(self) -> None:
         for day in (0, 4000, 1):
             self.back_up(day)
         self.patch(self.place, "put", lambda *_: fail(StorageFull("full")))
@@ -299,7 +299,7 @@ class BackupLeaseTests(MemoryBackupCase):
 class ExistingLocationTests(MemoryBackupCase):
     """Locations with backups in an older format or with another key."""
 
-    def test_backup_refuses_a_location_that_holds_an_old_format_backup_of_another_database(self) -> None:
+    def test_backup_refuses_a_location_where_another_database_left_a_backup_in_the_old_format(self) -> None:
         backup = self.back_up(0).backup
         values = attrs.asdict(backup, filter=lambda field, _: field.name not in ("database", "files", "lost"))
         self.wait(self.place.delete([key for key in self.place.objects if key.startswith("spare-")]))
@@ -310,7 +310,7 @@ class ExistingLocationTests(MemoryBackupCase):
         self.back_up(1, keep=DAY * 9)
         self.assertEqual(self.list_days(), [0, 1])
 
-    def test_deleting_old_backups_spares_those_that_are_encrypted_with_another_key(self) -> None:
+    def test_old_backups_are_not_deleted_if_they_are_encrypted_with_another_key(self) -> None:
         self.repository = BackupRepository(self.place, self.reactor, key=KEY)
         key = self.add_body(b"mail")
         self.back_up(0)

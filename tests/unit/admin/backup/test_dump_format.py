@@ -20,7 +20,7 @@ SELECT pg_catalog.setval('public.ids', 7, false);
 
 
 class DumpParserTests(unittest.SynchronousTestCase):
-    def test_dump_parser_extracts_rows_and_sequences_from_pg_dump_output(self) -> None:
+    def test_pg_dump_output_is_parsed_into_table_rows_and_sequence_values(self) -> None:
         lines = DUMP.splitlines(keepends=True)
         for size in (1, 2, 3, 99):
             parser, found = DumpParser(), list[object]()
@@ -30,7 +30,7 @@ class DumpParserTests(unittest.SynchronousTestCase):
             rows = [["SELECT pg_catalog.setval('a', 1, true);"], ["a\tb\\."], [None]]
             self.assertEqual(found, [*rows, DumpedSequence("ids", 7, is_called=False)])
 
-    def test_rows_and_sequences_round_trip_through_the_database_dump_format(self) -> None:
+    def test_rows_and_sequences_are_read_back_unchanged_from_a_database_dump(self) -> None:
         sequence, columns = DumpedSequence("Ids", 9, is_called=True), ("a, b", 'c"')
         text = format_rows_start("T.1", columns) + b"1\t2\n\\.\n" + format_sequence(sequence)
         self.assertEqual(list(DumpParser().parse_chunk(text)), [DumpedRows("T.1", columns, b"1\t2\n"), sequence])

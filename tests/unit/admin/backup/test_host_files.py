@@ -67,7 +67,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual(planned.saved.list_dkim_keys(), {self.folder / "dkim/c.example.sora.key": b"k"})
         self.assertEqual(list(planned.find_obstacles(replace=True)), [])
 
-    def test_backup_reads_the_list_of_mail_domains_from_main_cf_in_the_same_way_as_postfix(self) -> None:
+    def test_mail_domains_are_read_correctly_from_a_backup_of_the_postfix_configuration(self) -> None:
         for text in (
             "virtual_mailbox_domains = a.example,\n# customers\n  b.example\nmydomain = c.example\n  d.example",
             "virtual_mailbox_domains = a.example\n\n  # c.example\n\tb.example\r\n",
@@ -110,7 +110,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(file.exists(), is_written)
         self.assertEqual(file.read_text(), '[Service]\nReadWritePaths="/srv/mail bodies"\n')
 
-    def test_restore_creates_the_configured_directories_for_state_cache_queue_and_log(self) -> None:
+    def test_restore_creates_the_directories_that_the_config_names(self) -> None:
         made: list[str] = []
         self.patch(new_host, "UNIT_FOLDER", self.folder)
         self.patch(new_host, "_install_file", lambda *_: None)
@@ -262,7 +262,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             [obstacle] = self.list_obstacles(STATE + text)
             self.assertIn("is not in the backup", obstacle)
 
-    def test_backup_does_not_copy_a_file_if_the_setting_that_names_it_has_no_effect(self) -> None:
+    def test_backup_does_not_copy_files_that_only_unused_settings_refer_to(self) -> None:
         for text in (
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = { global_path = "secret" }',
             '[database]\nhosts = ["db"]\nuser = "a"\n[database.write]\nuser = [{ global_path = "." }]',
@@ -270,7 +270,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(list(self.collect(text, secret="of root").files), [self.folder / "sora.toml"])
 
-    def test_restore_refuses_a_config_with_a_symlink_in_the_webmail_path(self) -> None:
+    def test_restore_refuses_a_config_whose_webmail_path_contains_a_symlink(self) -> None:
         (self.folder / "pages/inner").mkdir(parents=True)
         (self.folder / "pages/index.html").touch()
         (self.folder / "link").symlink_to("pages/inner")
@@ -299,12 +299,12 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.assertEqual([problem.isascii() and "cannot be saved" in problem for problem in saved.problems], [True] * 3)
         self.assertEqual(set(HostFiles.decode(saved.encode()).files), {saved.config, self.folder / names[0]})
 
-    def test_restore_recreates_a_token_file_whose_path_starts_with_two_slashes(self) -> None:
+    def test_restore_recreates_a_secret_file_even_if_its_path_starts_with_two_slashes(self) -> None:
         saved = self.collect(f'{STATE}[relay]\nauth_token = "file:/{self.folder}/token"', token="a")
         planned = plan_new_host(HostFiles.decode(saved.encode()))
         self.assertEqual(planned.files[Path(f"/etc/sora/restored{self.folder}/token")], b"a")
 
-    def test_restore_writes_ld_preload_from_a_backup_to_a_file_instead_of_the_environment(self) -> None:
+    def test_restore_turns_environment_variables_such_as_ld_preload_into_files(self) -> None:
         text = f'{STATE}[database]\nhosts = ["db"]\npassword = "env:LD_PRELOAD"\n[relay]\nauth_token = "env:EMPTY"'
         files = {HOST_FILE: text.encode(), ENVIRONMENT_FILE: b"id"}
         planned = plan_new_host(HostFiles(HOST_FILE, files, {"LD_PRELOAD": "/etc/sora/a.so", "EMPTY": ""}))
@@ -322,7 +322,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         saved = collect_host_files(parse_configuration(""), self.folder / "sora.toml")
         self.assertEqual(saved.warnings, ["the variable TOKEN is not set, so the backup lacks it"])
 
-    def test_restore_refuses_a_config_if_a_string_setting_is_not_known_to_be_harmless(self) -> None:
+    def test_restore_refuses_a_config_with_a_text_setting_that_is_not_on_the_allowlist(self) -> None:
         names, sections = set(), [Configuration, ServerSection]
         for section in sections:
             for name, (description, _) in list_settings(section).items():
@@ -349,7 +349,7 @@ class HostFileTests(unittest.SynchronousTestCase):
             self.assertEqual(len(self.list_obstacles(f'{setting} = "{self.folder}/copy"')), 1, setting)
             self.assertEqual(self.list_obstacles(f'{setting} = "{self.folder}/copy2"'), [])
 
-    def test_restore_refuses_to_store_mail_in_a_directory_with_the_data_of_another_unix_user(self) -> None:
+    def test_restore_refuses_a_data_directory_that_belongs_to_another_unix_user(self) -> None:
         self.patch(new_host, "_is_data_folder", lambda _: True)
         self.patch(host, "has_account", lambda: True)
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid() + 1, 0))
@@ -361,7 +361,7 @@ class HostFileTests(unittest.SynchronousTestCase):
         self.patch(host, "find_owner", lambda *_: FileOwner(os.geteuid(), 0))
         self.assertEqual(self.list_obstacles(state), [])
 
-    def test_restore_refuses_a_config_with_special_characters_in_the_path_of_the_database_key(self) -> None:
+    def test_restore_refuses_a_config_if_the_path_of_the_database_tls_key_contains_a_colon(self) -> None:
         database = '[database]\nhosts = ["db"]\n'
         for text in (
             f'{database}cert_file = "/etc/sora/a"\nkey_file = "/etc/sora/a.so:key"',

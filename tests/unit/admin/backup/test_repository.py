@@ -117,7 +117,7 @@ class RepositoryTests(unittest.SynchronousTestCase):
             listing = self.wait(repository.list_backups())
             self.assertEqual((listing.backups, [one.name for one in listing.unreadable]), ([new], [old.name]))
 
-    def test_backup_repository_recreates_the_missing_file_that_records_its_format(self) -> None:
+    def test_opening_a_backup_repository_recreates_a_missing_format_file(self) -> None:
         self.wait(self.make(self.open(KEY), 0, b"dump\n", {}))
         former, _ = self.objects.objects.pop("format")
         self.assertIn("backup.key", self.read_open_error(bytes(32)))

@@ -130,7 +130,7 @@ class StateDirectoryTests(unittest.SynchronousTestCase):
         self.owners[self.state.parent] = 1000
         self.assertEqual(self.find_owner(), 1000)
 
-    def test_restore_makes_the_unix_user_of_the_server_the_owner_of_the_state_directory(self) -> None:
+    def test_restore_assigns_the_state_directory_to_the_servers_unix_user(self) -> None:
         self.assertEqual(self.find_owner(), 990)
         self.owners[self.state] = 0
         self.assertEqual(self.find_owner("postgres"), 105)

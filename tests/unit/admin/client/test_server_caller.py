@@ -91,7 +91,7 @@ class ServerChoiceTests(RunningServerTestCase):
         self.assertEqual(self.requests, ["begin command", "list_accounts", "create_account"])
         self.assertEqual(self.opened, [])
 
-    def test_cli_runs_the_storage_check_in_its_own_process_instead_of_on_the_server(self) -> None:
+    def test_cli_runs_the_storage_check_locally_and_sends_no_request_to_the_server(self) -> None:
         self.create()
         self.requests.clear()
         self.run_ok("check", "--config", str(self.config))

@@ -57,7 +57,7 @@ class AddressTests(CliTestCase):
         self.run_ok("accounts", "update", "--email", USER, "--backend", "")
         self.assertEqual(json.loads(self.run_ok("accounts", "list", "--json"))["backend"], "")
 
-    def test_deleted_account_gets_a_placeholder_address_when_a_new_account_takes_its_address(self) -> None:
+    def test_deleted_account_is_renamed_when_a_new_account_takes_the_same_address(self) -> None:
         self.create()
         self.run_ok("accounts", "delete", "--email", USER, "--yes")
         self.create()
@@ -181,7 +181,7 @@ class DomainResourceTests(CliTestCase):
             self.assertEqual(result.exit_code, 0, result.output)
             self.assertIn("no account is of exampel.com", result.stderr)
 
-    def test_account_that_holds_a_domains_shared_mailboxes_cannot_be_deleted(self) -> None:
+    def test_cli_refuses_to_delete_the_account_that_owns_the_shared_mailboxes_of_a_domain(self) -> None:
         self.create()
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Sales")
         for line in self.run_ok("accounts", "list", "--json").splitlines():
@@ -206,7 +206,7 @@ class PasswordTests(CliTestCase):
         super().setUp()
         self.create()
 
-    def test_password_on_stdin_may_have_a_bom_utf16_encoding_or_crlf(self) -> None:
+    def test_cli_reads_a_password_from_stdin_despite_a_bom_or_crlf(self) -> None:
         for data in (
             "pässword".encode(),
             "pässword\r\n".encode(),
@@ -340,7 +340,7 @@ class RightsTests(CliTestCase):
             self.run_ok("shared", "delete", *place, "Shared/Sales", "--yes"), "deleted Sales of example.com\n"
         )
 
-    def test_cli_can_delete_a_shared_mailbox_inside_a_folder_that_is_itself_named_shared(self) -> None:
+    def test_cli_can_delete_a_shared_mailbox_whose_path_contains_the_word_shared_twice(self) -> None:
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Shared/Shared/Old")
         place = ("--domain", "example.com", "--mailbox", "Shared/Old")
         self.assertEqual(self.run_ok("shared", "delete", *place, "--yes"), "deleted Shared/Old of example.com\n")

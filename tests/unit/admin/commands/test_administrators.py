@@ -4,7 +4,7 @@ from tests.unit.admin.test_cli import CliTestCase
 
 
 class AdministratorCommandTests(CliTestCase):
-    def test_cli_can_grant_list_and_revoke_administrator_rights(self) -> None:
+    def test_cli_can_grant_and_revoke_administrator_rights(self) -> None:
         self.successResultOf(self.storage.store.accounts.create("boss@example.org", None, ()))
         email = ("--email", "Boss@example.org")
         self.run_ok("administrators", "set", *email, "--everything")

@@ -51,7 +51,7 @@ class AuditTests(CliTestCase):
         self.command("sieve", "put", "--email", USER, str(script))
         self.assertIn(f"file={script}", self.events()[0]["detail"])
 
-    def test_cli_filters_the_audit_log_by_criteria_such_as_user_action_and_date(self) -> None:
+    def test_cli_can_filter_the_audit_log_by_criteria_such_as_user_or_date(self) -> None:
         self.write(email=USER, peer="::1")
         self.write(email="x@example.org", action="sign in")
         self.assertEqual([one["action"] for one in self.events("--who", "bob")], ["sign in", "expunge"])
@@ -75,7 +75,7 @@ class AuditTests(CliTestCase):
             line, f"1970-01-11 12:00:00 bob [imap 192.0.2.7 s1] expunge: {USER}; In [2Jbox; 3 messages, UID 1:3"
         )
 
-    def test_cli_traces_a_delivery_by_queue_id_message_id_or_recipient(self) -> None:
+    def test_cli_traces_a_delivery_by_queue_id_or_by_message_id_or_by_recipient(self) -> None:
         account = self.successResultOf(self.storage.store.accounts.read_account(USER)).id
         delivery = Delivery(
             at=AT,

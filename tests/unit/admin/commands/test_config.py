@@ -47,12 +47,12 @@ class ConfigTests(CliTestCase):
         self.storage.objects.is_unavailable = True
         self.assertEqual(self.admin("config", "check", "--connect", "--config", str(self.config)).exit_code, 75)
 
-    def test_checking_the_config_with_the_connect_option_leaves_nothing_in_the_object_store(self) -> None:
+    def test_config_check_connects_to_the_object_store_and_leaves_no_object_behind(self) -> None:
         text = self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertEqual(text, "the configuration is valid, and its stores can be reached\n")
         self.assertEqual(self.storage.objects.objects, {})
 
-    def test_config_check_reports_an_object_store_that_cannot_put_get_list_or_delete(self) -> None:
+    def test_config_check_reports_each_operation_that_fails_on_the_object_store(self) -> None:
         objects = RestrictedObjectStore(self.clock)
         self.storage.objects = objects
         arguments = ("config", "check", "--connect", "--config", str(self.config))
@@ -67,7 +67,7 @@ class ConfigTests(CliTestCase):
             self.assertEqual(result.exit_code, 75)
             self.assertIn(sentence, result.stderr)
 
-    def test_checking_the_config_with_the_connect_option_prints_warnings_about_the_database(self) -> None:
+    def test_config_check_prints_database_warnings_if_asked_to_connect(self) -> None:
         self.storage.remarked = ("29 of 64 workers are used",)
         said = self.run_ok("config", "check", "--connect", "--config", str(self.config))
         self.assertIn("warning: database: 29 of 64 workers are used\n", said)
@@ -87,7 +87,7 @@ class ConfigTests(CliTestCase):
         (line,) = self.check(text.format('ca_file = "none.pem"\n'))
         self.assertIn("error: tls.letsencrypt.ca_file: ", line)
 
-    def test_config_check_reports_bad_paths_for_certificates_the_state_directory_and_the_log(self) -> None:
+    def test_config_check_reports_each_setting_that_has_an_unusable_path(self) -> None:
         (self.folder / "junk.pem").write_text("no certificate")
         lines = self.check(
             '[tls]\ncert_file = "none.pem"\nkey_file = "none.key"\n'

@@ -106,7 +106,7 @@ class CredentialsTests(CliTestCase):
 class MastersTests(CliTestCase):
     """`sora-admin masters`."""
 
-    def test_master_user_is_added_listed_and_removed(self) -> None:
+    def test_cli_can_add_and_remove_a_master_user(self) -> None:
         result = self.admin("masters", "add", "Admin", "--domain", "Example.ORG", "--protocol", "imap")
         self.assertEqual(result.exit_code, 0)
         self.assertIn("from everywhere", result.stderr)

@@ -37,7 +37,7 @@ class DescribeTests(CliTestCase):
         self.assertEqual(result.exit_code, 1)
         self.assertIn("3 descriptions renewed, 1 could not be read", result.output)
 
-    def test_reparse_command_needs_an_account_or_the_all_option(self) -> None:
+    def test_cli_refuses_to_reparse_unless_either_one_account_or_all_accounts_are_selected(self) -> None:
         for wrong in ((), ("--all", "--account", "ann@example.org")):
             self.assertEqual(self.admin("describe", *wrong, "-c", str(self.config)).exit_code, 2)
         self.assertEqual(self.admin("describe", "--account", "x@example.org", "-c", str(self.config)).exit_code, 1)

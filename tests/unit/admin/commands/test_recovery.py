@@ -70,7 +70,7 @@ class RecoveryTests(CliTestCase):
         self.assertIn("there is nothing to restore: deleted mail is kept for 14d, and can be restored once", err)
         self.assertEqual(self.held("INBOX"), 2)
 
-    def test_restoring_deleted_mail_recreates_its_mailbox_or_falls_back_to_inbox(self) -> None:
+    def test_deleted_mail_is_restored_to_inbox_only_if_its_mailbox_cannot_be_recreated(self) -> None:
         self.deliver_and_expunge(self.work, "Plan")
         self.delete("Work")
         out, _ = self.command("messages", "restore", USER, "--since", "1970-01-01", "--dry-run")

@@ -31,7 +31,7 @@ class RelayTests(CliTestCase):
         self.assertEqual([(row["recipient"], row["error"]) for row in rows], [("c@example.net", "550 no")])
         self.assertEqual(json.loads(self.relay("stats", "--json"))["failed"], 1)
 
-    def test_cli_adds_headings_and_failing_domains_when_it_lists_the_outgoing_queue_on_a_terminal(self) -> None:
+    def test_cli_shows_the_outgoing_queue_with_column_headings_if_stdout_is_a_terminal(self) -> None:
         outbox = self.storage.store.outbox
         self.successResultOf(outbox.record_relay_state("connection refused", 60.0))
         self.successResultOf(outbox.postpone(1, "451 later", 0.0, pauses=(0.0,)))
@@ -49,7 +49,7 @@ class RelayTests(CliTestCase):
         self.assertEqual((one["name"], one["waiting"], one["failures"]), ("example.net", 1, 0))
         self.assertIn("no failures", self.relay("destinations"))
 
-    def test_relay_show_command_prints_the_whole_queued_message(self) -> None:
+    def test_cli_can_print_a_whole_message_from_the_outgoing_queue(self) -> None:
         self.assertEqual(self.relay("show", "1"), self.whole.decode().replace("\r\n", "\n"))
         self.assertEqual(self.admin("relay", "show", "9", "-c", str(self.config)).exit_code, 1)
 

@@ -121,7 +121,7 @@ class MailboxTests(CliTestCase):
     def names(self) -> list[str]:
         return [json.loads(line)["name"] for line in self.mailboxes("list", "--json").splitlines()]
 
-    def test_admin_can_create_rename_and_delete_mailboxes(self) -> None:
+    def test_cli_can_create_and_rename_and_delete_a_mailbox(self) -> None:
         self.create()
         self.assertEqual(self.mailboxes("create", "--mailbox", "Work/2026"), "created Work/2026\n")
         self.assertEqual(self.mailboxes("rename", "--old-name", "Work", "--new-name", "Job"), "renamed Work to Job\n")

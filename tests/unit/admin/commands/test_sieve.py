@@ -34,7 +34,7 @@ class SieveTests(CliTestCase):
         result = self.admin("sieve", "check", "-c", str(self.config), self.file('require "vacation";'))
         self.assertIn("the extension 'vacation' is not available on this server", result.stdout)
 
-    def test_sieve_scripts_are_stored_activated_and_deleted(self) -> None:
+    def test_cli_can_store_and_activate_and_delete_sieve_scripts(self) -> None:
         self.sieve("put", "--name", "one", "--activate", self.file("keep;\n"))
         self.sieve("put", "-", stdin="stop;")
         self.assertEqual(self.sieve("show", "--name", "one"), "keep;\n")
@@ -62,7 +62,7 @@ class SieveTests(CliTestCase):
         wrong = self.admin("sieve", "rename", "--email", USER, "--old", "two", "--new", "three", "-c", str(self.config))
         self.assertEqual(wrong.exit_code, 1)
 
-    def test_cli_commands_sieve_log_and_sieve_list_show_that_a_script_has_failed(self) -> None:
+    def test_cli_shows_the_last_failure_of_a_sieve_script(self) -> None:
         self.sieve("put", self.file("keep;"))
         account = self.successResultOf(self.storage.store.accounts.read_account(USER)).id
         self.successResultOf(self.storage.store.scripts.save_failure(account, "main", "line 7: no"))

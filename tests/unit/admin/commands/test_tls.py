@@ -24,7 +24,7 @@ class TlsCommandTests(CliTestCase):
         self.cert.write_bytes(LEAF.pem + MIDDLE.pem)
         self.key.write_bytes(LEAF.private())
 
-    def test_cli_can_import_show_renew_and_delete_a_tls_certificate(self) -> None:
+    def test_cli_can_manage_a_tls_certificate_from_import_to_deletion(self) -> None:
         result = self.admin("tls", "import", "Mail.example.org", str(self.cert), str(self.key))
         self.assertEqual(result.exit_code, 0, result.output)
         self.assertIn("once tls.letsencrypt.domains names mail.example.org", result.stderr)

@@ -206,7 +206,7 @@ class MailTests(DoctorTestCase):
 
 
 class DnsTests(DoctorTestCase):
-    def test_doctor_reports_a_missing_a_record(self) -> None:
+    def test_doctor_reports_that_the_host_has_no_ipv4_address_in_dns(self) -> None:
         del self.records[HOST, "A"]
         found = self.examine("dns")
         self.assertIn(f"{HOST}. A {ADDRESS}", found[0].next_step)
@@ -232,7 +232,7 @@ class DnsTests(DoctorTestCase):
         self.records["example.org", "TXT"] = [f"v=spf1 a:{HOST} -all"]
         self.assert_next_step(f"MX 10 {HOST}.", about="mx.provider.example", severity=WARNING)
 
-    def test_doctor_reports_a_missing_duplicate_or_wrong_spf_record(self) -> None:
+    def test_doctor_reports_a_missing_or_incorrect_spf_record(self) -> None:
         for texts, about, step, severity in (
             ([], "no SPF record", '"v=spf1 mx ~all"', WARNING),
             (["v=spf1 mx -all", "v=spf1 -all"], "2 SPF records", "into one record", RemarkSeverity.ERROR),

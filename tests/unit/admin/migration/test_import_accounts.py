@@ -103,7 +103,7 @@ class ImportTests(CliTestCase):
         self.assertEqual(result.exit_code, code, result.output)
         return result.stdout, result.stderr.replace(str(file), "FILE")
 
-    def test_import_creates_accounts_with_aliases_quota_and_status(self) -> None:
+    def test_import_creates_accounts_with_their_aliases_and_quotas(self) -> None:
         planned, _ = self.run_import(TABLE, "--dry-run")
         self.assertIn("2 accounts could be created, 0 passwords could be replaced, 0 lines skipped", planned)
         self.assertNotIn("horse", planned)

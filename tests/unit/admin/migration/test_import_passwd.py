@@ -52,7 +52,7 @@ class ImportTests(CliTestCase):
             self.assertTrue(verify_password(password, credential.hash))
         self.assertEqual(self.successResultOf(self.storage.store.accounts.read_account(ANN)).mailboxes, 6)
 
-    def test_passwd_import_reports_skipped_lines_by_number_without_their_passwords(self) -> None:
+    def test_passwd_import_reports_the_numbers_of_skipped_lines_and_prints_no_passwords(self) -> None:
         lines = (
             "des@example.com:LYZpZamhiEd.k",
             "no domain:x",
@@ -102,7 +102,7 @@ class ImportTests(CliTestCase):
         self.assertTrue(verify_password(b"first", self.hash_of(ANN)))
         self.assertTrue(verify_password(b"$ecret", self.hash_of("bob@example.net")))
 
-    def test_passwd_import_accepts_cr_crlf_and_lf_line_ends(self) -> None:
+    def test_passwd_import_accepts_every_kind_of_line_ending(self) -> None:
         text = f"{ANN}:{{PLAIN}}x:::::\n  \nbob@example.com:{{PLAIN}}y\n"
         for number, end in enumerate(("\r", "\r\n", "\n")):
             out, err = self.run_import(text.replace("\n", end).replace("@", f"{number}@"))

@@ -45,7 +45,7 @@ class InstallCertificateTests(unittest.SynchronousTestCase):
         kept = [self.folder / f"{one.name}.old" for one in (self.file, self.key)]
         self.assertEqual(tuple(one.read_bytes() for one in kept), before)
 
-    def test_quickstart_replaces_the_installed_certificate_with_one_from_the_operator(self) -> None:
+    def test_quickstart_replaces_its_self_signed_certificate_with_the_operators_certificate(self) -> None:
         certificate.install_certificate(None, "mail.example.org")
         source = Path(self.mktemp())
         source.mkdir()

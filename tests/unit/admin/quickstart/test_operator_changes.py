@@ -27,7 +27,7 @@ class ChangedConfigurationTests(PackageHostCase):
             self.config.write_text(text)
             self.assertIn(reason, str(self.assertRaises(ConfigurationInvalid, self.make_plan)))
 
-    def test_quickstart_updates_the_host_name_in_a_configuration_that_was_not_edited(self) -> None:
+    def test_quickstart_updates_the_host_name_if_the_operator_has_not_edited_the_config(self) -> None:
         self.config.write_text(self.make_former_text())
         self.assertEqual(self.make_plan().configuration.process.hostname, self.site.hostname)
 
@@ -83,7 +83,7 @@ class ChangedPostfixServiceTests(PackageHostCase):
             self.assertRegex(change.new or "", f" 20 smtpd .*11332.*{own}")
             self.assertEqual((change.new or "").count("smtpd_milters="), 1)
 
-    def test_quickstart_removes_the_no_milters_option_from_the_postfix_submission_service(self) -> None:
+    def test_quickstart_removes_the_postfix_option_that_disables_milters_for_submission(self) -> None:
         services = {"submission/inet": "submission inet n - y - - smtpd -o receive_override_options=no_milters"}
         changes = postfix.plan_services(make_postfix_settings(STOCK, SMTP | services))
         self.assertNotIn("no_milters", changes[-1].new or "no_milters")

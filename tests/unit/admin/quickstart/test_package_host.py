@@ -32,7 +32,7 @@ class HostProgramTests(CliTestCase):
         (self.folder / name).write_text(f"#!/bin/sh\n{script}\n")
         (self.folder / name).chmod(0o755)
 
-    def test_quickstart_runs_system_programs_that_are_not_on_the_search_path(self) -> None:
+    def test_quickstart_finds_postconf_even_if_the_path_variable_lacks_the_sbin_directories(self) -> None:
         self.install_program("postconf", "echo example.org")
         self.assertTrue(host.has_program("postconf"))
         self.assertEqual(host.read_postfix_list("mydestination"), ["example.org"])
@@ -85,7 +85,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.assertTrue(planned.configuration.embedded.prefer_system)
         self.assertIn("postgresql", planned.packages)
 
-    def test_quickstart_does_not_choose_the_system_postgresql_if_it_cannot_be_installed(self) -> None:
+    def test_quickstart_avoids_the_system_postgresql_if_the_package_cannot_be_installed(self) -> None:
         self.system_postgresql = None
         self.patch(host, "can_install", lambda _: False)
         self.assertFalse(self.make_plan().configuration.embedded.prefer_system)
@@ -108,7 +108,7 @@ class SystemPostgresqlTests(PackageHostCase):
         self.store_data(15)
         self.assertNotIn(self.config, [file.path for file in self.make_plan().files])
 
-    def test_switch_to_the_system_postgresql_keeps_custom_settings(self) -> None:
+    def test_quickstart_keeps_custom_settings_when_it_switches_to_the_system_postgresql(self) -> None:
         self.store_data(18)
         self.config.write_text(configuration.make_text(self.site, SOCKETS).replace("30d", "90d"))
         text = self.make_plan(leaves_wheel=True).files[0].text
@@ -120,13 +120,13 @@ class SystemPostgresqlTests(PackageHostCase):
         error = self.assertRaises(ConfigurationInvalid, self.make_plan, leaves_wheel=True)
         self.assertIn("leave out --system-postgresql", str(error))
 
-    def test_quickstart_refuses_to_replace_a_config_that_sets_database_hosts(self) -> None:
+    def test_quickstart_refuses_to_replace_a_config_that_uses_an_external_database(self) -> None:
         database = '[database]\nhosts = ["db"]\n'
         for text, reason in ((f"{database}[mistake]\n", "unknown key"), (database, "add that yourself")):
             self.config.write_text(text)
             self.assertIn(reason, str(self.assertRaises(ConfigurationInvalid, self.make_plan)))
 
-    def test_quickstart_never_overwrites_user_directory_or_encryption_settings(self) -> None:
+    def test_quickstart_refuses_to_overwrite_a_config_with_encryption_keys_or_a_user_directory(self) -> None:
         own = configuration.make_text(attrs.evolve(self.site, hostname="former.example.org"), SOCKETS)
         for text in (
             f'{own}    [directory]\n    domain = "a mistake"\n',
@@ -136,7 +136,7 @@ class SystemPostgresqlTests(PackageHostCase):
             self.config.write_text(text)
             self.assertRaises(ConfigurationInvalid, self.make_plan)
 
-    def test_quickstart_fails_if_the_host_name_is_missing_from_the_letsencrypt_domains(self) -> None:
+    def test_quickstart_fails_if_the_letsencrypt_domains_do_not_include_the_host_name(self) -> None:
         former = attrs.evolve(self.site, hostname="former.example.org")
         text = configuration.make_text(former, SOCKETS, configuration.ServiceParts(has_letsencrypt=True))
         self.config.write_text(f"{text}[storage]\n")

@@ -184,13 +184,13 @@ class PostfixTests(CliTestCase):
         changed = merge_changes(postfix.plan_settings(there, make_postfix_settings(STOCK)), {})
         self.assertEqual(changed["virtual_mailbox_domains"], "xn--bcher-kva.example, bücher.example")
 
-    def test_quickstart_leaves_virtual_mailbox_domains_unchanged_if_it_already_uses_the_socketmap(self) -> None:
+    def test_quickstart_keeps_a_postfix_domain_setting_that_already_uses_the_socketmap(self) -> None:
         looked_up = {**STOCK, "virtual_mailbox_domains": "socketmap:unix:sora/socketmap:domains"}
         self.assertNotIn(
             "virtual_mailbox_domains", merge_changes(postfix.plan_settings(SITE, make_postfix_settings(looked_up)), {})
         )
 
-    def test_quickstart_replaces_the_postfix_smtps_service_with_submissions(self) -> None:
+    def test_quickstart_replaces_the_postfix_service_named_smtps_with_one_named_submissions(self) -> None:
         services = {"smtp/inet": "smtp inet n - n - - smtpd", "smtps/inet": "smtps inet n - n - - smtpd"}
         old, new, _ = postfix.plan_services(make_postfix_settings(STOCK, services))
         self.assertEqual((old.name, old.new), ("smtps/inet", None))
@@ -300,7 +300,7 @@ class FirstAccountTests(CliTestCase):
         unused: Any = None
         return list(self.successResultOf(first_account.open_account(storage, SITE, unused, ())).new_aliases)
 
-    def test_quickstart_adds_missing_postmaster_and_root_aliases_to_an_existing_account(self) -> None:
+    def test_quickstart_adds_missing_aliases_such_as_postmaster_to_an_existing_account(self) -> None:
         self.create(SITE.email)
         self.create("abuse@example.org")
         self.assertEqual(sorted(self.open_existing()), ["postmaster@example.org", "root@example.org"])
@@ -323,7 +323,7 @@ class FirstAccountTests(CliTestCase):
 
 
 class AdviceTests(CliTestCase):
-    def test_commands_suggested_by_the_cli_include_the_config_option_only_if_it_is_needed(self) -> None:
+    def test_cli_includes_the_config_option_in_suggested_commands_only_when_necessary(self) -> None:
         self.patch(location, "find_host_file", lambda: self.config)
         self.patch(os, "environ", {})
         self.assertEqual(location.format_config_option(self.config), "")
@@ -334,7 +334,7 @@ class AdviceTests(CliTestCase):
 
 
 class ZoneTests(CliTestCase):
-    def test_suggested_dns_zone_has_address_mx_spf_dmarc_and_srv_records(self) -> None:
+    def test_quickstart_suggests_the_dns_records_that_a_mail_domain_needs(self) -> None:
         offered = make_offer(read_configuration())
         addresses = [ip_address("192.0.2.1"), ip_address("2001:db8::1")]
         lines = [" ".join(line.split()) for line in zone.make_zone(SITE, offered, addresses)]
@@ -354,7 +354,7 @@ class ZoneTests(CliTestCase):
             ],
         )
 
-    def test_quickstart_asks_for_an_a_record_if_the_host_has_no_public_address(self) -> None:
+    def test_quickstart_asks_for_a_dns_address_record_if_the_host_has_no_public_ip(self) -> None:
         offered = make_offer(read_configuration())
         self.assertIn("needs an A record", next(iter(zone.make_zone(SITE, offered, []))))
         self.assertTrue(all(one.is_global for one in zone.find_public_addresses()))

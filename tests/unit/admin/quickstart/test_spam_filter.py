@@ -74,7 +74,7 @@ class SpamFilterTests(unittest.SynchronousTestCase):
         self.assertIn(rule, spam_filter.make_files())
         self.assertEqual(spam_filter.list_remarks(), [])
 
-    def test_quickstart_configures_rspamd_to_sign_mail_that_has_several_from_addresses(self) -> None:
+    def test_quickstart_configures_rspamd_to_sign_mail_that_has_several_authors(self) -> None:
         _, rule, *_ = spam_filter.make_files()
         self.assertIn("allow_hdrfrom_multiple = true;", rule.text)
 

@@ -67,7 +67,7 @@ class DemoAccountTests(unittest.SynchronousTestCase):
         self.assertIn(str(self.state.absolute()), lines[2])
         self.assertNotIn(file.read_text().strip(), "".join(lines))
 
-    def test_demo_prints_the_password_in_the_webmail_link_only_on_a_terminal(self) -> None:
+    def test_webmail_link_of_the_demo_includes_the_password_only_if_the_output_is_a_terminal(self) -> None:
         self.addresses["http_user_api"] = TcpAddress("127.0.0.1", 1080)
         self.assertEqual(self.start_demo()[0], "http://127.0.0.1:1080/")
         password = (self.state / "demo-password").read_text().strip()

@@ -26,7 +26,7 @@ class ExecutableMemoryTests(unittest.SynchronousTestCase):
             globalLogPublisher.removeObserver(events.append)
         return [str(event["names"]) for event in events]
 
-    def test_only_settings_that_use_outgoing_tls_are_listed_as_needing_executable_memory(self) -> None:
+    def test_server_needs_executable_memory_only_if_outgoing_tls_is_configured(self) -> None:
         self.assertEqual(self.list_settings(""), ["web_push"])
         self.assertEqual(self.list_settings(NO_WEB_PUSH), [])
         self.assertEqual(
@@ -35,7 +35,7 @@ class ExecutableMemoryTests(unittest.SynchronousTestCase):
         self.assertEqual(self.list_settings(S3.format("s3.example.org") + NO_WEB_PUSH), ["s3.endpoint"])
         self.assertEqual(self.list_settings(RELAY + ISSUER + NO_WEB_PUSH), ["oauth.issuer", "relay.smtp_tls"])
 
-    def test_startup_warns_about_the_smtp_tls_setting_if_the_system_forbids_executable_memory(self) -> None:
+    def test_startup_warns_about_tls_to_the_relay_if_executable_memory_is_forbidden(self) -> None:
         for forbidden in (False, True):
             self.patch(executable_memory, "is_forbidden", lambda forbidden=forbidden: forbidden)
             self.assertEqual(

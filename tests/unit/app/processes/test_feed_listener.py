@@ -109,7 +109,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(self.one.received, ["7:0", "-3:0", "0:0", "7:5:-1", ""])
         self.assertEqual(self.one.received, self.other.received)
 
-    def test_process_is_notified_of_changed_jmap_objects_only_if_it_subscribed_to_the_account(self) -> None:
+    def test_jmap_object_changes_are_announced_only_to_processes_that_subscribed_to_the_account(self) -> None:
         objects = get_objects_feed_id(AccountId(3))
         self.one.feed.subscribe(objects, self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
@@ -133,7 +133,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.assertEqual(described[1], before[1])
         self.assertFalse({*lost} & {*before, *described})
 
-    def test_subscriber_of_the_change_feed_can_choose_immediate_delayed_or_no_notifications(self) -> None:
+    def test_change_feed_notifies_each_subscriber_according_to_the_requested_urgency(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         self.other.feed.subscribe_to_all(self.other.events.append, urgency=FeedUrgency.SOON)
         third = self.process()
@@ -148,7 +148,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
             self.announce_change(INBOX, modseq)
         self.assertEqual(len(self.one.received), 3)
 
-    def test_worker_misses_no_change_when_it_switches_from_watching_all_mailboxes_to_one(self) -> None:
+    def test_worker_misses_no_change_while_narrowing_its_subscription_to_one_mailbox(self) -> None:
         cancel = self.one.feed.subscribe_to_all(self.one.events.append)
         cancel()
         # No change is forwarded within one reactor turn, but another process may read the page.
@@ -158,7 +158,7 @@ class FeedForwardingTests(unittest.SynchronousTestCase):
         self.announce_change(OTHER, 2)
         self.assertEqual(self.one.received, ["7:2"])
 
-    def test_new_worker_does_not_inherit_the_change_feed_subscriptions_of_the_worker_it_replaces(self) -> None:
+    def test_replacement_worker_inherits_no_change_feed_subscriptions(self) -> None:
         self.one.feed.subscribe(INBOX, self.one.events.append)
         self.one.feed.subscribe_to_all(self.one.events.append, urgency=FeedUrgency.SOON)
         self.announce_change(OTHER, 2)

@@ -91,7 +91,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
         line.close()
         self.assertEqual((self.answers.read(), self.template.wait()), (b"", 0))
 
-    def test_fork_server_exits_cleanly_if_the_parent_closes_the_socket_with_unread_data(self) -> None:
+    def test_fork_server_exits_cleanly_if_the_parent_disconnects_without_reading_a_reply(self) -> None:
         line = self.child(b"1 0")
         line.sendall(b"%d" % signal.SIGKILL)
         while line.recv(4_096):
@@ -120,7 +120,7 @@ class ForkServerTests(unittest.SynchronousTestCase):
 
 
 class TriedModulesTests(unittest.SynchronousTestCase):
-    def test_fork_server_checks_that_modules_can_be_imported_without_keeping_them_loaded(self) -> None:
+    def test_fork_server_keeps_no_modules_loaded_after_checking_that_they_can_be_imported(self) -> None:
         before = set(sys.modules)
         template._try_modules(["tests.unit.app.monitoring.test_metrics_servers"])
         self.assertEqual(set(sys.modules), before)

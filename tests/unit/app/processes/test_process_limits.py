@@ -45,7 +45,7 @@ class ShareTests(unittest.SynchronousTestCase):
         assert mine.database is not None
         self.assertEqual((mine.database.max_connections, mine.database.min_connections), (3, 3))
 
-    def test_each_worker_has_a_cache_of_its_own(self) -> None:
+    def test_each_worker_has_a_separate_directory_for_its_disk_cache(self) -> None:
         caches = [
             process_limits.make_worker_configuration(self.configuration, slot, 4).local_cache for slot in range(4)
         ]

@@ -67,7 +67,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
         self.assertEqual([value for _, value in fake_node.published], [5, 6, None])
 
     # Covers P4 of docs/develop/promises.md.
-    def test_connection_counter_is_empty_after_all_processes_and_nodes_have_left(self) -> None:
+    def test_no_connection_count_remains_after_all_processes_and_nodes_are_removed(self) -> None:
         for seed in range(20):
             random = Random(seed)  # noqa: S311  a game
             fake_node = FakeNode(limit=random.choice([1, 30]))
@@ -104,7 +104,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
         clock.advance(1.0)
         self.assertEqual(reports, [{TEXT: 2}, {TEXT: 0}])
 
-    def test_worker_reports_a_connection_count_of_90_with_less_delay_than_a_count_of_1(self) -> None:
+    def test_worker_reports_high_connection_counts_sooner_than_low_counts(self) -> None:
         clock, reports = Clock(), list[ConnectionCounts]()
         news = ConnectionCountReporter(clock, reports.append)
         news.record_count(PLACE, 1, True)

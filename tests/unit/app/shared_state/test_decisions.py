@@ -81,7 +81,7 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         self.assertEqual(one.done, ["backends drain", "backends undrain"])
         self.assertEqual(two.done, ["backends undrain", "backends undrain"])
 
-    def test_node_only_drains_a_backend_if_it_gets_the_maintenance_command_two_minutes_late(self) -> None:
+    def test_node_treats_a_late_maintenance_command_for_a_backend_as_a_drain_command(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("backends maintenance", backend="b1")
         two.sync_from(one)
@@ -89,14 +89,14 @@ class DecisionFactTests(unittest.SynchronousTestCase):
         three.sync_from(one)
         self.assertEqual((two.done, three.done), (["backends maintenance"], ["backends drain"]))
 
-    def test_node_sends_its_saved_decisions_about_proxy_backends_to_another_node(self) -> None:
+    def test_node_tells_another_node_about_drained_backends_and_user_assignments(self) -> None:
         OperatorDecisions(self.state / "one" / "affinity.json").write({"ann": "b1"})
         OperatorDecisions(self.state / "one" / "drained.json").write(["b2"])
         one, two = self.node("one"), self.node("two")
         two.sync_from(one)
         self.assertEqual((two.homes, two.done), ({"ann": "b1"}, ["affinity set", "backends drain"]))
 
-    def test_assignment_of_a_user_to_a_backend_outlives_the_node_that_made_it(self) -> None:
+    def test_user_stays_assigned_to_a_backend_after_the_assigning_node_leaves_the_cluster(self) -> None:
         one, two, three = self.node("one"), self.node("two"), self.node("three")
         one.run_request("affinity set", user="ann", backend="b1")
         two.sync_from(one)

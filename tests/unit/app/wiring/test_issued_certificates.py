@@ -33,7 +33,7 @@ class ReadinessTests(unittest.SynchronousTestCase):
         self.assertTrue(self.can_begin(MAIN) and self.can_begin("imap.example.org"))
         self.assertEqual(self.queries, [])
 
-    def test_acme_client_orders_a_certificate_for_autoconfig_only_once_dns_points_to_this_server(self) -> None:
+    def test_acme_client_orders_no_autoconfig_certificate_until_dns_points_to_this_server(self) -> None:
         name = "autoconfig.example.org"
         for addresses, expected in (([], False), (["198.51.100.1"], False), (["192.0.2.2"], True)):
             self.addresses[name] = addresses

@@ -33,7 +33,7 @@ class StateTests(unittest.SynchronousTestCase):
         (self.here / "var").mkdir()
         self.assertEqual(self.choose_directory(), self.beside / "var")
 
-    def test_server_reuses_the_state_directory_that_it_finds_in_the_working_directory(self) -> None:
+    def test_server_reuses_an_existing_state_directory_below_the_working_directory(self) -> None:
         kept = self.create_state(self.here)
         self.assertEqual(self.choose_directory(), kept)
         self.file.write_text('[embedded]\nstate = "mail"\n')
@@ -46,7 +46,7 @@ class StateTests(unittest.SynchronousTestCase):
         self.assertIn(str(here), error.complaints[0])
         self.assertIn(str(beside), error.complaints[0])
 
-    def test_state_directory_is_recognized_by_the_server_data_in_it(self) -> None:
+    def test_directory_counts_as_a_state_directory_only_if_it_contains_server_data(self) -> None:
         self.assertFalse(has_state(self.here))
         self.assertFalse(has_state(self.here / "none"))
         self.assertFalse(has_state(self.file))

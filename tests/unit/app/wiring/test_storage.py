@@ -66,7 +66,7 @@ class SettingsTests(unittest.SynchronousTestCase):
         self.assertEqual(make_base_url(section), "http://minio.example.org:9000/mail/")
         self.assertEqual(find_s3_complaints(section), [])
 
-    def test_server_marks_its_state_directory_as_used_even_before_any_mail_arrives(self) -> None:
+    def test_server_marks_a_new_state_directory_as_being_in_use(self) -> None:
         state, elsewhere = Path(self.mktemp()), Path(self.mktemp())
         mark_state(parse_configuration("").with_state_directory(state))
         self.assertTrue(has_state(state))

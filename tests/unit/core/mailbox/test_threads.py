@@ -76,7 +76,7 @@ class ReferencesTests(unittest.SynchronousTestCase):
         )
         self.check("((1)(2)(3))", ("a", ["p"], 1, "x"), ("b", ["p"], 2, "x"), ("c", [], 3, "x"))
 
-    def test_threading_takes_the_parent_of_a_message_from_its_own_header_rather_than_from_a_reply(self) -> None:
+    def test_threading_trusts_the_references_header_of_a_message_more_than_that_of_its_reply(self) -> None:
         self.check("(1)(3 4 2)", ("x", [], 0, "1"), ("w", ["x", "a"], 1, "2"), ("y", [], 2, "3"), ("a", ["y"], 3, "4"))
 
     def test_threading_creates_no_cycle_if_messages_refer_to_each_other(self) -> None:

@@ -35,7 +35,7 @@ def apply_changes(before: MailboxVersion, flags=None, *, vanished=(), modseq=Non
 
 
 class AdjacentUidTests(unittest.SynchronousTestCase):
-    def test_uid_lookup_returns_the_positions_of_consecutive_messages_as_one_range(self):
+    def test_uid_lookup_returns_a_single_range_of_positions_for_consecutive_messages(self):
         uids = array("I", range(10, 400, 3))
         for wanted in (uids[5:60], list(uids[5:60])):
             self.assertEqual(find_adjacent(uids, wanted), range(5, 60))
@@ -58,7 +58,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
         self.assertEqual(self.resolved(view, (STAR, STAR)), [top])
 
     # Covers V8 of docs/develop/promises.md.
-    def test_uid_range_includes_the_last_message_whenever_it_ends_in_an_asterisk(self):
+    def test_uid_range_that_ends_in_an_asterisk_always_includes_the_last_message(self):
         view = SessionView(version(5, 9), recent_from=1)
         self.assertEqual(self.resolved(view, (2**32 - 1, STAR)), [9])
         self.assertEqual(self.resolved(view, (7, STAR), by_uid=False), [9])
@@ -185,7 +185,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
 
 
 class LargeMailboxTests(unittest.SynchronousTestCase):
-    def test_session_view_reports_all_changes_when_thousands_of_messages_are_flagged_or_expunged(self):
+    def test_session_view_reports_every_change_when_thousands_of_messages_change_at_once(self):
         first = version(*range(1, HISTORY_UIDS_MAX + 3))
         view = SessionView(first, recent_from=10**6)
         second = apply_changes(first, dict.fromkeys(range(1, HISTORY_UIDS_MAX + 2), SEEN), vanished=range(5, 15_000, 7))
@@ -218,12 +218,12 @@ class OwnStoreTests(unittest.SynchronousTestCase):
         self.assertEqual(self.stored(after, silent=True), [])
         self.assertFalse(self.view.update(after, ExpungePolicy.FORBIDDEN))
 
-    def test_imap_store_with_silent_still_reports_an_earlier_flag_change_by_another_session(self):
+    def test_silent_imap_store_command_still_reports_another_sessions_earlier_flag_change(self):
         after = apply_changes(apply_changes(self.first, {2: FLAGGED}), {1: SEEN, 2: SEEN | FLAGGED})
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
         self.assertFalse(self.view.update(after, ExpungePolicy.FORBIDDEN))
 
-    def test_imap_store_with_silent_still_reports_flags_changed_by_another_session(self):
+    def test_silent_imap_store_still_reports_flags_that_another_session_changed(self):
         after = apply_changes(self.first, {1: SEEN, 2: SEEN | FLAGGED}, modseq=12)
         self.assertEqual(self.stored(after, silent=True), [(2, 2)])
 
@@ -273,7 +273,7 @@ class OwnStoreTests(unittest.SynchronousTestCase):
             later = apply_changes(after, dict.fromkeys(range(20, 40), SEEN))
             self.assertEqual([uid for _, uid in view.update(later, ExpungePolicy.ALLOWED).changed], list(range(20, 40)))
 
-    def test_session_is_not_told_twice_about_flags_that_it_set_on_a_range_of_uids(self):
+    def test_session_is_not_notified_twice_of_its_own_flag_changes(self):
         first, uids = version(*range(1, 41)), range(1, 31)
         for others, told in (({}, []), ({35: FLAGGED}, [(35, 35)])):
             for silent in (False, True):

@@ -87,7 +87,7 @@ class StoringTests(DeliverCase):
             rows = [self.inbox(name)[-1].ref for name in ("a@example.org", "b@example.org", "c@example.net")]
             self.assertEqual(len({row.id for row in rows if row is not None}), count)
 
-    def test_delivery_adds_return_path_delivered_to_and_received_for_each_recipient(self) -> None:
+    def test_delivery_adds_a_separate_trace_header_for_each_recipient(self) -> None:
         self.deliver("a+x@example.org", "b@example.org")
         trace = self.inbox("a@example.org")[0].trace
         assert trace is not None

@@ -70,7 +70,7 @@ class ForwardingTests(FilingCase):
         self.limit(member, None)
         return b"Received: by relay\r\n" + bytes(self.list_queued()[-1].head) + MAIL
 
-    def test_mailing_list_copy_is_dropped_if_the_member_already_got_the_message_directly(self) -> None:
+    def test_list_member_gets_no_second_copy_of_a_message_already_received_directly(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.send(MAIL, to=BOB)
         self.assertIsInstance(self.send(copy, to=BOB), HandledWithoutFiling)
@@ -78,7 +78,7 @@ class ForwardingTests(FilingCase):
         self.send(copy + b"other text\r\n", to=BOB)
         self.assertEqual(self.count(BOB), [2])
 
-    def test_message_sent_to_two_mailing_lists_reaches_a_member_of_both_only_once(self) -> None:
+    def test_member_of_two_mailing_lists_gets_one_copy_of_a_message_sent_to_both(self) -> None:
         for copy in [self.queue_copy(address, BOB) for address in (INFO, TEAM)]:
             self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
@@ -88,14 +88,14 @@ class ForwardingTests(FilingCase):
         outcome = self.send(b"%bX-Sora-Member: 0 %b\r\n%b" % (fields, member.encode(), MAIL), to=member)
         self.assertNotIsInstance(outcome, Exception)
 
-    def test_mailing_list_message_is_not_dropped_as_a_duplicate_of_an_earlier_forgery(self) -> None:
+    def test_forged_copy_of_a_list_message_does_not_suppress_the_real_one_as_a_duplicate(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         for fields in (b"Content-Type: image/gif\r\n", b"Received: x\n\n", b"X-Padding: x\r\n" * 600):
             self.forge_copy(BOB, fields)
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [4])
 
-    def test_real_mailing_list_message_is_delivered_even_after_sieve_discarded_a_forged_copy(self) -> None:
+    def test_forged_copy_does_not_suppress_the_delivery_of_the_real_mailing_list_message(self) -> None:
         copy = self.queue_copy(INFO, ANN)
         self.script('require "imap4flags"; if exists "x-a" { discard; } if exists "x-b" { addflag "\\\\Seen"; }')
         for fields in (b"X-A: 1\r\n", b"X-B: 1\r\n"):
@@ -103,19 +103,19 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=ANN)
         self.assertEqual(self.count(ANN), [2])
 
-    def test_mailing_list_does_not_drop_a_message_as_a_duplicate_of_a_forged_copy(self) -> None:
+    def test_mailing_list_forwards_a_genuine_message_even_if_a_forged_copy_arrived_first(self) -> None:
         self.forward(TEAM, EVE)
         for fields in (b"Subject: other\r\n", b"X-Sora-Loop: 9\r\n", b"X-Spam-Flag: YES\r\n"):
             self.forge_copy(TEAM, fields)
         self.forge_copy(TEAM, b"Received: by relay\r\n")
         self.assertEqual(len(self.list_queued()), 2)
 
-    def test_mailing_list_delivers_to_all_members_despite_a_forged_x_sora_member_header(self) -> None:
+    def test_forged_list_member_header_does_not_stop_delivery_to_any_member(self) -> None:
         self.forward(INFO, ANN, BOB)
         self.deliver(INFO, BOB, raw=b"X-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL))
         self.assertEqual(self.count(ANN, BOB), [1, 1])
 
-    def test_redirected_message_is_delivered_despite_a_forged_x_sora_member_header(self) -> None:
+    def test_forged_list_member_header_does_not_stop_delivery_of_a_redirected_message(self) -> None:
         self.script(f'redirect "{BOB}";')
         raw = b"Received: by mx\r\nX-Sora-Member: 999 %b\r\n%b" % (BOB.encode(), MAIL)
         self.send(raw, to=ANN)
@@ -128,7 +128,7 @@ class ForwardingTests(FilingCase):
         self.send(b"X-Sora-Member: %d %b\r\n" % (self.ids[TEAM], TEAM.encode()) + MAIL, to=TEAM)
         self.assertEqual((self.count(ANN, TEAM), len(self.list_queued())), ([1, 0], 1))
 
-    def test_queued_mail_for_a_list_member_is_rejected_if_another_account_now_has_the_address(self) -> None:
+    def test_queued_list_mail_is_rejected_if_the_recipient_address_has_a_new_owner(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         self.assertIsInstance(self.send(copy, to=BOB), Rejected)
@@ -146,7 +146,7 @@ class ForwardingTests(FilingCase):
         self.patch(accounts, "find_cached_recipient", lambda _: None)
         self.patch(accounts, "find_recipients", lambda names: fail(error) if address in names else find(names))
 
-    def test_mail_for_a_deleted_list_member_is_rejected_despite_a_forged_x_sora_loop_header(self) -> None:
+    def test_mail_for_a_deleted_list_member_is_rejected_even_if_the_loop_header_is_forged(self) -> None:
         copy = self.queue_copy(INFO, BOB)
         self.replace_account(BOB)
         for field in (b'Received: for <"info+X-Sora-Loop: 1"@example.org>', b"X-Note: a\r\n X-Sora-Loop: 1"):
@@ -160,7 +160,7 @@ class ForwardingTests(FilingCase):
         self.send(copy, to=BOB)
         self.assertEqual(self.count(BOB), [1])
 
-    def test_mailing_list_queues_only_one_copy_for_a_duplicate_member_in_another_cell(self) -> None:
+    def test_mailing_list_queues_one_copy_even_if_a_member_from_another_cell_is_listed_twice(self) -> None:
         deleted = self.ids[BOB]
         self.replace_account(BOB)
         row = ForwardRow(targets=(ForwardTarget(BOB, deleted), ForwardTarget(BOB, self.ids[BOB])))
@@ -209,7 +209,7 @@ class ForwardingTests(FilingCase):
         self.deliver(INFO, TEAM, raw=MAIL)
         self.assertEqual(self.count(INFO, TEAM), [0, 1])
 
-    def test_mailing_list_does_not_deliver_to_the_new_owner_of_a_deleted_members_address(self) -> None:
+    def test_new_account_gets_no_mailing_list_mail_if_it_reuses_the_address_of_a_deleted_member(self) -> None:
         self.forward(INFO, BOB)
         self.replace_account(BOB)
         self.send(MAIL, to=INFO)

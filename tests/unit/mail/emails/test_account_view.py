@@ -69,7 +69,7 @@ class AccountViewTests(unittest.SynchronousTestCase):
             self.read_uids_and_flags(), {"INBOX": ([], []), "a": ([1], [SEEN]), "b": ([1, 2], [0, 0]), "c": ([], [])}
         )
 
-    def test_account_view_finds_new_mail_on_a_forced_refresh_even_if_the_change_feed_is_silent(self) -> None:
+    def test_forced_update_of_the_account_view_finds_mail_that_the_change_feed_missed(self) -> None:
         self.insert("a")
         # The feed is silent, and so says that nothing has changed.
         self.patch(self.store.mailboxes, "make_unchanged_check", lambda *_: lambda modseq: True)

@@ -39,7 +39,7 @@ class SortTests(SlicedTestCase):
                 items = [(self.random.randrange(different), number) for number in range(length)]
                 self.assertEqual(self.finish(sort_in_slices(items, itemgetter(0), self.pause)), sorted(items))
 
-    def test_incremental_sort_yields_to_the_reactor_after_a_bounded_number_of_keys(self) -> None:
+    def test_incremental_sort_computes_only_a_limited_number_of_keys_between_pauses(self) -> None:
         pauses_before_each_key = []
 
         def key(item: float) -> float:
@@ -56,7 +56,7 @@ class ColumnTests(SlicedTestCase):
         values = [[100 + uid, 1 + uid % 3, uid % 2, uid] for uid in uids]
         return EmailColumns(array("I", uids), *(array("q", [row[at] for row in values]) for at in range(4)))
 
-    def test_jmap_removes_expunged_messages_from_its_cached_columns(self) -> None:
+    def test_jmap_removes_expunged_messages_from_its_metadata_cache(self) -> None:
         for staying_count in range(30):
             staying = sorted(self.random.sample(range(1, 30), staying_count))
             columns = self.make_columns(list(range(1, 30)))

@@ -34,7 +34,7 @@ class ScriptTests(DeliverCase):
         )
         self.assertEqual(self.warnings('require "vacation"; vacation :from "Ann <Alias+x@example.org>" "x";'), ())
 
-    def test_sieve_validation_warns_of_a_forged_from_in_vacation_only_if_the_script_owner_is_known(self) -> None:
+    def test_sieve_check_warns_of_a_forged_vacation_sender_only_if_the_script_owner_is_known(self) -> None:
         text = b'require "vacation"; vacation :from "boss@example.org" "x";'
         self.assertEqual(self.run_now(self.scripts.check(text)).warnings, ())
         self.assertEqual(len(self.run_now(self.scripts.check(text, self.owner)).warnings), 1)

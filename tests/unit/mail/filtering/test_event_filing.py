@@ -202,7 +202,7 @@ class EventRecordingTests(EventCase):
         self.copy(1, to="Other")
         self.assertEqual(self.asked, [(EventCause.COPY, [EventMessages((2,))])])
 
-    def test_imapsieve_assumes_that_a_mailbox_has_a_script_while_the_database_is_down(self) -> None:
+    def test_database_outage_makes_imapsieve_assume_that_a_mailbox_may_have_a_script(self) -> None:
         notes = MailboxEventRecorder(self.world.store.mailbox_events, self.world.store.feed)
         other = self.open("Other").row.id
         self.assertTrue(notes.may_have_script(other))

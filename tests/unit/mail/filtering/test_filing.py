@@ -221,7 +221,7 @@ class FilingTests(FilingCase):
         self.send(marked % b"three")
         self.assertEqual(self.counts(), {"Junk": 2, "INBOX": 1})
 
-    def test_sieve_script_can_use_mailboxexists_and_duplicate_during_a_delivery(self) -> None:
+    def test_sieve_can_check_during_delivery_whether_a_mailbox_exists(self) -> None:
         self.make_mailbox("News")
         self.script(
             'require ["mailbox", "fileinto", "subaddress", "envelope", "variables", "duplicate"];'
@@ -268,7 +268,7 @@ class FilingTests(FilingCase):
             ([one.recipient for one in self.queue()], self.counts()), (["c@example.com"] * 4, {"INBOX": 2})
         )
 
-    def test_sieve_redirects_a_repeated_message_only_once_for_each_rcpt_to_address(self) -> None:
+    def test_sieve_redirects_a_repeated_message_only_once_for_each_envelope_recipient(self) -> None:
         self.script('redirect "c@example.com";')
         for recipient in (ANN, "alias@example.org", "a+list@example.org", ANN):
             self.send(to=recipient)
@@ -344,7 +344,7 @@ class FilingTests(FilingCase):
         self.assertEqual(len(self.queue()), 3)
         self.assertEqual(self.counts(), {"INBOX": 5})
 
-    def test_vacation_does_not_reply_to_lists_robots_or_bulk_mail(self) -> None:
+    def test_sieve_vacation_does_not_reply_to_automated_mail_or_to_mailing_lists(self) -> None:
         self.script('require "vacation"; vacation "x";')
         for sender, line in (
             ("", b""),
@@ -389,7 +389,7 @@ class FilingTests(FilingCase):
             shown = {kind: None if part is None else part.get_content().strip() for kind, part in parts.items()}
             self.assertEqual(shown, {"plain": text, "html": markup})
 
-    def test_vacation_does_not_reply_to_discarded_rejected_or_junk_mail(self) -> None:
+    def test_vacation_reply_is_sent_only_if_the_message_is_kept_and_is_not_junk(self) -> None:
         self.make_mailbox("Work")
         self.successResultOf(self.store.vacations.set_vacation(self.owner, VacationRow(text="form")))
         for number, (script, answered) in enumerate(
@@ -428,7 +428,7 @@ class FilingTests(FilingCase):
             letter = message_from_bytes(one.head, policy=policy.default)
             self.assertNotIn("bcc", letter)
 
-    def test_vacation_fcc_files_a_copy_only_when_a_reply_is_sent(self) -> None:
+    def test_sieve_vacation_files_a_copy_of_the_reply_only_if_the_reply_is_sent(self) -> None:
         self.make_mailbox("Sent")
         self.script('require ["vacation", "fcc"]; vacation :fcc "Sent" "x";')
         self.send()

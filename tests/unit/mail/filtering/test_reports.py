@@ -60,7 +60,7 @@ class ReportTests(SynchronousTestCase):
         text, _, _ = self.parts(recipient="jürgen@example.net")
         self.assertIn("<jürgen@example.net>", text.get_content())
 
-    def test_bounce_uses_the_mime_type_message_global_only_if_the_original_header_is_utf8(self) -> None:
+    def test_bounce_uses_an_internationalized_mime_type_only_if_the_original_header_is_utf8(self) -> None:
         umlaut = "Subject: ü\r\n\r\nbody".encode()
         for content, ret, kind, encoding in (
             (b"Subject: x\r\n\r\nbody", "HDRS", "text/rfc822-headers", None),

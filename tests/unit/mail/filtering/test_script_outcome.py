@@ -62,7 +62,7 @@ class SenderTests(ScriptMailCase):
         for other in ("boss@example.org", "Ann <boss@example.org>", "nobody@example.org", "x@example.com"):
             self.assertEqual(self.senders(notify % other), [ANN], other)
 
-    def test_sieve_notify_names_each_recipient_only_once_in_to_and_cc(self) -> None:
+    def test_sieve_notification_names_each_recipient_only_once_in_its_headers(self) -> None:
         self.script('require "enotify"; notify "mailto:carl@example.net?cc=Carl@example.net,zoe@example.net";')
         read = parse_queued_mail(self.deliver()[0])
         self.assertEqual((read["to"], read["cc"]), ("carl@example.net", "zoe@example.net"))
@@ -74,7 +74,7 @@ class SenderTests(ScriptMailCase):
         self.assertEqual(self.senders(answer % "boss@example.org"), [ANN])
         self.assertEqual(self.senders(answer % "alias@example.org, boss@example.org"), [ANN])
 
-    def test_sieve_notify_lets_a_catch_all_account_use_an_unassigned_address_as_the_sender(self) -> None:
+    def test_catch_all_account_may_send_sieve_notifications_from_an_unassigned_address(self) -> None:
         self.account("boss@example.org")
         self.owner = self.account("rest@example.org", "*@example.org")
         for wanted, used in (("sales@example.org",) * 2, ("boss@example.org", "rest@example.org")):
@@ -154,7 +154,7 @@ class AnswerTests(ScriptMailCase):
         self.account("colleague@example.org")
         self.assertFalse(self.is_answered(MAIL.replace(b"To: a@", b"To: colleague@")))
 
-    def test_vacation_reply_addresses_the_sender_by_name_only_if_from_header_and_envelope_agree(self) -> None:
+    def test_vacation_reply_uses_the_display_name_only_if_the_author_is_the_envelope_sender(self) -> None:
         raw = b"From: =?utf-8?Q?M=C3=BCller=2C_Zoe?= <zoe@example.net>\r\nTo: a@example.org\r\n\r\n"
         for sender, name in (("zoe@example.net", "Müller, Zoe"), ("carl@example.net", "")):
             [reply] = self.deliver(raw, sender=sender)
@@ -274,7 +274,7 @@ class OperatorTests(FilingCase):
         self.build(before=self.before)
         self.make_mailbox("Work")
 
-    def test_sieve_script_of_the_user_still_runs_after_the_global_script_executes_keep(self) -> None:
+    def test_keep_action_in_the_global_sieve_script_does_not_skip_the_personal_script(self) -> None:
         self.script('require "fileinto"; fileinto "Work";')
         self.send(b"X-Keep: yes\r\n" + MAIL)
         self.assertEqual(self.counts(), {"Work": 1})
@@ -282,7 +282,7 @@ class OperatorTests(FilingCase):
         self.send(b"X-Keep: yes\r\nX: 2\r\n" + MAIL)
         self.assertEqual(self.counts(), {"Work": 1})
 
-    def test_kept_message_gets_the_flags_of_both_the_global_and_the_personal_sieve_script(self) -> None:
+    def test_message_gets_flags_from_both_the_global_and_the_personal_sieve_script(self) -> None:
         self.script('require "imap4flags"; addflag "mine";')
         self.send(b"X-Keep: yes\r\n" + MAIL)
         opened = self.successResultOf(self.store.mailboxes.open(self.owner, "INBOX", claim_recent=False))
@@ -308,7 +308,7 @@ class LongHeaderTests(ScriptMailCase):
 class ScriptEnvironmentTests(ScriptMailCase):
     """Where and when scripts run."""
 
-    def test_sieve_date_test_applies_the_daylight_saving_time_of_the_tested_date(self) -> None:
+    def test_sieve_applies_daylight_saving_time_according_to_the_date_of_the_message(self) -> None:
         before = os.environ.get("TZ")
         self.addCleanup(set_time_zone, before)
         set_time_zone("Europe/Berlin")
@@ -321,7 +321,7 @@ class ScriptEnvironmentTests(ScriptMailCase):
             self.send(f"Date: 1 {month} 2026 12:00:00 +0000\r\n\r\n".encode())
         self.assertEqual(self.counts(), {"+0100": 1, "+0200": 1})
 
-    def test_expensive_sieve_script_runs_in_the_background_with_the_same_result(self) -> None:
+    def test_expensive_sieve_script_runs_in_the_background_and_still_files_the_message(self) -> None:
         ran: list[str] = []
 
         def background(function: Callable[..., Any], data: bytes, /, *arguments: Any) -> Any:
@@ -354,7 +354,7 @@ class GateTests(ScriptMailCase):
         [reply] = self.deliver()
         self.assertIn(f"From: {ANN}\r\n".encode(), reply.head)
 
-    def test_sieve_redirect_ignores_edits_of_the_from_and_sender_headers(self) -> None:
+    def test_sieve_script_cannot_forge_the_author_of_a_redirected_message_with_editheader(self) -> None:
         for edit in (
             f'deleteheader "From"; addheader "From" "<{ANN}> boss@example.org";',
             f'addheader "From" "{ANN}";',
@@ -389,7 +389,7 @@ class UnusualAddressTests(ScriptMailCase):
         self.assertEqual(mail.recipient, '"a, b"@example.net')
         self.assertEqual([address.username for address in parse_queued_mail(mail)["to"].addresses], ["a, b"])
 
-    def test_sieve_valid_notify_method_is_false_for_a_mailto_uri_with_a_bad_header_name(self) -> None:
+    def test_sieve_treats_a_mailto_uri_with_a_bad_header_name_as_an_invalid_notify_method(self) -> None:
         for query, is_valid in (("reply%20to=a", False), ("a%3Ab=c", False), ("%C3%A9=c", False), ("x_y=a%20b", True)):
             test = f'valid_notify_method "mailto:z@example.net?{query}"'
             self.script(f'require "enotify"; if {test} {{ redirect "z@example.net"; }}')

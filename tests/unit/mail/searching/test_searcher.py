@@ -41,7 +41,7 @@ class SearchTests(unittest.SynchronousTestCase):
     def run_search(self, *steps):
         return self.successResultOf(self.search(*steps))
 
-    def test_search_by_flag_uid_or_modseq_needs_no_query(self):
+    def test_search_by_criteria_such_as_flags_or_uids_needs_no_database_query(self):
         self.open_inbox()
         numbers = keys.NumberCriterion(UidSet(((2, STAR),)))
         self.assertEqual(self.run_search(keys.AllMessages()), [1, 2, 3])
@@ -221,7 +221,7 @@ class SearchTests(unittest.SynchronousTestCase):
 
 
 class WholeTextTests(unittest.SynchronousTestCase):
-    def test_search_text_is_decoded_from_encoded_words_charsets_and_quoted_printable(self):
+    def test_search_decodes_encoded_words_and_quoted_printable_bodies(self):
         text = decode_whole_text(
             b"Subject: =?utf-8?q?Gr=C3=BC=C3=9Fe?=\r\nDate: Wed, 4 Mar 2026 23:30:00 +0100\r\n"
             b"Content-Type: text/plain; charset=iso-8859-1\r\n"
@@ -266,7 +266,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
         self.assertIs(self.result(UNKNOWN, keys.FlagCriterion(SEEN), keys.OrOperator(2)), True)
         self.assertIsNone(self.result(UNKNOWN, keys.FlagCriterion(FLAGGED), keys.OrOperator(2)))
 
-    def test_size_and_date_search_keys_are_evaluated_in_memory(self):
+    def test_in_memory_search_matches_messages_by_size_and_by_date(self):
         larger = keys.SizeCriterion(keys.SearchRelation.LARGER, 10)
         self.assertEqual([self.result(larger, size=n) for n in (9, 10, 11, None)], [False, False, True, None])
         since = keys.DateCriterion(keys.SearchDateKind.INTERNAL, keys.SearchRelation.SINCE, date(2026, 1, 2))
@@ -283,7 +283,7 @@ class EvaluateTests(unittest.SynchronousTestCase):
             [True, True, False],
         )
 
-    def test_search_by_emailid_or_threadid_gives_no_verdict_until_the_id_is_loaded(self):
+    def test_search_criterion_for_an_object_id_is_undecided_until_the_id_is_loaded(self):
         self.assertEqual(
             [self.result(keys.ObjectIdCriterion(keys.ObjectIdKind.EMAIL, 7), email_id=n) for n in (7, 8, None)],
             [True, False, None],

@@ -116,7 +116,7 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(self.other.search(TWO, keys.NotOperator())), [1, 3])
         self.assertEqual(self.fixture.messages.calls, [])
 
-    def test_process_reuses_the_search_result_that_another_process_computed_in_memory(self) -> None:
+    def test_process_reuses_the_cached_search_result_of_another_process(self) -> None:
         another = keys.TextCriterion(keys.SearchField.SUBJECT, "e")
         self.asked(self.one)
         self.assertEqual(self.successResultOf(self.one.search(another)), [1, 3])
@@ -131,14 +131,14 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.asked(another), found)
         self.assertEqual(len(self.fixture.messages.calls), 2 * asked)
 
-    def test_search_adds_new_mail_to_a_result_that_another_process_has_cached(self) -> None:
+    def test_search_result_cached_by_another_process_is_updated_with_new_mail(self) -> None:
         self.asked(self.one)
         self.fixture.deliver(message("two again"))
         self.other.open_inbox()
         self.assertEqual(self.asked(self.other), ([2, 4], b"3 1 2 4", b"3 1 2 4", b"(1)(2)(3)(4)"))
         self.assertEqual(self.asked(self.one), ([2], b"3 1 2", b"3 1 2", b"(1)(2)(3)"))
 
-    def test_cached_sort_result_omits_a_message_once_the_session_is_told_of_its_expunge(self) -> None:
+    def test_cached_sort_result_omits_an_expunged_message_only_for_sessions_that_were_notified(self) -> None:
         self.asked(self.one)
         state = self.fixture.store.state.mailboxes[self.inbox]
         self.fixture.store.state.make_tombstones(

@@ -42,7 +42,7 @@ def read(document: bytes) -> ElementTree.Element:
 
 
 class ThunderbirdTests(unittest.SynchronousTestCase):
-    def test_thunderbird_config_lists_imap_pop3_and_smtp_in_order(self) -> None:
+    def test_thunderbird_config_lists_the_incoming_servers_before_the_outgoing_server(self) -> None:
         root = read(thunderbird.make_document(OFFER, "example.org"))
         told = [
             (server.tag, server.get("type"), *(server.findtext(name) for name in ("hostname", "port", "socketType")))
@@ -145,7 +145,7 @@ class AppleTests(unittest.SynchronousTestCase):
         found: dict[str, Any] = plistlib.loads(data)
         return found
 
-    def test_configuration_profile_for_apple_mail_contains_the_address_host_and_ports(self) -> None:
+    def test_apple_mail_profile_contains_the_email_address_and_the_server_settings(self) -> None:
         data = apple.make_profile(OFFER, parse_account_address(ANN))
         self.assertEqual(data, apple.make_profile(OFFER, parse_account_address(ANN.upper())))
         profile = self.profile(data)
@@ -160,7 +160,7 @@ class AppleTests(unittest.SynchronousTestCase):
         for name in ("PayloadIdentifier", "PayloadUUID"):
             self.assertEqual(len({profile[name], account[name], other[name], other["PayloadContent"][0][name]}), 4)
 
-    def test_signed_apple_profile_contains_the_profile_and_the_certificate_chain(self) -> None:
+    def test_signing_an_apple_mail_profile_embeds_the_certificate_chain(self) -> None:
         self.assertTrue(apple.can_sign(LEAF.key))
         self.assertFalse(apple.can_sign(ed25519.Ed25519PrivateKey.generate()))
         data, chain = apple.make_profile(OFFER, parse_account_address(ANN)), [LEAF.certificate, MIDDLE.certificate]
@@ -194,7 +194,7 @@ class RecordTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(len(list(make_records(OFFER, "example.net", None))), 5)
 
-    def test_autoconfig_advertises_jmap_in_an_srv_record_and_in_the_xml_for_thunderbird(self) -> None:
+    def test_autoconfig_advertises_jmap_in_both_the_srv_records_and_the_thunderbird_xml(self) -> None:
         offer = AutoconfigOffer(services=(parse_service("jmap://mail.example.org:8443"),))
         [line] = make_records(offer, "example.net", None)
         self.assertEqual(line.split()[-1:], ["mail.example.org."])

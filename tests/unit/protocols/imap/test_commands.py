@@ -38,7 +38,7 @@ class SessionCommandTests(ParseCase):
 class CachedParseTests(ParseCase):
     """FETCH and STORE arguments are parsed once and reused for other sequence sets."""
 
-    def test_imap_parser_does_not_reuse_a_cached_sequence_set_for_a_similar_command(self) -> None:
+    def test_imap_parser_reads_the_new_sequence_set_even_if_the_rest_of_the_command_is_cached(self) -> None:
         for name, rest in ((b"FETCH", b"(FLAGS)"), (b"STORE", b"+FLAGS.SILENT (\\Seen)"), (b"UID STORE", b"FLAGS (a)")):
             first = read(name, b"1 " + rest)
             for named, pairs in ((b"7", ((7, 7),)), (b"8:9", ((8, 9),)), (b"4294967295", ((4294967295, 4294967295),))):
@@ -74,7 +74,7 @@ class AnyStateTests(ParseCase):
         self.assertRaises(CommandRefused, read, b"FROB", b"((((")
         self.assertRaises(CommandRefused, read, b"UID NOOP")
 
-    def test_id_command_accepts_a_list_nil_or_no_argument(self) -> None:
+    def test_argument_of_the_imap_id_command_is_optional_and_may_be_nil(self) -> None:
         self.assertEqual(read(b"ID"), c.IdCommand(None))
         self.assertEqual(read(b"ID", b"NIL"), c.IdCommand(None))
         self.assertEqual(read(b"ID", b"()"), c.IdCommand(()))
@@ -86,13 +86,13 @@ class AnyStateTests(ParseCase):
 
 
 class SignInCommandTests(ParseCase):
-    def test_imap_login_accepts_atoms_quoted_strings_and_literals(self) -> None:
+    def test_imap_login_accepts_credentials_in_every_string_syntax(self) -> None:
         for parts in ((b'joe "p w"',), (b'"joe" ', b"p w", b""), (b"", b"joe", b" ", b"p w", b"")):
             command = read(b"LOGIN", *parts)
             assert isinstance(command, c.LoginCommand)
             self.assertEqual((command.user, command.password), ("joe", "p w"))
 
-    def test_imap_login_accepts_escaped_quotes_backslashes_and_brackets(self) -> None:
+    def test_imap_login_parser_unescapes_quotes_and_backslashes_in_the_password(self) -> None:
         command = read(b"LOGIN", b'j]oe "a\\"b\\\\c"')
         assert isinstance(command, c.LoginCommand)
         self.assertEqual((command.user, command.password), ("j]oe", 'a"b\\c'))
@@ -105,7 +105,7 @@ class SignInCommandTests(ParseCase):
         self.assertRaises(ImapSyntaxError, read, b"LOGIN", b"", b"joe\0", b" x")
         self.assertRaises(ImapSyntaxError, read, b"LOGIN", b"", b"jo\xff", b" x")
 
-    def test_authenticate_is_parsed_with_and_without_an_initial_response(self) -> None:
+    def test_imap_authenticate_command_is_parsed_with_or_without_an_initial_response(self) -> None:
         self.assertEqual(read(b"AUTHENTICATE", b"plain"), c.AuthenticateCommand("PLAIN", None))
         self.assertEqual(read(b"AUTHENTICATE", b"PLAIN ="), c.AuthenticateCommand("PLAIN", b"="))
         self.assertEqual(read(b"AUTHENTICATE", b"PLAIN AGEAYg=="), c.AuthenticateCommand("PLAIN", b"AGEAYg=="))
@@ -141,7 +141,7 @@ class MailboxCommandTests(ParseCase):
         self.assertEqual(read(b"RENAME", b'a "b c"'), c.RenameCommand("a", "b c"))
         self.assert_refused(b"RENAME", b"a", b"a b c")
 
-    def test_imap_parser_removes_duplicate_items_from_a_status_command_without_reordering(self) -> None:
+    def test_imap_parser_keeps_only_the_first_occurrence_of_a_repeated_status_item(self) -> None:
         self.assertEqual(
             read(b"STATUS", b"inbox (unseen MESSAGES UNSEEN)"),
             listing.StatusCommand("INBOX", (listing.StatusItem.UNSEEN, listing.StatusItem.MESSAGES)),
@@ -152,7 +152,7 @@ class MailboxCommandTests(ParseCase):
         self.assertEqual(command.items, tuple(listing.StatusItem))
         self.assert_refused(b"STATUS", b"x", b"x ()", b"x MESSAGES", b"x (FOO)", b"x (MESSAGES")
 
-    def test_imap_parser_reads_the_arguments_of_the_list_lsub_and_xlist_commands(self) -> None:
+    def test_imap_parser_reads_the_same_arguments_for_list_and_lsub_and_xlist(self) -> None:
         for name in (b"LIST", b"LSUB", b"XLIST"):
             self.assertEqual(
                 read(name, b'"" in%/*'),
@@ -187,7 +187,7 @@ class MailboxCommandTests(ParseCase):
         self.assertRaises(LimitReached, read, b"LIST", b'"" (' + b" ".join([b"*"] * 33) + b")")
         self.assertRaises(LimitReached, read, b"LIST", b'"" (' + b" ".join([b"*" * 100] * 20) + b")")
 
-    def test_append_with_flags_date_and_literal_is_parsed(self) -> None:
+    def test_imap_parser_reads_the_flags_and_the_date_of_an_append_command(self) -> None:
         command = read(b"APPEND", b'in (\\Seen) " 1-Feb-2024 10:20:30 -0130" ', b"m", b"")
         assert isinstance(command, append_parse.AppendCommand)
         (message,) = command.messages
@@ -244,7 +244,7 @@ class SelectedStateTests(ParseCase):
         self.assert_refused(b"UID EXPUNGE", b"", b"x")
 
     # Covers V8 of docs/develop/promises.md.
-    def test_sequence_sets_with_star_and_maximum_uid_are_parsed(self) -> None:
+    def test_imap_parser_accepts_an_asterisk_and_the_largest_uid_in_a_sequence_set(self) -> None:
         for text, ranges in (
             (b"1:*", ((1, 0),)),
             (b"*:1", ((0, 1),)),
@@ -270,7 +270,7 @@ class SelectedStateTests(ParseCase):
         self.assertEqual(read(b"UID MOVE", b"1 inbox"), c.MoveCommand(numbers, "INBOX", by_uid=True))
         self.assert_refused(b"COPY", b"1", b"x 1", b"1 x y")
 
-    def test_imap_parser_reads_whether_a_store_command_replaces_adds_or_removes_flags(self) -> None:
+    def test_imap_parser_distinguishes_the_three_modes_of_the_store_command(self) -> None:
         for text, change, silent in (
             (b"FLAGS", FlagChangeMode.REPLACE, False),
             (b"+flags", FlagChangeMode.ADD, False),
@@ -283,7 +283,7 @@ class SelectedStateTests(ParseCase):
                 ),
             )
 
-    def test_imap_store_accepts_flags_without_parentheses_and_an_empty_list(self) -> None:
+    def test_imap_store_accepts_an_empty_or_unparenthesized_flag_list(self) -> None:
         command = read(b"STORE", b"1 FLAGS \\Seen \\Deleted")
         assert isinstance(command, c.StoreCommand)
         self.assertEqual(command.flags, flags.SEEN | flags.DELETED)
@@ -296,7 +296,7 @@ class SelectedStateTests(ParseCase):
         assert isinstance(command, c.StoreCommand)
         self.assertEqual((command.unchanged_since, command.flags), (0, flags.SEEN))
 
-    def test_malformed_store_commands_are_refused(self) -> None:
+    def test_imap_parser_refuses_a_malformed_store_command(self) -> None:
         self.assert_refused(
             b"STORE",
             b"1",

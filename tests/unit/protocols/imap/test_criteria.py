@@ -41,7 +41,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
             self.assertEqual(program(name), (steps.FlagCriterion(bit),))
             self.assertEqual(program(b"un" + name), (steps.FlagCriterion(bit, wanted=False),))
 
-    def test_imap_parser_reads_recent_old_and_new_as_search_keys(self) -> None:
+    def test_imap_parser_reads_the_three_search_keys_that_test_the_recent_flag(self) -> None:
         self.assertEqual(program(b"RECENT"), (steps.RecentCriterion(),))
         self.assertEqual(program(b"OLD"), (steps.RecentCriterion(wanted=False),))
         self.assertEqual(
@@ -81,7 +81,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
             self.assertEqual(program(name + b" 1-feb-2024"), (steps.DateCriterion(of, relation, day),))
             self.assertEqual(program(name + b' "01-Feb-2024"'), (steps.DateCriterion(of, relation, day),))
 
-    def test_imap_search_parses_the_criteria_larger_smaller_uid_and_modseq(self) -> None:
+    def test_imap_parser_reads_numeric_search_keys_such_as_size_and_uid(self) -> None:
         self.assertEqual(program(b"LARGER 5"), (steps.SizeCriterion(SearchRelation.LARGER, 5),))
         self.assertEqual(program(b"SMALLER 5"), (steps.SizeCriterion(SearchRelation.BEFORE, 5),))
         self.assertEqual(program(b"1:*"), (steps.NumberCriterion(UidSet(((1, 0),))),))
@@ -117,7 +117,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
 
 
 class OperatorTests(unittest.SynchronousTestCase):
-    def test_adjacent_search_keys_are_combined_with_logical_and(self) -> None:
+    def test_search_parser_combines_adjacent_search_keys_into_a_conjunction(self) -> None:
         self.assertEqual(program(b"SUBJECT a SUBJECT b"), (text("a"), text("b"), AndOperator(2)))
 
     def test_imap_parser_applies_a_search_operator_to_the_keys_that_follow_it(self) -> None:
@@ -133,7 +133,7 @@ class OperatorTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(program(b"((SUBJECT a))"), (text("a"),))
 
-    def test_search_parser_flattens_a_long_chain_of_or_operators(self) -> None:
+    def test_search_parser_flattens_400_nested_alternatives_into_one_list(self) -> None:
         for chain in (b"OR SUBJECT a " * 400 + b"SUBJECT a", b"OR " * 400 + b"SUBJECT a " * 400 + b"SUBJECT a"):
             self.assertEqual(program(chain), (text("a"),) * 401 + (OrOperator(401),))
         mixed = b"OR OR SUBJECT a OR SUBJECT b SUBJECT c OR SUBJECT d SUBJECT e SUBJECT f"
@@ -177,7 +177,7 @@ class CharsetTests(unittest.SynchronousTestCase):
 class ExtensionKeyTests(unittest.SynchronousTestCase):
     """The keys of extensions."""
 
-    def test_imap_search_parses_criteria_such_as_older_emailid_and_savedon(self) -> None:
+    def test_imap_parser_reads_the_search_keys_of_extensions_such_as_savedate(self) -> None:
         self.assertEqual(program(b"OLDER 60"), (steps.AgeCriterion(60, younger=False),))
         self.assertEqual(program(b"YOUNGER 3600"), (steps.AgeCriterion(3600, younger=True),))
         self.assertEqual(program(b"EMAILID M12"), (steps.ObjectIdCriterion(steps.ObjectIdKind.EMAIL, 12),))
@@ -220,7 +220,7 @@ class ExtensionKeyTests(unittest.SynchronousTestCase):
         with self.assertRaises(LimitReached):
             search(b"FUZZY " * 40 + b"ALL")
 
-    def test_imap_search_converts_the_ages_in_older_and_younger_to_absolute_times(self) -> None:
+    def test_imap_search_converts_a_message_age_in_seconds_to_an_absolute_time(self) -> None:
         now = datetime(2026, 1, 2, 3, 4, 5, 678, tzinfo=UTC)
         seen = steps.replace_ages(
             steps.SearchCriteria((steps.AgeCriterion(5, younger=True), steps.AgeCriterion(2**62, younger=False))), now

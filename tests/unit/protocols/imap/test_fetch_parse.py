@@ -22,13 +22,13 @@ def items(*parts: bytes) -> tuple[FetchItem, ...]:
 
 
 class FetchItemTests(unittest.SynchronousTestCase):
-    def test_fetch_macros_fast_all_and_full_are_expanded(self) -> None:
+    def test_imap_parser_expands_each_fetch_macro_into_its_data_items(self) -> None:
         fast = (FetchAttribute.FLAGS, FetchAttribute.INTERNALDATE, FetchAttribute.SIZE)
         self.assertEqual(items(b"FAST"), fast)
         self.assertEqual(items(b"all"), (*fast, FetchAttribute.ENVELOPE))
         self.assertEqual(items(b"FULL"), (*fast, FetchAttribute.ENVELOPE, FetchAttribute.BODY))
 
-    def test_fetch_parser_drops_duplicate_items_and_keeps_their_order(self) -> None:
+    def test_fetch_parser_drops_duplicate_items_without_reordering_the_rest(self) -> None:
         self.assertEqual(items(b"(flags UID FLAGS)"), (FetchAttribute.FLAGS, FetchAttribute.UID))
         for attribute in FetchAttribute:
             self.assertEqual(items(attribute.value), (attribute,))
@@ -57,7 +57,7 @@ class FetchItemTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(items(text), (BodySection(section, sets_seen=True, name=name),))
 
-    def test_header_field_names_in_fetch_may_be_atoms_strings_or_literals(self) -> None:
+    def test_imap_fetch_accepts_header_names_as_atoms_or_quoted_strings_or_literals(self) -> None:
         (item,) = items(b'BODY.PEEK[HEADER.FIELDS (From "To" ', b"Cc", b")]")
         self.assertEqual(
             item,
@@ -132,7 +132,7 @@ class FetchItemTests(unittest.SynchronousTestCase):
                 fetch(text)
 
     # Covers L4 of docs/develop/promises.md.
-    def test_fetch_parser_limits_the_number_of_items_header_names_and_part_levels(self) -> None:
+    def test_imap_parser_refuses_a_fetch_with_too_many_items_or_an_overlong_part_number(self) -> None:
         many = limits.IMAP_LIST_ITEMS_MAX + 1
         for text in (
             b"(" + b" ".join([b"FLAGS"] * many) + b")",

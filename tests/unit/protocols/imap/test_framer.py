@@ -27,7 +27,7 @@ NEXT = ImapCommandLine(b"z", b"NOOP", (b"",))
 
 
 class LineTests(unittest.SynchronousTestCase):
-    def test_imap_command_line_is_split_into_tag_name_and_arguments(self) -> None:
+    def test_imap_parser_splits_a_line_into_the_tag_and_the_command_and_the_arguments(self) -> None:
         events = signed_in().feed(b'a.1 select "x y"\r\n')
         self.assertEqual(events, [ImapCommandLine(b"a.1", b"SELECT", (b'"x y"',))])
 
@@ -241,7 +241,7 @@ class AppendTests(unittest.SynchronousTestCase):
 
 
 class PausedFramerTests(unittest.SynchronousTestCase):
-    def test_imap_parser_reads_commands_that_are_pipelined_after_idle_and_done(self) -> None:
+    def test_imap_parser_reads_pipelined_commands_after_the_end_of_an_idle_command(self) -> None:
         framer = signed_in()
         events = framer.feed(b"a IDLE\r\nDONE\r\nb NOOP\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandLine(b"a", b"IDLE", (b"",))])

@@ -71,7 +71,7 @@ class PatternTests(unittest.SynchronousTestCase):
 
 
 class ListingTests(unittest.SynchronousTestCase):
-    def test_imap_list_marks_parent_mailboxes_unselectable_mailboxes_and_the_sent_mailbox(self) -> None:
+    def test_imap_list_returns_mailbox_attributes_such_as_haschildren_and_noselect(self) -> None:
         found = list_names("%")
         self.assertEqual(list(found), ["INBOX", "Sent", "a", "lost"])
         self.assertEqual(found["INBOX"].attributes, ("\\HasNoChildren",))
@@ -86,7 +86,7 @@ class ListingTests(unittest.SynchronousTestCase):
         command = ListMailboxesCommand(ListKind.LIST, "a/", patterns=("%",))
         self.assertEqual([listed.name for listed in answer_list(command, NAMES, ())], ["a/b"])
 
-    def test_imap_xlist_marks_inbox_and_sent_with_their_special_attributes(self) -> None:
+    def test_imap_xlist_shows_the_special_attributes_of_the_inbox_and_the_sent_mailbox(self) -> None:
         found = list_names("*", kind=ListKind.XLIST)
         self.assertIn("\\Inbox", found["INBOX"].attributes)
         self.assertIn("\\Sent", found["Sent"].attributes)

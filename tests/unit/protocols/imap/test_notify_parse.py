@@ -26,7 +26,7 @@ def read(name: str, text: str = "") -> object:
 
 
 class NotifyParseTests(unittest.SynchronousTestCase):
-    def test_imap_notify_set_is_parsed_into_mailbox_filters_with_their_events(self) -> None:
+    def test_imap_parser_reads_the_mailbox_filters_and_events_of_a_notify_command(self) -> None:
         text = (
             "set status (selected (MessageNew (uid flags) messageexpunge)) (SUBTREE (Lists inbox) "
             '(MessageNew MessageExpunge FlagChange MailboxName)) (mailboxes "a b" NONE) (personal (SubscriptionChange))'

@@ -10,7 +10,7 @@ from sora.protocols.imap import responses as r
 
 
 class StatusResponseTests(unittest.SynchronousTestCase):
-    def test_imap_responses_such_as_ok_bad_and_bye_have_the_correct_syntax(self) -> None:
+    def test_imap_status_responses_and_continuation_requests_have_the_correct_syntax(self) -> None:
         self.assertEqual(r.ok(b"a", "fine"), b"a OK fine\r\n")
         self.assertEqual(r.no(b"a", "gone", code=b"NONEXISTENT"), b"a NO [NONEXISTENT] gone\r\n")
         self.assertEqual(r.bad(b"*", "what"), b"* BAD what\r\n")
@@ -53,7 +53,7 @@ class StringTests(unittest.SynchronousTestCase):
 
 
 class DataResponseTests(unittest.SynchronousTestCase):
-    def test_imap_responses_for_list_status_and_capability_have_the_correct_syntax(self) -> None:
+    def test_untagged_imap_responses_such_as_status_have_the_correct_syntax(self) -> None:
         self.assertEqual(
             r.list_line(b"LIST", ("\\HasNoChildren", "\\Sent"), "Sent"),
             b'* LIST (\\HasNoChildren \\Sent) "/" "Sent"\r\n',
@@ -65,7 +65,7 @@ class DataResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.status("a", b"MESSAGES 1 UNSEEN 0"), b'* STATUS "a" (MESSAGES 1 UNSEEN 0)\r\n')
         self.assertEqual(r.capability(b"IMAP4rev1"), b"* CAPABILITY IMAP4rev1\r\n")
 
-    def test_imap_enabled_response_is_formatted_correctly_even_with_no_capabilities(self) -> None:
+    def test_response_to_the_imap_enable_command_may_list_no_capabilities(self) -> None:
         self.assertEqual(r.enabled(("CONDSTORE",)), b"* ENABLED CONDSTORE\r\n")
         self.assertEqual(r.enabled(()), b"* ENABLED\r\n")
 
@@ -73,14 +73,14 @@ class DataResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.identification(None), b"* ID NIL\r\n")
         self.assertEqual(r.identification((("name", "sora"), ("x", None))), b'* ID ("name" "sora" "x" NIL)\r\n')
 
-    def test_exists_expunge_and_flags_responses_have_the_correct_imap_syntax(self) -> None:
+    def test_untagged_imap_responses_such_as_exists_are_formatted_correctly(self) -> None:
         self.assertEqual(r.exists(3) + r.recent(0) + r.expunges([2]), b"* 3 EXISTS\r\n* 0 RECENT\r\n* 2 EXPUNGE\r\n")
         self.assertEqual(r.expunges((2, 2)), b"* 2 EXPUNGE\r\n* 2 EXPUNGE\r\n")
         self.assertEqual(r.flags(("x",)), b"* FLAGS (\\Seen \\Answered \\Flagged \\Deleted \\Draft x)\r\n")
         self.assertIn(b"\\Draft x \\*)]", r.permanent_flags(("x",)))
         self.assertIn(b"[PERMANENTFLAGS ()]", r.permanent_flags(("x",), settable=False))
 
-    def test_imap_formats_response_codes_such_as_appenduid_copyuid_and_badcharset(self) -> None:
+    def test_imap_response_codes_such_as_copyuid_are_formatted_with_their_arguments(self) -> None:
         self.assertEqual(r.appenduid_code(7, (3,)), b"APPENDUID 7 3")
         self.assertEqual(r.copyuid_code(7, "1:2,9", "4:6"), b"COPYUID 7 1:2,9 4:6")
         self.assertEqual(r.modified_code((1, 3)), b"MODIFIED 1,3")

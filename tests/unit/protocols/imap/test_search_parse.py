@@ -22,7 +22,7 @@ def read(name: bytes, *parts: bytes) -> object:
 class ResultOptionTests(unittest.SynchronousTestCase):
     """Result options."""
 
-    def test_imap_search_accepts_the_partial_option_with_count_but_not_with_all(self) -> None:
+    def test_imap_search_can_combine_a_partial_range_with_a_count_but_not_with_the_full_result(self) -> None:
         command = read(b"SEARCH", b"RETURN (COUNT PARTIAL 5:1 SAVE) ALL")
         assert isinstance(command, sc.SearchCommand)
         expected = sc.SearchReturnOptions(
@@ -40,7 +40,7 @@ class ResultOptionTests(unittest.SynchronousTestCase):
             with self.assertRaises((ImapSyntaxError, LimitReached)):
                 read(b"SEARCH", b"RETURN (" + wrong + b") ALL")
 
-    def test_imap_search_with_return_save_is_parsed_even_if_its_charset_is_unknown(self) -> None:
+    def test_imap_parser_defers_the_charset_error_if_a_search_asks_to_save_its_result(self) -> None:
         for name, rest in ((b"SEARCH", b"CHARSET X "), (b"SORT", b"(DATE) X "), (b"ESEARCH", b"CHARSET X ")):
             command = read(name, b"RETURN (SAVE) " + rest + b"SUBJECT ", b"\xff", b" ALL")
             assert isinstance(command, sc.SearchCommand | sc.SortCommand | sc.MultiSearchCommand)

@@ -15,7 +15,7 @@ class SearchResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.format_search(b"SEARCH", r.join_numbers((2, 3))), b"* SEARCH 2 3\r\n")
         self.assertEqual(r.format_search(b"SORT", r.join_numbers((3, 2)), modseq=9), b"* SORT 3 2 (MODSEQ 9)\r\n")
 
-    def test_esearch_response_contains_min_max_count_all_modseq_and_relevancy(self) -> None:
+    def test_esearch_response_is_formatted_with_every_kind_of_result_such_as_count(self) -> None:
         everything = r.SearchResults(minimum=1, maximum=2, count=2, everything=(1, 2), modseq=5, scores=(100, 20))
         self.assertEqual(
             r.esearch(b"a", everything, by_uid=True),

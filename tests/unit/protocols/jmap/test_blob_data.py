@@ -54,7 +54,7 @@ class NewBlobTests(unittest.SynchronousTestCase):
 class ShownBlobTests(unittest.SynchronousTestCase):
     """The examples of RFC 9404 4.2.2."""
 
-    def test_jmap_blob_get_returns_non_utf_8_data_as_base64(self) -> None:
+    def test_jmap_returns_a_blob_as_base64_if_the_data_is_not_valid_utf8(self) -> None:
         base64 = "VGhlIHF1aWNrIGJyb3duIGZveCBqdW1wZWQgb3ZlciB0aGUggYEgZG9nLg=="
         self.assertEqual(
             show_blob(FOX, ("data", "size"), 0, None), {"size": 43, "isEncodingProblem": True, "data:asBase64": base64}
@@ -68,7 +68,7 @@ class ShownBlobTests(unittest.SynchronousTestCase):
         self.assertEqual(show_blob(b"hello world", ("data", "size"), 20, 100), cut)
         self.assertEqual(show_blob(b"hello", ("data",), 5, None), {"data:asText": ""})
 
-    def test_jmap_blob_get_computes_digests_over_the_requested_range_only(self) -> None:
+    def test_jmap_computes_the_digest_of_a_blob_only_over_the_requested_range(self) -> None:
         text = b"The quick brown fox jumped over the lazy dog."
         self.assertEqual(
             show_blob(text, ("digest:sha", "digest:sha-256"), 4, 9),

@@ -18,7 +18,7 @@ def multipart(subtype: str, *children: BodyNode) -> BodyNode:
 class SortingTests(unittest.SynchronousTestCase):
     """A message as text, as HTML, and its attachments."""
 
-    def test_jmap_splits_the_example_message_of_rfc_8621_into_text_html_and_attachments(self) -> None:
+    def test_jmap_classifies_the_mime_parts_of_the_example_in_rfc_8621_correctly(self) -> None:
         a, b, c, d, e, f, g, h, j, k = (
             leaf("text/plain", disposition="inline"),
             leaf("text/plain", disposition="inline"),

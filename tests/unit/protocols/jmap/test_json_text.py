@@ -36,7 +36,7 @@ class JsonTextTests(unittest.SynchronousTestCase):
             self.assertTrue(b"".join(join_pieces(pieces)) == text.encode())
             self.assertLessEqual(max(map(len, pieces)), 2 * PIECE_SIZE)
 
-    def test_size_estimate_for_json_counts_object_keys_and_long_numbers(self) -> None:
+    def test_estimated_size_of_json_includes_object_keys_and_long_numbers(self) -> None:
         self.assertEqual(measure_json({"ab": ["cde", 1]}, 1_000), 4 * VALUE_SIZE + 5)
         self.assertGreater(measure_json(10**4_000, 1_000_000), 100_000)
 

@@ -76,7 +76,7 @@ class MarkingTests(unittest.SynchronousTestCase):
         preview = mark_preview("n" * 2_000, ["n" * 900]) or ""
         self.assertEqual((len(preview) <= PREVIEW_SIZE_MAX, preview[-8:]), (True, "</mark>…"))
 
-    def test_search_snippet_finds_text_in_any_charset_or_encoding_and_in_html(self) -> None:
+    def test_search_snippet_highlights_a_word_in_encoded_text_or_in_html(self) -> None:
         for header, body in (
             (
                 "text/plain; charset=iso-8859-1\r\nContent-Transfer-Encoding: quoted-printable",

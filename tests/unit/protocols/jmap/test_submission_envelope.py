@@ -96,7 +96,7 @@ class EnvelopeTests(unittest.SynchronousTestCase):
             with self.assertRaises(SetError):
                 self.read({"HOLDFOR": value}).find_delay(NOW, default=7.0)
 
-    def test_jmap_submission_drops_size_and_body_and_smtputf8_from_the_mail_from_parameters(self) -> None:
+    def test_jmap_submission_drops_smtp_parameters_such_as_size_and_smtputf8(self) -> None:
         found = self.read({"SIZE": "1", "body": "8BITMIME", "SMTPUTF8": None, "RET": "FULL"})
         self.assertEqual(found.to_json()["mailFrom"], {"email": "a@b", "parameters": {"RET": "FULL"}})
 

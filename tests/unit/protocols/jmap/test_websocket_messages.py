@@ -17,7 +17,7 @@ def parse(**members: Any) -> ClientMessage:
 
 
 class MessageTests(unittest.TestCase):
-    def test_jmap_websocket_parser_recognizes_the_message_types_request_pushenable_and_pushdisable(self) -> None:
+    def test_jmap_websocket_parser_recognizes_requests_and_messages_that_switch_push_on_or_off(self) -> None:
         request = parse(at_type="Request", id="R1", using=["a"], methodCalls=[])
         self.assertEqual(request, ClientMessage("R1", JmapRequest(frozenset("a"), (), None)))
         enable = parse(at_type="WebSocketPushEnable", dataTypes=["Email"], pushState="s")

@@ -62,7 +62,7 @@ def codes(lines: list[str]) -> list[str]:
 
 
 class GreetingTests(SynchronousTestCase):
-    def test_lhlo_reply_lists_pipelining_size_chunking_and_the_other_supported_extensions(self) -> None:
+    def test_lhlo_reply_lists_all_supported_lmtp_extensions(self) -> None:
         lines = Peer(message_max=1234).send_lines("LHLO client.example")
         self.assertEqual(lines[0], "250-mx.example.org")
         self.assertEqual(
@@ -78,7 +78,7 @@ class GreetingTests(SynchronousTestCase):
         for line in ("LHLO", "LHLO  ", "LHLO a b", "LHLO a(b", "LHLO ä"):
             self.assertEqual(codes(Peer().send_lines(line)), ["501 5.5.4"], line)
 
-    def test_noop_vrfy_help_rset_and_quit_work_before_lhlo(self) -> None:
+    def test_lmtp_accepts_commands_such_as_noop_before_lhlo(self) -> None:
         lines = Peer().send_lines("NOOP", "NOOP anything", "VRFY anna", "HELP", "RSET", "FOO", "QUIT", "NOOP")
         self.assertEqual([line[:3] for line in lines], ["250", "250", "252", "214", "250", "500", "221"])
 
@@ -138,7 +138,7 @@ class MailTests(SynchronousTestCase):
             self.assertEqual(self.answer(f"MAIL FROM:{tail}"), "250 2.1.0", tail)
             self.assertEqual(self.answer(f"mail from:{tail}"), "250 2.1.0", tail)
 
-    def test_lmtp_answers_501_552_or_555_to_an_invalid_mail_command(self) -> None:
+    def test_lmtp_answers_each_invalid_mail_command_with_the_appropriate_5xx_code(self) -> None:
         for tail, code in (
             ("FROM:<a@b.c", "501 5.5.4"), ("FROM:a@b.c", "501 5.5.4"), ("<a@b.c>", "501 5.5.4"), ("", "501 5.5.4"),
             ("FROM:<a@b.c>x", "501 5.5.4"), ("FROM:<a@b.c> SIZE=x", "501 5.5.4"),
@@ -185,7 +185,7 @@ class RcptTests(SynchronousTestCase):
         )  # fmt: skip
         self.assertEqual([line[:3] for line in lines], ["553", "553", "501", "555", "501", "501"])
 
-    def test_lmtp_uses_the_server_hostname_if_the_recipient_domain_is_missing_or_an_ip_literal(self) -> None:
+    def test_lmtp_replaces_a_missing_recipient_domain_or_an_ip_literal_with_the_server_hostname(self) -> None:
         for written, there in (
             ("ann", "ann"),
             ("ann@[192.0.2.1]", "ann"),
@@ -224,7 +224,7 @@ class DataTests(SynchronousTestCase):
         peer = Peer().begin(mail="MAIL FROM:<> BODY=BINARYMIME")
         self.assertEqual(codes(peer.send_lines("DATA")), ["503 5.5.1"])
 
-    def test_lmtp_answers_452_for_each_recipient_if_it_drops_a_message_to_free_memory(self) -> None:
+    def test_lmtp_answers_452_for_each_recipient_if_the_message_was_dropped_to_free_memory(self) -> None:
         peer = Peer().begin("a@b.c", "d@b.c")
         peer.send_lines("DATA", "x")
         peer.core.drop_content()

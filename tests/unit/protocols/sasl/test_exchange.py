@@ -32,7 +32,7 @@ from tests.cost.hostile_text import HostileText
 class PlainTests(unittest.SynchronousTestCase):
     """PLAIN messages (RFC 4616)."""
 
-    def test_sasl_plain_message_is_parsed_into_authzid_user_name_and_password(self) -> None:
+    def test_sasl_plain_message_is_parsed_into_its_three_fields(self) -> None:
         self.assertEqual(
             plain(b"\0tim\0tanstaaftanstaaf"),
             PasswordEvidence(authorization="", authentication="tim", password=b"tanstaaftanstaaf"),
@@ -135,7 +135,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
             error = self.assertRaises(SaslError, plain, message)
             self.assertNotIn("hunter2", str(error))
 
-    def test_truncated_sasl_plain_message_gives_an_error_or_a_prefix_of_the_password(self) -> None:
+    def test_truncated_sasl_plain_message_is_refused_or_yields_a_truncated_password(self) -> None:
         message = "you\0jörg\0pässwörd".encode()
         for first, second in pairwise(range(len(message))):
             try:

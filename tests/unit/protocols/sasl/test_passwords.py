@@ -106,7 +106,7 @@ class VerifyTests(unittest.SynchronousTestCase):
             for wrong in (b"", b"correct hors", b"correct horse ", b"Correct horse", b"correct horse\0"):
                 self.assertFalse(passwords.verify_password(wrong, hash), name)
 
-    def test_password_hashes_made_by_doveadm_are_verified_or_refused_with_a_reason(self) -> None:
+    def test_doveadm_password_hashes_work_unless_their_scheme_is_explicitly_refused(self) -> None:
         for hash in DOVECOT.split():
             self.assertIsNone(passwords.find_problem(hash), hash)
             self.assertTrue(passwords.verify_password(DOVECOT_PASSWORD, hash), hash)
@@ -197,7 +197,7 @@ class VerifyTests(unittest.SynchronousTestCase):
         for hash in ("{SSHA512}abcdefgh!", "{PLAIN}abcdefgh", "$6$abcdefgh"):
             self.assertNotIn("abcdefgh", passwords.find_problem(hash) or "")
 
-    def test_password_check_refuses_a_password_that_is_empty_too_long_or_contains_nul(self) -> None:
+    def test_password_never_matches_if_it_is_empty_or_too_long_or_contains_a_nul_octet(self) -> None:
         for password in (b"", b"a\0b", b"x" * (PASSWORD_MAX + 1)):
             hash = "{SSHA512}" + base64.b64encode(ssha512(password)).decode()
             self.assertFalse(passwords.verify_password(password, hash))

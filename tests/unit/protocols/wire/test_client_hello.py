@@ -86,7 +86,7 @@ class ClientHelloTests(unittest.SynchronousTestCase):
         found = client_hello.parse(data)
         self.assertEqual(found and found.server_name, "mail.example.org")
 
-    def test_client_hello_parser_raises_value_error_for_non_tls_input(self) -> None:
+    def test_tls_clienthello_parser_refuses_input_that_is_not_a_clienthello(self) -> None:
         for data in (b"a LOGIN x y\r\n", b"\x16\x03\x01\x00\x00", b"\x16\x03\x01\x00\x04\x02\x00\x00\x00"):
             self.assertRaises(ValueError, client_hello.parse, data)
 

@@ -41,7 +41,7 @@ class DeflateTests(unittest.SynchronousTestCase):
         for data in (b"* OK one\r\n", b"x" * 300_000, b"", b"* OK two\r\n"):
             self.assertEqual(peer.decompress(packer.pack(data)), data)
 
-    def test_decompression_gives_the_same_octets_however_the_input_is_split(self) -> None:
+    def test_splitting_a_deflate_stream_does_not_change_the_decompressed_octets(self) -> None:
         data = b"".join(b"a%d FETCH %d (FLAGS)\r\n" % (n, n * 7_654_321 % 9**9) for n in range(5_000))
         stream = packed(data)
         for size in (1, 7, 1000, len(stream)):
@@ -97,13 +97,13 @@ class DeflateTests(unittest.SynchronousTestCase):
         finally:
             tracemalloc.stop()
 
-    def test_invalid_deflate_stream_raises_inflate_failed(self) -> None:
+    def test_decompressor_raises_an_error_for_an_invalid_deflate_stream(self) -> None:
         for data in (b"a LOGOUT\r\n", b"\xff" * 10):
             unpacker = InflateUnpacker()
             unpacker.add(data)
             self.assertRaises(InflateFailed, unpacker.take)
 
-    def test_decompressor_passes_on_a_plain_command_after_the_end_of_the_deflate_stream(self) -> None:
+    def test_decompressor_returns_an_uncompressed_command_that_follows_the_deflate_stream(self) -> None:
         for flush in (zlib.Z_SYNC_FLUSH, zlib.Z_FULL_FLUSH, zlib.Z_FINISH):
             unpacker = InflateUnpacker()
             unpacker.add(packed(b"a UNAUTHENTICATE\r\n", flush=flush) + b"b NOOP\r\n")
@@ -126,7 +126,7 @@ class DeflateTests(unittest.SynchronousTestCase):
                     unpacker.add(bytes((octet,)))
                 self.assertEqual(take_all(unpacker), b"b NOOP\r\n", cut)
 
-    def test_client_can_end_compression_with_a_partial_flush_and_then_send_a_plain_command(self) -> None:
+    def test_server_reads_uncompressed_commands_after_compression_ends_with_a_partial_flush(self) -> None:
         unpacker = InflateUnpacker()
         unpacker.add(packed(b"a UNAUTHENTICATE\r\n", flush=zlib.Z_PARTIAL_FLUSH))
         self.assertEqual(take_all(unpacker), b"a UNAUTHENTICATE\r\n")

@@ -25,7 +25,9 @@ class RequestsTests(SynchronousTestCase):
     """Pipelined requests and malformed requests."""
 
     @given(st.sets(st.integers(0, len(FIRST + SECOND + THIRD))))
-    def test_http_parser_gives_the_same_requests_however_the_input_is_split(self, cuts: set[int]) -> None:
+    def test_splitting_the_input_does_not_change_the_requests_that_the_http_parser_returns(
+        self, cuts: set[int]
+    ) -> None:
         stream, requests, at = FIRST + SECOND + THIRD, HttpRequestReader(), 0
         seen: list[tuple[bytes, bytes]] = []
         for cut in sorted({*cuts, len(stream)}):

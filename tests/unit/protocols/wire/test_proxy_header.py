@@ -130,7 +130,7 @@ class HeaderTests(SynchronousTestCase):
         # It is refused when its length is known, not when all of it is there.
         self.refused([binary(CLIENT, "192.0.2.1", value(0x04, bytes(fits + 1)))[:16]], "octets")
 
-    def test_proxy_protocol_parser_reports_a_missing_header_if_the_input_is_tls_imap_or_pop3(self) -> None:
+    def test_proxy_protocol_parser_reports_a_missing_header_if_the_input_is_another_protocol(self) -> None:
         for data in (b"\x16\x03\x01", b"a1 NOOP\r\n", b"PROXIMITY", b"PASS x", b"\r\n\r\n\r\n", b"\n"):
             self.assertRaises(ProxyHeaderMissing, self.read, data)
 

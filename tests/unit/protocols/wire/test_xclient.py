@@ -27,7 +27,7 @@ class XclientTests(SynchronousTestCase):
             "ann+work@example.com",
         )
 
-    def test_xclient_transport_attribute_marks_the_connection_as_tls(self) -> None:
+    def test_xclient_command_can_mark_a_connection_as_using_tls(self) -> None:
         for said, tls in (("TLS", True), ("insecure", False)):
             self.assertEqual(parse_attributes(f"CLIENT-TRANSPORT={said}", ForwardedOrigin()).tls, tls)
 

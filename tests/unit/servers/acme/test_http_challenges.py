@@ -49,6 +49,6 @@ class ChallengesTests(unittest.SynchronousTestCase):
         self.assertEqual(self.ask("/webmail", host="elsewhere.example").status, 404)
         self.assertEqual(self.ask("http://elsewhere.example/").status, 404)
 
-    def test_acme_http_server_answers_challenges_and_passes_other_requests_on(self) -> None:
+    def test_acme_http_server_answers_challenges_and_delegates_other_requests(self) -> None:
         self.assertEqual(self.ask("/", otherwise=Page()).body, b"a page")
         self.assertEqual(self.ask(f"{CHALLENGE_PREFIX}known", otherwise=Page()).body, b"known.digest")

@@ -174,7 +174,7 @@ class AccountsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", "/usage/accounts", key=reseller)["accounts"], rest["accounts"])
         self.refused(403, "GET", "/domains/example.org/accounts", key=reseller)
 
-    def test_admin_api_reports_whether_an_address_is_active_deleted_or_unknown(self) -> None:
+    def test_admin_api_reports_whether_an_address_is_active_or_deleted_or_unknown(self) -> None:
         self.create()
         there = {"email": "ann@example.org", "exists": True, "deleted": False, "status": "active"}
         self.assertEqual(self.call_ok("GET", f"{ANN}/exists"), there)

@@ -104,7 +104,7 @@ class AdministratorTests(PeopleTestCase):
         self.assertEqual((event["action"], event["email"]), ("set administrator", BOB))
         self.assertTrue(event["detail"].endswith(": one.example"), event)
 
-    def test_admin_api_refuses_a_new_admin_unless_it_gets_either_domains_or_full_rights(self) -> None:
+    def test_admin_api_requires_either_domains_or_full_rights_for_a_new_admin(self) -> None:
         for body in ({}, {"domains": []}, {"everything": False}, {"domains": ["a.example"], "everything": True}):
             self.refused(422, "PUT", f"/administrators/{BOB}", body)
 

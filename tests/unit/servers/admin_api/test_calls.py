@@ -62,7 +62,7 @@ class CallsTests(ApiTestCase):
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [200, 401, 200, 401, 401])
 
     # Covers Z4 of docs/develop/promises.md.
-    def test_x_forwarded_for_cannot_bypass_the_ip_allowlist_of_the_admin_api(self) -> None:
+    def test_forged_proxy_header_cannot_bypass_the_ip_allowlist_of_the_admin_api(self) -> None:
         protocol, transport = self.connect(IPv4Address("TCP", "192.0.2.1", 1))
         self.assertTrue(transport.disconnected)
         protocol.dataReceived(self.request("GET", "/api/v1/accounts", headers={"X-Forwarded-For": "127.0.0.1"}))

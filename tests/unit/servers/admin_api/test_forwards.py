@@ -23,7 +23,7 @@ class ForwardOperationTests(ApiTestCase):
         self.assertEqual(answer.status // 100, 4, answer.body)
         self.assertIn(reason, answer.body)
 
-    def test_setting_a_forward_for_an_unused_address_creates_a_mailing_list(self) -> None:
+    def test_admin_api_creates_a_mailing_list_when_forwarding_is_set_for_an_unused_address(self) -> None:
         made, own = self.put(INFO, ANN).json, self.put(ANN, "Eve@Example.NET").json
         self.assertEqual([(one["is_list"], one["keep_copy"]) for one in (made, own)], [(True, False), (False, True)])
         listed = self.call_ok("GET", "/forwards")["forwards"]
@@ -33,7 +33,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.call_ok("GET", f"/accounts/{email}")["status"], status)
         self.assertEqual(self.call_ok("GET", "/forwards")["forwards"], [])
 
-    def test_setting_a_forward_for_a_new_ldap_user_does_not_create_a_mailing_list(self) -> None:
+    def test_setting_a_forward_does_not_turn_a_new_ldap_user_into_a_mailing_list(self) -> None:
         accounts, find_stored = self.store.accounts, self.store.accounts.find_recipients
 
         def provide_account(addresses: list[str]) -> Any:
@@ -50,7 +50,7 @@ class ForwardOperationTests(ApiTestCase):
         answers = [self.call_ok("GET", f"/accounts/{email}/credentials") for email in (INFO, ANN)]
         self.assertEqual([answer["has_directory_password"] for answer in answers], [True, False])
 
-    def test_admin_api_refuses_a_forward_that_would_create_an_indirect_loop(self) -> None:
+    def test_admin_api_refuses_a_forwarding_address_that_would_create_an_indirect_loop(self) -> None:
         self.call_ok("PUT", "/groups/$staff@example.org")
         self.call_ok("PUT", f"/groups/$staff@example.org/members/{ANN}")
         self.put(INFO, "$staff@example.org")
@@ -73,7 +73,7 @@ class ForwardOperationTests(ApiTestCase):
             self.assertEqual(self.put(email, target).status, 200)
         self.assert_refused(b"max_forward_depth", TEAM, names[-1])
 
-    def test_admin_api_reports_a_forwarding_target_as_missing_if_it_is_an_empty_group(self) -> None:
+    def test_admin_api_treats_an_empty_group_as_a_missing_forwarding_target(self) -> None:
         group = "$staff@example.org"
         self.call_ok("PUT", f"/groups/{group}")
         self.assertEqual(self.put(INFO, group).json["missing"], [group])
@@ -113,7 +113,7 @@ class ForwardOperationTests(ApiTestCase):
         self.put(INFO, TEAM, ANN)
         self.assertEqual(self.list_members(), [member, holder])
 
-    def test_mailing_list_keeps_a_renamed_member_even_if_a_deleted_member_had_the_same_address(self) -> None:
+    def test_mailing_list_does_not_confuse_a_renamed_member_with_a_deleted_member(self) -> None:
         self.call_ok("POST", "/accounts", {"email": TEAM})
         self.put(INFO, ANN, TEAM)
         member, _ = self.list_members()

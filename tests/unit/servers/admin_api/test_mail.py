@@ -32,7 +32,7 @@ class MailApiTestCase(ApiTestCase):
 
 
 class ScriptsApiTests(MailApiTestCase):
-    def test_admin_api_stores_activates_and_deletes_a_sieve_script(self) -> None:
+    def test_admin_api_can_store_and_activate_and_delete_a_sieve_script(self) -> None:
         path = f"{ANN}/scripts/my%2Fown%20rules"
         text = b'require "fileinto"; fileinto "Junk";'
         self.assertEqual(self.call_ok("PUT", f"{path}?activate=true", text), {"warnings": []})
@@ -49,7 +49,7 @@ class ScriptsApiTests(MailApiTestCase):
         self.refused(404, "GET", path)
         self.refused(404, "POST", f"{path}/activate")
 
-    def test_admin_api_refuses_an_invalid_sieve_script_with_422_and_its_line_and_column(self) -> None:
+    def test_admin_api_refuses_an_invalid_sieve_script_and_gives_the_position_of_the_error(self) -> None:
         for method, path in (("PUT", f"{ANN}/scripts/a"), ("POST", "/sieve/check")):
             problem = self.refused(422, method, path, b'keep;\n  fileinto "x";')
             self.assertEqual([one["field"] for one in problem["errors"]], ["2:3"])
@@ -62,7 +62,7 @@ class MailboxesApiTests(MailApiTestCase):
     def names(self) -> list[str]:
         return [row["name"] for row in self.call_ok("GET", f"{ANN}/mailboxes")["mailboxes"]]
 
-    def test_admin_api_creates_renames_and_deletes_mailboxes(self) -> None:
+    def test_admin_api_can_create_and_rename_and_delete_a_mailbox(self) -> None:
         path = f"{ANN}/mailboxes"
         made = self.call_ok("POST", path, {"name": "Work/2026"})
         self.assertEqual((made["name"], made["subscribed"], made["messages"]), ("Work/2026", True, 0))
@@ -126,7 +126,7 @@ class UploadsApiTests(MailApiTestCase):
 
 
 class RelayApiTests(MailApiTestCase):
-    def test_admin_api_can_list_retry_and_delete_messages_in_the_outgoing_queue(self) -> None:
+    def test_admin_api_can_retry_and_delete_a_message_in_the_outgoing_queue(self) -> None:
         head = b"Subject: x\r\n\r\nhello\r\n"
         mails = [
             NewOutgoing(

@@ -84,7 +84,7 @@ class OperatorsApiTests(ApiTestCase):
         self.assertEqual(self.call_ok("POST", "/proxy/backends/one%3A143/maintenance"), {"connections": 3})
         self.assertEqual(self.commands[-1], ("backends maintenance", {"backend": "one:143"}))
 
-    def test_admin_api_lists_sets_and_deletes_the_backend_affinity_of_users(self) -> None:
+    def test_admin_api_can_set_and_delete_the_backend_affinity_of_a_user(self) -> None:
         self.worker_replies["affinity list"] = [{ANN: "one:143"}, None]
         self.assertEqual(self.call_ok("GET", "/affinity/list")["affinities"], [{"user": ANN, "backend": "one:143"}])
         self.assertEqual(self.call_ok("GET", f"/affinity?user={ANN}")["backend"], "one:143")
@@ -113,7 +113,7 @@ class OperatorsApiTests(ApiTestCase):
         for wrong in ("x", "mailboxes:1-x", "people:1-2"):
             self.refused(409, "GET", f"/check?after={wrong}")
 
-    def test_admin_api_reports_where_a_message_body_is_stored_and_whether_it_is_damaged(self) -> None:
+    def test_admin_api_reports_that_a_message_body_is_missing_or_damaged(self) -> None:
         hash = self.deliver()
         path = f"/accounts/{ANN}/bodies/{hash}"
         [kept] = self.call_ok("GET", path)["bodies"]

@@ -22,7 +22,7 @@ class SearchingApiTests(ApiTestCase):
         messages = self.call_ok("GET", f"{ANN}/messages{query}")["messages"]
         return [(one["mailbox_path"], one["subject"]) for one in messages]
 
-    def test_admin_api_finds_messages_by_subject_sender_mailbox_or_text(self) -> None:
+    def test_admin_api_finds_messages_by_criteria_such_as_subject_or_sender(self) -> None:
         again, plan, lunch = ("Archive", "lunch again"), ("Archive", "plan"), ("INBOX", "lunch")
         self.assertEqual(self.found(), [again, plan, lunch])
         self.assertEqual(self.found("?subject=LUNCH&from=bob@"), [again, lunch])

@@ -17,7 +17,7 @@ class TracingApiTests(ApiTestCase):
         self.call_ok("POST", f"/mail/deliver?recipients=x{ANN},bob@example.com", RAW, headers=MAIL)
         self.clock.advance(1)
 
-    def test_admin_api_finds_a_delivery_by_queue_id_message_id_or_recipient(self) -> None:
+    def test_admin_api_finds_a_delivery_by_queue_id_or_by_message_id_or_by_recipient(self) -> None:
         both = self.call_ok("GET", "/messages/trace?queue_id=4VfX")["messages"]
         self.assertEqual([one["email"] for one in both], ["bob@example.com", ANN])
         self.assertEqual(self.call_ok("GET", "/messages/trace?message_id=%3C1@example.net%3E")["messages"], both)
@@ -32,7 +32,7 @@ class TracingApiTests(ApiTestCase):
         rest = self.call_ok("GET", f"/messages/trace?queue_id=4VfX&before={page['next_before']}")
         self.assertEqual(rest["messages"], [ann])
 
-    def test_searching_the_delivery_log_needs_a_queue_id_message_id_or_recipient(self) -> None:
+    def test_admin_api_refuses_to_search_the_delivery_log_without_an_id_or_a_recipient(self) -> None:
         self.refused(422, "GET", "/messages/trace")
         self.refused(422, "GET", "/messages/trace?sender=x@example.org")
 

@@ -39,7 +39,7 @@ class DashboardTests(ApiTestCase):
         paths = [path for path, (name, _) in FILES_BY_PATH.items() if name.endswith(ending) and name != "requests.js"]
         return "".join(self.get(path).body.decode() for path in paths)
 
-    def test_admin_page_shows_the_configured_name_logo_and_theme(self) -> None:
+    def test_admin_page_shows_the_configured_branding(self) -> None:
         theme = self.get("/dashboard/theme.css").body
         self.assertEqual(theme, self.appearance.make_theme())
         used = set(re.findall(r"var\((--[\w-]+)", self.text(".css")))
@@ -67,7 +67,7 @@ class DashboardTests(ApiTestCase):
     def test_total_file_size_of_the_admin_page_stays_below_a_limit(self) -> None:
         self.assertLess(sum(len(self.get(path).body) for path in FILES_BY_PATH), SIZE_MAX)
 
-    def test_admin_page_passes_requests_for_other_paths_on_to_the_admin_api(self) -> None:
+    def test_admin_page_leaves_requests_for_other_paths_to_the_admin_api(self) -> None:
         self.assertEqual(self.get("/api/v1/accounts").status, 401)
         self.assertEqual(self.get(PAGE_PATH, "POST").status, 401)
         self.assertEqual(self.get("/dashboard/served.py").status, 401)

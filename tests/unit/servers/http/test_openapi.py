@@ -51,7 +51,7 @@ class OpenApiTests(OpenApiChecks, ApiTestCase):
         body = told["paths"]["/accounts"]["post"]["requestBody"]["content"]["application/json"]["schema"]
         self.assertEqual(body["required"], ["email"])
 
-    def test_admin_api_requires_exactly_one_of_password_and_password_hash(self) -> None:
+    def test_admin_api_requires_either_a_password_or_a_password_hash_but_not_both(self) -> None:
         paths = self.call_ok("GET", "/openapi.json")["paths"]
         taken = paths["/accounts/{email}"]["put"]["requestBody"]["content"]["application/json"]["schema"]
         one, other = {"required": ["password"]}, {"required": ["password_hash"]}

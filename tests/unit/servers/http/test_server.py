@@ -138,7 +138,7 @@ class KeyTests(ApiTestCase):
         protocol.dataReceived(b" " * (LARGE // 2))
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [503])
 
-    def test_http_upload_gets_503_if_the_api_key_is_created_only_after_the_upload_has_begun(self) -> None:
+    def test_http_upload_gets_503_if_the_api_key_is_created_mid_upload(self) -> None:
         protocol, transport = self.upload("late", LARGE // 2)
         self.clock.advance(1)
         self.key("late")

@@ -20,7 +20,7 @@ class RouteTests(SynchronousTestCase):
             FetchRoute.COLUMNS, "UID FLAGS MODSEQ", "RFC822.SIZE INTERNALDATE", "FLAGS ENVELOPE PREVIEW", TWO_HEADERS
         )
 
-    def test_imap_fetch_of_an_entire_body_takes_the_fast_route_for_whole_messages(self) -> None:
+    def test_imap_fetch_of_a_whole_message_takes_the_fast_route(self) -> None:
         self.assert_route(FetchRoute.WHOLE_MESSAGES, "BODY[]", "RFC822", "UID BODY.PEEK[] RFC822.SIZE INTERNALDATE")
 
     def test_imap_fetch_uses_the_general_route_for_a_mime_part_or_a_byte_range(self) -> None:
@@ -34,6 +34,6 @@ class RouteTests(SynchronousTestCase):
     def test_imap_fetch_takes_the_general_route_if_three_header_sections_are_requested(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, f"{TWO_HEADERS} BODY.PEEK[HEADER.FIELDS (Cc)]")
 
-    def test_imap_fetch_can_peek_at_the_header_without_loading_the_message_body(self) -> None:
+    def test_imap_fetch_does_not_load_the_body_if_the_client_only_peeks_at_the_header(self) -> None:
         self.assert_route(FetchRoute.SECTIONS, "BODY[HEADER]")
         self.assert_route(FetchRoute.COLUMNS, "BODY[HEADER]", peek=True)

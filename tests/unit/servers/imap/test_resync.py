@@ -59,7 +59,7 @@ class VanishedTests(unittest.SynchronousTestCase):
 class MatchTests(unittest.SynchronousTestCase):
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, st.lists(st.tuples(st.integers(1, 30), st.integers(1, 40), st.integers(1, 6)), max_size=4))
-    def test_qresync_finds_the_last_uid_that_still_has_the_sequence_number_given_by_the_client(self, uids, pieces):
+    def test_qresync_finds_the_highest_uid_whose_sequence_number_is_unchanged(self, uids, pieces):
         uids = array("I", sorted(uids))
         made, number, uid = [], 0, 0
         for number_gap, uid_gap, count in pieces:

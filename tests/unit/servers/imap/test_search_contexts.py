@@ -63,7 +63,7 @@ class ContextTests(unittest.SynchronousTestCase):
         self.successResultOf(start(contexts.announce_changes()))
         return session.sent
 
-    def test_positions_in_an_esearch_update_take_the_preceding_changes_into_account(self) -> None:
+    def test_esearch_update_computes_each_position_after_applying_the_earlier_changes(self) -> None:
         session = Session(1, 2, 3, 4, 5, 6)
         contexts = self.contexts(session, BY_SIZE, 6, 4, 3, 1)
         session.matching = {6, 5, 2, 1}
@@ -80,7 +80,7 @@ class ContextTests(unittest.SynchronousTestCase):
             [b'* ESEARCH (TAG "t") UID REMOVEFROM (1 6 2 2,1)\r\n', b'* ESEARCH (TAG "t") UID ADDTO (2 3)\r\n'],
         )
 
-    def test_live_imap_search_without_sorting_reports_every_change_at_position_0(self) -> None:
+    def test_esearch_updates_of_an_unsorted_search_always_use_position_0(self) -> None:
         session = Session(10, 20, 30)
         contexts = self.contexts(session, (), 10, 30, by_uid=False)
         session.matching = {20}
@@ -97,7 +97,7 @@ class ContextTests(unittest.SynchronousTestCase):
         session.matching = AssertionError("not to be asked")
         self.assertEqual(self.settled(session, contexts), [])
 
-    def test_live_imap_search_reports_an_expunged_message_by_its_old_sequence_number(self) -> None:
+    def test_imap_search_update_reports_an_expunged_message_by_its_old_sequence_number(self) -> None:
         session = Session(1, 3)
         contexts = self.contexts(session, (), 2, 3, by_uid=False)
         contexts.remove_expunged(array("I", [1, 2, 3]))

@@ -19,7 +19,7 @@ class AppPasswordTests(JmapTestCase):
         """Return the answer to creating an app password."""
         return self.method("AppPassword/set", create={"k": properties})
 
-    def test_jmap_can_create_list_and_destroy_an_app_password_but_never_lists_its_secret(self) -> None:
+    def test_jmap_lists_a_new_app_password_without_revealing_the_secret(self) -> None:
         answer = self.create(
             name="phone", protocols=["http"], networks=["10.0.0.0/8"], expiresAt="2100-01-01T00:00:00Z"
         )
@@ -60,7 +60,7 @@ class AppPasswordTests(JmapTestCase):
 class SignInTests(JmapTestCase):
     """SignIn: the sessions that have a token."""
 
-    def test_jmap_lists_and_ends_login_sessions(self) -> None:
+    def test_jmap_client_can_list_and_end_login_sessions(self) -> None:
         first, second = self.sign_in(), self.sign_in(headers={"User-Agent": "phone"})
         found = self.method("SignIn/get")["list"]
         self.assertEqual([(one["client"], one["isCurrent"]) for one in found], [("phone", False), ("", False)])

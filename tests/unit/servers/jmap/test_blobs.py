@@ -17,7 +17,7 @@ class BlobTests(JmapTestCase):
         """Return the id of an uploaded blob."""
         return str(self.http("POST", f"/jmap/upload/{self.account_id}", data).json["blobId"])
 
-    def test_jmap_client_can_upload_concatenate_and_read_blobs_in_one_request(self) -> None:
+    def test_jmap_can_concatenate_blobs_and_read_the_result_in_the_same_request(self) -> None:
         cat: list[Any] = [
             {"data:asText": "How"},
             {"blobId": "#b4", "length": 7, "offset": 3},
@@ -57,7 +57,7 @@ class BlobTests(JmapTestCase):
         self.assertEqual(failed, {"a": "notFound", "b": "blobNotFound", "c": "invalidProperties", "d": "tooLarge"})
         self.assertEqual(answer["created"]["e"]["size"], 0)
 
-    def test_jmap_blob_lookup_returns_the_ids_of_the_matching_email_and_its_thread_and_mailboxes(self) -> None:
+    def test_jmap_can_look_up_which_emails_and_threads_and_mailboxes_contain_a_blob(self) -> None:
         self.upload(RAW)
         [id] = self.emails()
         email = self.email(id, "blobId", "threadId", "mailboxIds")
@@ -77,7 +77,7 @@ class BlobTests(JmapTestCase):
         refused = self.error("Blob/copy", fromAccountId=f"A{self.ids[BOB]}", blobIds=[blob])
         self.assertEqual(refused["type"], "fromAccountNotFound")
 
-    def test_jmap_blob_get_refuses_to_return_oversized_data(self) -> None:
+    def test_jmap_refuses_to_return_an_oversized_blob_in_a_method_response(self) -> None:
         blob = self.upload_blob(b"x" * 250_000)
         self.assertEqual(
             self.method("Blob/get", ids=[blob], properties=["size"])["list"], [{"id": blob, "size": 250_000}]

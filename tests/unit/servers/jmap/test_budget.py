@@ -62,7 +62,7 @@ class AnswerTests(BudgetTestCase):
         for name, arguments in calls:
             self.assertEqual(self.repeat(4, name, **arguments), ["ok"] * 2 + ["requestTooLarge"] * 2, name)
 
-    def test_jmap_refuses_further_writes_once_the_response_is_too_large(self) -> None:
+    def test_jmap_refuses_the_next_method_call_if_the_response_is_already_too_large(self) -> None:
         self.set_limits(max_size_response=50)
         calls = [["Mailbox/set", {"accountId": self.account_id, "create": {"k": {"name": name}}}, "c"] for name in "AB"]
         first, second = self.post(*calls)["methodResponses"]
@@ -134,7 +134,7 @@ class SpendingTests(BudgetTestCase):
             many = {"operator": "OR", "conditions": [condition] * 900}
             self.assertEqual(self.repeat(1, name, filter=many), ["requestTooLarge"], name)
 
-    def test_jmap_blob_get_computes_a_repeatedly_requested_digest_only_once(self) -> None:
+    def test_jmap_computes_a_blob_digest_only_once_even_if_it_is_requested_1000_times(self) -> None:
         blob, seen = self.upload_blob(b"x"), []
 
         def run_parsing(function: Any, *arguments: Any) -> Any:
@@ -249,7 +249,7 @@ class BatchTests(BudgetTestCase):
 class PauseTests(unittest.SynchronousTestCase):
     """Requests that work for long."""
 
-    def test_concurrent_jmap_requests_of_one_account_share_one_time_slice(self) -> None:
+    def test_concurrent_jmap_requests_of_one_account_yield_to_the_reactor_together(self) -> None:
         clock, turns = Clock(), AccountTurns()
         first, second = (RequestBudget(JmapLimits(), clock, turns, lambda *_: None) for _ in range(2))
         self.successResultOf(aio.start(first.pause()))

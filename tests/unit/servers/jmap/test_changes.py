@@ -32,7 +32,7 @@ class ChangesTests(JmapTestCase):
         self.assertEqual((answer["newState"], answer["hasMoreChanges"]), (state, False))
         self.assertEqual(self.method("Email/get", ids=[])["state"], state)
 
-    def test_jmap_email_changes_lists_created_updated_and_destroyed_emails(self) -> None:
+    def test_jmap_reports_which_emails_were_created_or_updated_or_destroyed_since_a_given_state(self) -> None:
         self.upload(RAW)
         [first] = self.emails()
         before = self.state()
@@ -58,7 +58,7 @@ class ChangesTests(JmapTestCase):
         self.method("Mailbox/set", update={self.mailbox("archive"): {"name": "Old"}})
         self.assertIsNone(self.method("Mailbox/changes", sinceState=before)["updatedProperties"])
 
-    def test_jmap_mailbox_changes_returns_at_most_maxchanges_ids_per_call(self) -> None:
+    def test_jmap_returns_at_most_the_requested_number_of_changed_mailboxes_per_call(self) -> None:
         state = self.state("Mailbox")
         for name in "abc":
             self.method("Mailbox/set", create={name: {"name": name}})
@@ -76,7 +76,7 @@ class ChangesTests(JmapTestCase):
         self.assertEqual(self.error("Email/queryChanges", sinceQueryState="")["type"], "cannotCalculateChanges")
         self.assertEqual(self.error("Email/changes", sinceState=self.state(), maxChanges=0)["type"], "invalidArguments")
 
-    def test_jmap_email_set_returns_a_null_oldstate_after_a_concurrent_change(self) -> None:
+    def test_jmap_returns_a_null_oldstate_if_another_change_happens_while_an_email_is_created(self) -> None:
         self.upload(RAW)
         [id] = self.emails()
         appender = self.services.appender

@@ -64,7 +64,7 @@ class FlagTests(ChangingTestCase):
         self.assertEqual(answer["notUpdated"]["M999"]["type"], "notFound")
         self.assertEqual(answer["oldState"], answer["newState"])
 
-    def test_jmap_email_set_with_a_stale_state_changes_nothing(self) -> None:
+    def test_jmap_refuses_to_update_an_email_if_the_clients_state_is_stale(self) -> None:
         state = self.method("Email/get", ids=[])["state"]
         id = self.store_email()
         error = self.error("Email/set", ifInState=state, update={id: {"keywords/$seen": True}})
@@ -81,7 +81,7 @@ class MovingTests(ChangingTestCase):
         self.assertEqual(self.email(id, "mailboxIds")["mailboxIds"], {archive: True})
         self.assertEqual(self.call_ok("GET", "/mailboxes/INBOX/messages")["total"], 0)
 
-    def test_jmap_email_can_be_in_several_mailboxes_and_be_removed_from_one(self) -> None:
+    def test_jmap_can_put_one_email_into_several_mailboxes(self) -> None:
         id, inbox, archive, trash = self.store_email(), *map(self.mailbox, ("inbox", "archive", "trash"))
         self.set(update={id: {"mailboxIds": {archive: True, trash: True}}})
         self.assertEqual(self.email(id, "mailboxIds")["mailboxIds"], {archive: True, trash: True})
@@ -95,7 +95,7 @@ class MovingTests(ChangingTestCase):
             self.assertEqual(answer["notUpdated"][id]["properties"], ["mailboxIds"])
         self.assertEqual(self.emails(), [id])
 
-    def test_destroyed_jmap_email_leaves_all_mailboxes_and_is_listed_as_recoverable(self) -> None:
+    def test_jmap_removes_a_destroyed_email_from_all_mailboxes_but_keeps_it_recoverable(self) -> None:
         id = self.store_email()
         self.set(update={id: {f"mailboxIds/{self.mailbox('archive')}": True}})
         answer = self.set(destroy=[id, "M999"])
@@ -107,7 +107,7 @@ class MovingTests(ChangingTestCase):
 class DraftTests(ChangingTestCase):
     """A message is made of an Email object."""
 
-    def test_draft_created_over_jmap_is_read_back_with_headers_bodies_and_attachment(self) -> None:
+    def test_jmap_draft_with_an_attachment_is_read_back_unchanged(self) -> None:
         uploaded = self.http(
             "POST", f"/jmap/upload/{self.account_id}", b"\0\1\2" * 500, headers={"Content-Type": "image/png"}
         )
@@ -193,7 +193,7 @@ class FieldFormTests(ChangingTestCase):
         made = self.draft(bodyStructure={"partId": "t", **properties}, bodyValues={"t": {"value": "x"}})
         return self.email(made["id"], "bodyStructure")["bodyStructure"]
 
-    def test_jmap_strips_white_space_and_comments_from_url_headers(self) -> None:
+    def test_jmap_strips_white_space_and_comments_when_it_parses_a_header_as_urls(self) -> None:
         for value, urls in (
             (
                 "<https://example.org/a\r\n b>, < mailto:a@example.org >",
@@ -246,11 +246,11 @@ class MailboxSetTests(ChangingTestCase):
         self.assertIn("Above", names)
         self.assertNotIn("Above/Below", names)
 
-    def test_jmap_mailbox_set_returns_the_default_values_of_properties_that_the_client_omitted(self) -> None:
+    def test_creating_a_jmap_mailbox_returns_the_defaults_of_omitted_properties(self) -> None:
         created = self.set("Mailbox", create={"k": {"name": "a", "role": None}})["created"]["k"]
         self.assertEqual((created["parentId"], created.keys() & {"name", "role"}), (None, set()))
 
-    def test_jmap_answers_with_real_ids_if_an_update_or_destroy_uses_creation_ids(self) -> None:
+    def test_jmap_resolves_creation_ids_in_its_lists_of_updated_and_destroyed_objects(self) -> None:
         draft = {"mailboxIds": {self.mailbox("drafts"): True}}
         for type, first, second in (("Mailbox", {"name": "a"}, {"name": "b"}), ("Email", draft, draft)):
             answer = self.set(type, create={"k": first, "l": second}, update={"#k": {}}, destroy=["#l"])
@@ -278,7 +278,7 @@ class MailboxSetTests(ChangingTestCase):
         self.assertEqual(self.set("Mailbox", destroy=[inbox])["notDestroyed"][inbox]["type"], "forbidden")
         self.assertEqual(len(self.method("Mailbox/get")["list"]), 6)
 
-    def test_jmap_destroys_a_non_empty_mailbox_only_on_explicit_request(self) -> None:
+    def test_jmap_destroys_a_non_empty_mailbox_only_if_ondestroyremoveemails_is_true(self) -> None:
         self.store_email()
         archive = self.mailbox("archive")
         self.set(update={self.emails()[0]: {"mailboxIds": {archive: True}}})

@@ -139,7 +139,7 @@ class ConcurrentSendingTests(InterferenceTestCase, SendingTestCase):
         self.interfere(self.store.submissions, "submit", lambda: succeed(send()))
         self.assertEqual((send()["notCreated"]["k"]["properties"], len(self.queue())), (["emailId"], 1))
 
-    def test_submitted_email_ends_up_in_the_sent_mailbox_even_if_another_client_just_expunged_it(self) -> None:
+    def test_jmap_files_a_submitted_email_in_the_sent_mailbox_despite_a_concurrent_expunge(self) -> None:
         self.set(update={self.draft_id: {f"mailboxIds/{self.sent}": True}})
         sent = self.find("Sent")
         self.interfere(self.store.submissions, "submit", lambda: self.store.messages.remove(sent, [1], OTHER_CLIENT))

@@ -69,7 +69,7 @@ class JmapContactTests(JmapTestCase):
         self.method("AddressBook/set", destroy=[book], onDestroyRemoveContents=True)
         self.assertEqual(self.method("ContactCard/changes", sinceState=cards["newState"])["destroyed"], [card])
 
-    def test_jmap_reports_the_old_and_the_new_default_address_book_as_updated(self) -> None:
+    def test_changing_the_default_jmap_address_book_reports_both_books_as_updated(self) -> None:
         created = self.method("AddressBook/set", create={"a": {"name": "A"}, "b": {"name": "B"}})["created"]
         id = created["a"]["id"]
         updated = self.method("AddressBook/set", onSuccessSetIsDefault=id)["updated"]
@@ -205,7 +205,7 @@ class JmapContactTests(JmapTestCase):
         self.method("ContactCard/set", update={id: {"members/mine": True}})
         self.assertEqual(self.read(id)["members"], {"theirs": True, "mine": True})
 
-    def test_contact_query_filters_and_sorts_by_each_property(self) -> None:
+    def test_jmap_contact_query_supports_filtering_and_sorting(self) -> None:
         zoe, bob, group = self.create(
             make_person(
                 "Zoë",
@@ -268,7 +268,7 @@ class JmapContactTests(JmapTestCase):
         wordy = {"operator": "OR", "conditions": [{"text": "a b"}] * 51}
         self.assertEqual(self.error("ContactCard/query", filter=wordy)["type"], "invalidArguments")
 
-    def test_contact_cards_of_another_account_cannot_be_read_changed_or_copied(self) -> None:
+    def test_jmap_gives_no_access_to_the_contact_cards_of_another_account(self) -> None:
         adding = self.store.contacts.add_cards(self.ids[BOB], [CardContent(0, "u", "{}")], count_max=9, size_max=99)
         id = f"K{self.successResultOf(adding)[0][1]}"
         self.assertEqual(self.method("ContactCard/get", ids=[id])["notFound"], [id])

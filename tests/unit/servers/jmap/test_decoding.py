@@ -43,7 +43,7 @@ class DecodingTests(JmapTestCase):
             self.assertEqual(self.email(id, "hasAttachment")["hasAttachment"], expected)
             self.assertEqual(id in self.emails(filter={"hasAttachment": True}), expected)
 
-    def test_jmap_shows_type_and_name_of_a_base64_encoded_attached_message(self) -> None:
+    def test_jmap_can_parse_an_attached_message_that_is_encoded_in_base64(self) -> None:
         inner = base64.b64encode("Subject: Käse\r\n\r\nText".encode())
         for type in ("message/global", "message/rfc822"):
             part = b"Content-Type: %b; name=a.eml\r\nContent-Transfer-Encoding: base64\r\n\r\n%b" % (

@@ -82,7 +82,7 @@ class EventTests(JmapTestCase):
         [(_, data)] = listener.read()
         self.assertEqual(list(data["changed"][self.account_id]), ["Email"])
 
-    def test_jmap_event_source_pushes_missed_changes_on_reconnect_with_last_event_id(self) -> None:
+    def test_jmap_event_source_sends_a_reconnecting_client_the_changes_since_its_last_event_id(self) -> None:
         listener = self.listen()
         self.upload(RAW)
         listener.read()
@@ -138,7 +138,7 @@ class SharedEventTests(SharedAccountTestCase):
                 found.setdefault(account, []).extend(sorted(states))
         return found
 
-    def test_jmap_does_not_push_new_mail_in_the_unshared_mailboxes_of_another_user(self) -> None:
+    def test_jmap_pushes_changes_of_another_users_mailbox_only_if_that_mailbox_is_shared(self) -> None:
         listener = self.listen()
         self.call_ok("POST", "/mailboxes/INBOX/messages", raw(7), token=self.bobs_token)
         self.assertEqual(self.read_pushed_types(listener), {})

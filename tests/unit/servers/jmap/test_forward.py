@@ -48,12 +48,12 @@ class UserForwardTests(UserApiTestCase):
         for targets in ([BOB, "eve@example.net"], []):
             self.assertEqual(self.call("PUT", "/forward", {"targets": targets}, token=token).status, 403)
 
-    def test_mailing_list_remains_a_list_when_its_owner_replaces_the_forwarding_targets(self) -> None:
+    def test_mailing_list_remains_a_list_when_the_owner_replaces_all_members(self) -> None:
         self.make_list()
         self.call_ok("PUT", "/forward", {"targets": ["eve@example.net"]})
         self.assertTrue(self.successResultOf(self.store.accounts.find_forward(self.ids[ANN])).is_list)
 
-    def test_existing_forward_targets_may_no_longer_send_as_the_user_after_a_target_is_added(self) -> None:
+    def test_adding_a_forward_target_revokes_the_right_of_all_targets_to_send_as_the_user(self) -> None:
         forward = ForwardRow(targets=(ForwardTarget(BOB, self.ids[BOB]),), members_may_send=True)
         self.successResultOf(self.store.accounts.set_forward(self.ids[ANN], forward))
         for targets, may_send in (([BOB], True), ([BOB, "eve@example.net"], False)):

@@ -24,7 +24,7 @@ class IdentityTests(JmapTestCase):
         """Create an identity and return the response."""
         return self.method("Identity/set", create={"k": {"email": ANN, **properties}})
 
-    def test_jmap_identities_list_the_primary_address_first_and_include_new_aliases(self) -> None:
+    def test_jmap_lists_a_new_alias_as_an_identity_after_the_primary_address(self) -> None:
         [first] = self.identities()
         self.assertEqual((first["email"], first["mayDelete"], first["replyTo"]), (ANN, False, None))
         state = self.method("Identity/get", ids=[])["state"]
@@ -35,7 +35,7 @@ class IdentityTests(JmapTestCase):
         again = self.method("Identity/changes", sinceState=changes["newState"])
         self.assertEqual((again["created"], again["newState"]), ([], changes["newState"]))
 
-    def test_additional_jmap_identity_can_be_created_updated_and_destroyed(self) -> None:
+    def test_jmap_can_create_and_update_and_destroy_an_additional_identity(self) -> None:
         address = {"name": None, "email": "box@example.net"}
         made = self.create(name="Ann", bcc=[address])
         id = made["created"]["k"]["id"]

@@ -22,7 +22,7 @@ class PartialFailureTests(JmapTestCase):
 
         return self.patch(owner, name, call)
 
-    def test_jmap_answers_serverpartialfail_if_it_can_create_only_one_of_two_mailboxes(self) -> None:
+    def test_jmap_reports_a_partial_failure_if_only_one_of_two_mailboxes_can_be_created(self) -> None:
         self.mailbox("inbox")
         self.fail_after(1, self.store.mailboxes, "create")
         call = ["Mailbox/set", {"accountId": self.account_id, "create": {"a": {"name": "A"}, "b": {"name": "B"}}}, "c"]
@@ -30,7 +30,7 @@ class PartialFailureTests(JmapTestCase):
         types = [found["type"] for _, found, _ in self.post(call, again)["methodResponses"]]
         self.assertEqual(types, ["serverPartialFail", "serverUnavailable"])
 
-    def test_jmap_email_set_that_fails_halfway_gets_serverpartialfail(self) -> None:
+    def test_jmap_answers_serverpartialfail_if_storage_fails_between_two_new_emails(self) -> None:
         draft = {"mailboxIds": {self.mailbox("drafts"): True}, "subject": "one"}
         self.fail_after(1, type(self.services.appender), "append_all")
         self.assertEqual(self.error("Email/set", create={"a": draft, "b": draft})["type"], "serverPartialFail")
@@ -45,7 +45,7 @@ class PartialFailureTests(JmapTestCase):
         failed = self.error("Email/set", update={first: {"keywords/a": True}}, destroy=[second])
         self.assertEqual(failed["type"], "serverPartialFail")
 
-    def test_jmap_update_that_changes_nothing_still_waits_for_the_database_standby(self) -> None:
+    def test_jmap_waits_for_the_database_standby_even_if_an_update_changes_nothing(self) -> None:
         self.upload(RAW)
         [email], inbox, waits = self.emails(), self.mailbox("inbox"), []
 

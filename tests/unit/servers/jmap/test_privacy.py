@@ -199,7 +199,7 @@ class EarlierMailTests(SharedAccountTestCase):
     def remove(self, uid: int) -> None:
         self.successResultOf(self.store.messages.remove(self.plans, [uid], Actor(self.ids[BOB], BOB, "imap", "")))
 
-    def test_user_cannot_read_mail_that_was_deleted_from_a_mailbox_before_the_mailbox_was_shared(self) -> None:
+    def test_sharing_a_mailbox_gives_no_access_to_previously_deleted_mail(self) -> None:
         for blob in (self.blob, f"{self.blob}-1"):
             self.assertEqual(self.http("GET", f"/jmap/download/{self.bob}/{blob}/x").status, 404)
             self.assertEqual(self.call_as_sharee("Email/parse", blobIds=[blob])["notFound"], [blob])

@@ -26,7 +26,7 @@ class QuotaTests(JmapTestCase):
         """Return quotas by their ids."""
         return {one["id"]: one for one in self.method("Quota/get", **arguments)["list"]}
 
-    def test_jmap_quota_get_reports_limit_and_usage_for_octets_and_message_count(self) -> None:
+    def test_jmap_reports_the_usage_and_the_limit_of_each_quota(self) -> None:
         self.upload(RAW)
         found = self.quotas()
         octets, count = found["octets"], found["count"]
@@ -53,7 +53,7 @@ class QuotaTests(JmapTestCase):
         nothing = self.method("Quota/changes", sinceState=second["newState"])
         self.assertEqual((nothing["updated"], nothing["updatedProperties"]), ([], None))
 
-    def test_jmap_pushes_the_same_quota_state_that_the_quota_get_method_returns(self) -> None:
+    def test_jmap_push_notification_contains_the_current_quota_state(self) -> None:
         listener = Listener(self)
         self.addCleanup(listener.leave)
         self.upload(RAW)

@@ -68,7 +68,7 @@ class OriginTests(JmapTestCase):
 class ReadingTests(JmapTestCase):
     """JMAP shows the same data as IMAP and the user API."""
 
-    def test_jmap_mailbox_get_returns_roles_rights_and_counts(self) -> None:
+    def test_jmap_returns_mailboxes_with_their_roles_and_message_counts(self) -> None:
         self.upload(RAW)
         self.upload(RAW.replace(b"<1@", b"<2@"), query="?flags=%5CSeen")
         answer = self.method("Mailbox/get")
@@ -95,7 +95,7 @@ class ReadingTests(JmapTestCase):
         self.assertEqual(email["bodyValues"][part["partId"]]["value"], "Hello Ann\n")
         self.assertEqual(email["mailboxIds"], {self.mailbox("inbox"): True})
 
-    def test_jmap_email_get_accepts_a_result_reference_to_an_email_query(self) -> None:
+    def test_jmap_can_fetch_emails_by_a_result_reference_to_an_earlier_query(self) -> None:
         for number in range(3):
             self.upload(RAW.replace(b"<1@", b"<%d@" % number))
         answer = self.post(
@@ -115,7 +115,7 @@ class ReadingTests(JmapTestCase):
         self.assertEqual([one["id"] for one in got["list"]], query["ids"])
         self.assertEqual(got["state"], query["queryState"])
 
-    def test_jmap_email_query_filters_by_keyword_text_size_and_mailbox(self) -> None:
+    def test_jmap_email_query_filters_by_criteria_such_as_keyword_or_size(self) -> None:
         self.upload(RAW, query="?flags=%5CSeen,Work")
         self.upload(RAW.replace(b"Hello", b"Goodbye").replace(b"<1@", b"<2@"), "Archive")
         [seen] = self.emails(filter={"hasKeyword": "$SEEN"})

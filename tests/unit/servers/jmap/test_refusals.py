@@ -89,14 +89,14 @@ class SavedDraftTests(RefusalTestCase):
             answer = self.set(create={"k": {"mailboxIds": drafts, **wrong}}, destroy=[old])
             self.assertEqual((answer["notDestroyed"][old]["type"], self.emails()), ("forbidden", [old]))
 
-    def test_jmap_email_set_does_not_destroy_a_draft_if_a_create_fails(self) -> None:
+    def test_jmap_keeps_the_old_draft_if_creating_an_email_fails_in_the_same_call(self) -> None:
         received, old = self.store_email(), self.draft(subject="old")["id"]
         self.set(update={old: {f"mailboxIds/{self.mailbox('archive')}": True}})
         new = {"mailboxIds": {self.mailbox("drafts"): True}}
         answer = self.set(create={"a": new, "b": new | MISSING_BLOB}, destroy=[old, received])
         self.assertEqual((list(answer["notDestroyed"]), answer["destroyed"]), ([old], [received]))
 
-    def test_jmap_email_set_does_not_destroy_an_inbox_email_if_a_create_in_the_same_call_fails(self) -> None:
+    def test_jmap_does_not_destroy_an_inbox_email_if_creating_its_replacement_fails(self) -> None:
         old = self.store_email()
         self.set(create={"k": {"mailboxIds": {self.mailbox("inbox"): True}, **MISSING_BLOB}}, destroy=[old])
         self.assertEqual(self.emails(), [old])

@@ -152,7 +152,7 @@ class EmailArgumentTests(JmapTestCase):
         ):
             self.assertEqual(self.emails(sort=[{"property": name, "keyword": "work"}]), expected, name)
 
-    def test_jmap_text_filter_ignores_technical_headers_such_as_received(self) -> None:
+    def test_jmap_text_search_ignores_technical_headers_such_as_the_received_header(self) -> None:
         self.upload(
             b"Received: by relay\r\nX-Mailer: pine\r\nCc: Zoe <z@example.org>\r\nSubject: Lunch\r\n\r\nsoup\r\n"
         )

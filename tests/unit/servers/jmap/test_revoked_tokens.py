@@ -34,5 +34,5 @@ class RevokedTokenTests(unittest.SynchronousTestCase):
         self.assertIsNone(self.successResultOf(confirm_sign_in("good", None)))
         self.failureResultOf(confirm_sign_in("revoked", None), AuthenticationFailed)
 
-    def test_oauth_provider_is_not_asked_to_confirm_the_session_token_of_a_password_login(self) -> None:
+    def test_password_login_session_needs_no_confirmation_from_the_oauth_provider(self) -> None:
         self.assertIsNone(self.successResultOf(confirm_sign_in("session token", 7)))

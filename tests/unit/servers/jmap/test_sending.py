@@ -186,7 +186,7 @@ class RefusalTests(SendingTestCase):
         made, _ = self.submit(self.make_draft(**{"from": [{"email": alias}]}))
         self.assertEqual(made["created"]["k"]["envelope"]["mailFrom"]["email"], ANN)
 
-    def test_jmap_submission_with_invalid_missing_or_too_many_recipients_is_refused(self) -> None:
+    def test_jmap_submission_is_refused_if_the_recipient_list_is_invalid_or_empty_or_too_long(self) -> None:
         found = self.refused(x_envelope=self.envelope(TO, "nobody", "a b@example.org\r\nDATA"))
         self.assertEqual((found["type"], len(found["invalidRecipients"])), ("invalidRecipients", 2))
         self.assertEqual(self.refused(x_envelope=self.envelope())["type"], "noRecipients")
@@ -326,7 +326,7 @@ class ImportedMessageTests(SendingTestCase):
         [id] = set(self.emails()) - before
         return str(id)
 
-    def test_jmap_submission_refuses_a_spoofed_from_or_an_unparsable_recipient_header(self) -> None:
+    def test_jmap_submission_refuses_an_email_with_spoofed_or_malformed_address_headers(self) -> None:
         for header, error in (
             (f"Subject: x\rFrom: {BOB}\r\rText\r\nFrom: {ANN}\r\n", "invalidEmail"),
             (f"From: <{ANN}> {BOB}\r\n", "invalidEmail"),
@@ -359,7 +359,7 @@ class ImportedMessageTests(SendingTestCase):
 class IdentitySizeTests(SendingTestCase):
     """All identities of an account have one limit."""
 
-    def test_jmap_identity_can_shrink_but_not_grow_once_the_size_limit_for_identities_is_exceeded(self) -> None:
+    def test_jmap_identity_over_the_size_quota_can_shrink_but_not_grow(self) -> None:
         self.patch(identities, "JMAP_IDENTITIES_SIZE_MAX", 100)
         made = self.method("Identity/set", create={name: {"email": ANN, "textSignature": "x" * 60} for name in "ab"})
         self.assertEqual((list(made["created"]), made["notCreated"]["b"]["type"]), (["a"], "overQuota"))

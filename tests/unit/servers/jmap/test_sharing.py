@@ -191,7 +191,7 @@ class SharedChangingTests(SharedAccountTestCase):
         self.share("lr")
         self.assertEqual(len(self.call_as_sharee("Email/get", ids=[created["id"]])["list"]), 1)
 
-    def test_jmap_needs_acl_rights_to_create_rename_or_delete_shared_mailboxes(self) -> None:
+    def test_jmap_requires_acl_rights_for_creating_or_renaming_a_shared_mailbox(self) -> None:
         child = {"name": "2027", "parentId": self.plans}
         self.assertEqual(self.refusal("Mailbox/set", create={"k": child}), "forbidden")
         self.assertEqual(self.refusal("Mailbox/set", update={self.plans: {"name": "Dreams"}}), "forbidden")
@@ -322,7 +322,7 @@ class GroupRightsTests(SharedAccountTestCase):
 
     rights = ""
 
-    def test_group_member_can_read_a_mailbox_shared_with_the_group_over_jmap(self) -> None:
+    def test_jmap_lets_a_group_member_read_a_mailbox_that_is_shared_with_the_group(self) -> None:
         grants, group = self.store.grants, "$team@example.org"
         self.successResultOf(grants.create_group(group))
         row = self.successResultOf(self.store.mailboxes.find(self.ids[BOB], "Plans"))
@@ -399,7 +399,7 @@ class ShareWithTests(SharedAccountTestCase):
         later = self.method("Principal/changes", sinceState=changes["newState"])
         self.assertEqual((later["destroyed"], later["created"]), ([f"R{carol}"], []))
 
-    def test_jmap_sharewith_property_grants_and_revokes_acl_rights(self) -> None:
+    def test_sharing_and_unsharing_a_mailbox_over_jmap_changes_the_acl(self) -> None:
         self.assertIsNone(self.shared_with())
         before = self.method("Mailbox/get", ids=[])["state"]
         self.share_archive({f"shareWith/{self.him}": {"mayReadItems": True, "maySetSeen": True}})
@@ -412,7 +412,7 @@ class ShareWithTests(SharedAccountTestCase):
         self.share_archive({"shareWith": None})
         self.assertEqual((self.entries(), self.shared_with()), ([], None))
 
-    def test_jmap_sharewith_preserves_acl_rights_that_were_set_over_imap(self) -> None:
+    def test_sharing_a_mailbox_over_jmap_preserves_acl_rights_that_were_set_over_imap(self) -> None:
         row = self.successResultOf(self.store.mailboxes.find(self.ids[ANN], "Archive"))
         grants = self.store.grants
         for rights, negative in (("lrswt", False), ("w", True)):

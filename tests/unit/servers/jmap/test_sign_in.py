@@ -44,7 +44,7 @@ class EndedSignInTests(JmapTestCase):
         self.clock.advance(3_595)
         return WebSocketClient(self, authorization=f"Bearer {token}")
 
-    def test_websocket_runs_no_request_after_a_password_change_even_if_the_client_reads_slowly(self) -> None:
+    def test_password_change_stops_new_websocket_requests_even_from_a_slow_client(self) -> None:
         client = WebSocketClient(self)
         client.transport.producer.pauseProducing()
         client.send_json("Request", using=[CORE], methodCalls=[["Core/echo", {}, "c"]])
@@ -68,7 +68,7 @@ class EndedSignInTests(JmapTestCase):
         self.method("Mailbox/set", create={"k": {"name": "New"}})
         self.assertEqual([type(event) for event in client.events()], [CloseConnection])
 
-    def test_sending_garbage_does_not_keep_a_websocket_open_after_its_token_expires(self) -> None:
+    def test_websocket_is_closed_after_the_token_expires_even_if_the_client_sends_garbage(self) -> None:
         client = self.open_with_expiring_token()
         for _ in range(2):
             self.clock.advance(SIGN_IN_CHECK_INTERVAL - 1)

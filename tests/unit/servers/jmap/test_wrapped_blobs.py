@@ -26,14 +26,14 @@ class WrappedBlobTests(JmapTestCase):
         self.assertEqual((answer["parsed"][signed]["preview"], answer["notParsable"]), ("The signed words.", damaged))
         self.assertEqual(self.http("GET", f"/jmap/download/{self.account_id}/{damaged[0]}-2/x").status, 404)
 
-    def test_jmap_email_parse_refuses_smime_data_with_too_many_chunks(self) -> None:
+    def test_jmap_refuses_to_parse_an_smime_message_that_has_too_many_chunks(self) -> None:
         id = self.upload_blob(write_signed(ENTITY, is_streamed=True).replace(b"\x24\x80", b"\x24\x80" + b"\4\0" * 30))
         self.assertIn(id, self.method("Email/parse", blobIds=[id])["parsed"])
         self.jmap = attrs.evolve(self.jmap, limits=JmapLimits(max_size_upload=5_000))
         self.make_responder()
         self.assertEqual(self.method("Email/parse", blobIds=[id])["notParsable"], [id])
 
-    def test_jmap_counts_the_outer_message_towards_the_read_limit_when_parsing_an_attached_one(self) -> None:
+    def test_jmap_read_limit_for_an_attached_message_also_counts_the_enclosing_message(self) -> None:
         message = b"Subject: a\r\n\r\n" + b"x" * 1_000
         id = self.upload_blob(b"Content-Type: message/rfc822\r\n\r\n" + message)
         self.jmap = attrs.evolve(self.jmap, limits=JmapLimits(max_size_read=1_500))

@@ -69,7 +69,7 @@ class HeaderWritingTests(WritingTestCase):
             self.set(destroy=[id, reply["id"]])
         self.assertIn("In-Reply-To: <grüße@a>".encode(), self.raw(inReplyTo=["grüße@a"]))
 
-    def test_jmap_keeps_a_message_id_without_a_domain_in_the_references_header_of_a_draft(self) -> None:
+    def test_references_header_of_a_jmap_draft_may_contain_a_message_id_without_a_domain(self) -> None:
         ids = ["3a53c9f2-1a8e", "1@example.org"]
         self.assertEqual(self.email(self.draft(references=ids)["id"], "references")["references"], ids)
 
@@ -83,7 +83,7 @@ class HeaderWritingTests(WritingTestCase):
 class PartWritingTests(WritingTestCase):
     """Parts."""
 
-    def test_jmap_draft_merges_type_charset_and_parameters_into_one_content_type_field(self) -> None:
+    def test_jmap_writes_exactly_one_content_type_header_for_each_part_of_a_draft(self) -> None:
         inner = [
             {"partId": "t", "type": "text/calendar; method=REPLY; charset=latin1"},
             {

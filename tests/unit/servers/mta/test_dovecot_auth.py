@@ -68,7 +68,7 @@ class FramerTests(SynchronousTestCase):
         ]
         self.assertEqual(events, [AuthNotice(), AuthNotice(), *wanted])
 
-    def test_dovecot_auth_ignores_parameters_that_follow_the_sasl_response(self) -> None:
+    def test_parser_for_the_dovecot_auth_protocol_ignores_parameters_after_the_sasl_response(self) -> None:
         (event,) = DovecotAuthFramer().feed(b"AUTH\t1\tPLAIN\trip=192.0.2.7\tresp=AGE=\trip=127.0.0.1\tsecured\n")
         self.assertEqual(event, AuthBegin(1, "PLAIN", b"AGE=", "192.0.2.7", False))
 
@@ -78,7 +78,7 @@ class FramerTests(SynchronousTestCase):
         self.assertEqual(event.peer, "a\tb\x01x")
         self.assertEqual(format_accepted(1, "a\tb\n"), b"OK\t1\tuser=a\x01tb\x01n\n")
 
-    def test_dovecot_auth_parser_stops_at_malformed_input_or_another_protocol(self) -> None:
+    def test_dovecot_auth_parser_ignores_all_input_after_a_malformed_line(self) -> None:
         for octets in (
             b"EHLO x\n",
             b"VERSION\t2\t0\n",
@@ -112,7 +112,7 @@ class DovecotAuthTests(MtaServerCase):
         transport.clear()
         return protocol, transport
 
-    def test_dovecot_auth_greeting_lists_mechanisms_before_the_spid_line(self) -> None:
+    def test_dovecot_auth_greeting_sends_the_sasl_mechanisms_before_the_process_id(self) -> None:
         self.connect()
         lines = self.greeting.decode().splitlines()
         self.assertEqual(lines[:3], ["VERSION\t1\t2", "MECH\tPLAIN\tplaintext", "MECH\tLOGIN\tplaintext"])

@@ -83,7 +83,7 @@ class MilterTests(MtaServerCase):
         letter = self.successResultOf(Deferred.fromCoroutine(self.gate.admit_queued(mail, head, DsnOptions())))
         return letter.content.partition(b"\r\n")[0].decode()
 
-    def test_milter_marks_a_users_own_mail_for_dkim_signing(self) -> None:
+    def test_milter_requests_a_dkim_signature_if_the_from_address_belongs_to_the_user(self) -> None:
         for author, sender, domain in (
             (f"Zoë\n <{ANN}>", ANN, "example.org"),
             (ANNS_OTHER, ANN, "example.net"),
@@ -92,7 +92,7 @@ class MilterTests(MtaServerCase):
         ):
             self.assertEqual(self.answers(make_packets(f"From: {author}", sender=sender)), signed_for(domain))
 
-    def test_milter_normalizes_the_from_and_resent_from_headers_before_dkim_signing(self) -> None:
+    def test_milter_normalizes_the_author_addresses_in_the_header_before_dkim_signing(self) -> None:
         fields = (f"From: {ANN} (Cron Daemon)", f"Resent-From: {ANN}", f'Resent-From: "a\n <b@c>" <{ANN}>')
         changes = [f"m\0\0\0\1From\0Cron Daemon <{ANN}>\0", f'm\0\0\0\2Resent-From\0"a (b at c)" <{ANN}>\0']
         self.assertEqual(self.answers(make_packets(*fields)), [*map(str.encode, changes), *signed_for("example.org")])
@@ -166,7 +166,7 @@ class MilterTests(MtaServerCase):
         self.assertEqual(self.answers(make_packets(*fields)), [removal(2), removal(1), *signed_for("example.org")])
         self.assertEqual(self.refusal(make_packets(*fields * 11, login="")), "550 5.6.0")
 
-    def test_milter_refuses_a_submitted_header_with_bare_cr_nul_or_excessive_size(self) -> None:
+    def test_milter_refuses_a_header_that_is_too_large_or_contains_a_nul_or_a_bare_cr(self) -> None:
         for fields in (
             ["Subject: a\rFrom: boss@example.org"],
             ["Subject: a\0b"],
@@ -175,7 +175,7 @@ class MilterTests(MtaServerCase):
             self.assertEqual(self.refusal(make_packets(f"From: {ANN}", *fields)), "550 5.7.1")
         self.assertEqual(self.answers(make_packets(f"From: {ANN}", "Subject: a\r\n b")), signed_for("example.org"))
 
-    def test_milter_refuses_mail_that_hides_the_x_sora_sign_for_header_behind_a_bare_cr(self) -> None:
+    def test_milter_refuses_mail_that_hides_the_internal_signing_header_behind_a_bare_cr(self) -> None:
         own, hidden = f"From: {ANN}", "Subject: a\rFrom: boss@example.org"
         self.assertEqual(
             self.refusal(make_packets(own, f"Subject: a\r{FIELD.upper()}: example.org", login="")), "550 5.6.0"

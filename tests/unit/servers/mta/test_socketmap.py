@@ -49,7 +49,7 @@ class SocketmapTests(MtaServerCase):
     def answers(self, *questions: str) -> bytes:
         return self.exchange(b"".join(map(netstring, questions)))
 
-    def test_socketmap_finds_a_recipient_by_address_alias_subaddress_or_catch_all(self) -> None:
+    def test_socketmap_resolves_every_kind_of_recipient_address_to_the_account(self) -> None:
         for written in (
             ANN,
             "Ann+Detail@Example.ORG",

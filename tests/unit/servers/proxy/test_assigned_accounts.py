@@ -66,7 +66,7 @@ class AssignedAccountsTests(SynchronousTestCase):
         self.clock.pump([1.0] * 2)
         self.failureResultOf(waiting, NoBackendAvailable)
 
-    def test_proxy_notices_by_polling_that_an_account_has_moved_to_another_backend(self) -> None:
+    def test_polling_tells_the_proxy_that_an_account_has_moved_to_another_backend(self) -> None:
         first, other = (
             self.successResultOf(self.find_route()),
             self.successResultOf(self.find_route("x@example.org", mail=True)),

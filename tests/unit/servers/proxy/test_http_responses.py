@@ -8,7 +8,7 @@ _OK = b"HTTP/1.1 200 OK\r\n"
 
 
 class ResponseBoundariesTests(unittest.SynchronousTestCase):
-    def test_end_of_an_http_response_is_detected_however_it_is_split(self) -> None:
+    def test_proxy_finds_the_end_of_an_http_response_that_arrives_in_pieces(self) -> None:
         cases = (
             (False, _OK + b"content-length: 19\r\n\r\n" + _OK + b"\r\n"),
             (False, _OK + b"Transfer-Encoding: chunked\r\n\r\n5\r\n0\r\n\r\n\r\n0\r\nA: b\r\n\r\n"),

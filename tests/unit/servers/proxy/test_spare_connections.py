@@ -100,7 +100,7 @@ class SparesTests(unittest.SynchronousTestCase):
         self.assertEqual((self.made, left), ([link], [None]))
         self.assertFalse(self.spares.can_reuse(link))
 
-    def test_proxy_does_not_reuse_a_backend_connection_if_it_drops_during_imap_unauthenticate(self) -> None:
+    def test_proxy_does_not_reuse_a_backend_connection_whose_unauthenticate_gets_no_answer(self) -> None:
         for end in (
             lambda link: link.connectionLost(),
             lambda link: self.clock.pump([1.0] * (int(SPARE_LIFETIME) + 2)),

@@ -30,7 +30,7 @@ class StepwiseTests(SynchronousTestCase):
         self.assertEqual(reader.unread_data, b"STAT\r\nRETR 1\r\nQU")
         self.assertEqual(reader.resume(), [b"STAT", b"RETR 1"])
 
-    def test_pop3_proxy_can_parse_just_one_pipelined_line_and_leave_the_rest_unread(self) -> None:
+    def test_pop3_proxy_can_parse_pipelined_input_one_line_at_a_time(self) -> None:
         reader = SteppedFramer(Pop3Framer().feed, is_pass)
         self.assertEqual(reader.feed(b"PASS secret\r\nanswer\r\nSTAT\r\n"), [b"PASS secret"])
         self.assertEqual(reader.resume(once=True), [b"answer"])

@@ -85,7 +85,7 @@ class PrivateSeenTests(ListeningTestCase):
 
 
 class EventTests(ListeningTestCase):
-    def test_user_api_sends_events_for_new_changed_and_removed_messages(self) -> None:
+    def test_user_api_sends_an_event_when_a_message_arrives_or_changes_or_is_deleted(self) -> None:
         stream = EventStreamClient(self)
         self.assertIn("text/event-stream", stream.head)
         self.assertEqual(stream.read_events(), [("ready", {"missed": True})])
@@ -101,7 +101,7 @@ class EventTests(ListeningTestCase):
         self.assertEqual((told["changed"], told["gone"], told["arrived"]), ([one], [two], []))
         stream.leave()
 
-    def test_event_stream_reports_missed_changes_on_reconnect_with_last_event_id(self) -> None:
+    def test_event_stream_reports_missed_changes_when_the_client_reconnects(self) -> None:
         before = self.upload(b"Subject: before")
         stream = EventStreamClient(self)
         stream.read_events()
@@ -120,7 +120,7 @@ class EventTests(ListeningTestCase):
         self.assertEqual(last.read_events(), [("ready", {"missed": False})])
         last.leave()
 
-    def test_event_stream_reports_created_deleted_and_newly_shared_mailboxes(self) -> None:
+    def test_event_stream_reports_when_a_mailbox_is_created_or_deleted_or_shared(self) -> None:
         stream = EventStreamClient(self)
         stream.read_events()
         self.call_ok("POST", "/mailboxes", {"name": "Work"})
@@ -155,7 +155,7 @@ class EventTests(ListeningTestCase):
         self.assertEqual(stream.transport.value(), b"3\r\n:\n\n\r\n")
         stream.leave()
 
-    def test_event_stream_ends_when_the_token_expires_or_the_user_logs_out_or_is_kicked(self) -> None:
+    def test_event_stream_is_closed_when_the_login_session_ends(self) -> None:
         for end in (
             lambda: self.clock.advance(3_601),
             lambda: self.call_ok("POST", "/auth/logout"),
@@ -211,15 +211,15 @@ class EventTests(ListeningTestCase):
 
 
 class CursorTests(UserApiTestCase):
-    def test_positions_in_all_mailboxes_round_trip_through_the_cursor_of_the_event_stream(self) -> None:
+    def test_cursor_of_the_event_stream_preserves_the_position_in_each_mailbox(self) -> None:
         known = {MailboxId(7): _KnownMailbox("a", 0, 1), MailboxId(2**40): _KnownMailbox("b", 2**62, 2**32 - 1)}
         self.assertEqual(decode_cursor(encode_cursor(known)), {7: (0, 1), 2**40: (2**62, 2**32 - 1)})
 
-    def test_malformed_last_event_id_is_decoded_as_none(self) -> None:
+    def test_malformed_cursor_of_an_event_stream_is_decoded_as_none(self) -> None:
         for text in ("", "x", "!!!!", "gA", "AQ", "_" * 40, "A" * (CURSOR_MAX + 1)):
             self.assertIsNone(decode_cursor(text), text)
 
-    def test_user_api_sends_an_empty_event_id_if_the_account_has_too_many_mailboxes(self) -> None:
+    def test_user_api_leaves_the_id_of_server_sent_events_empty_if_there_are_too_many_mailboxes(self) -> None:
         known = {MailboxId(3 * id): _KnownMailbox("a", 2**30, 2**20) for id in range(1, 2_000)}
         self.assertEqual(encode_cursor(known), "")
         few = dict(list(known.items())[:100])

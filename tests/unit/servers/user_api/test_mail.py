@@ -71,7 +71,7 @@ class MailTests(UserApiTestCase):
 
     # ------------------------------------------------------------ mailboxes
 
-    def test_user_api_creates_renames_and_deletes_mailboxes(self) -> None:
+    def test_user_api_can_create_and_rename_and_delete_a_mailbox(self) -> None:
         made = self.call_ok("POST", "/mailboxes", {"name": "Work/2026"})
         self.assertEqual((made["name"], made["total"], made["subscribed"]), ("Work/2026", 0, True))
         self.refused(409, "POST", "/mailboxes", {"name": "Work/2026/"})
@@ -87,7 +87,7 @@ class MailTests(UserApiTestCase):
         self.refused(409, "DELETE", "/mailboxes/INBOX")
         self.refused(422, "POST", "/mailboxes", {"name": "a\nb"})
 
-    def test_user_api_reports_message_count_unseen_count_and_uidnext_of_a_mailbox(self) -> None:
+    def test_user_api_reports_the_message_counts_and_the_uidnext_of_a_mailbox(self) -> None:
         self.upload_simple("one")
         self.upload_simple("two", query="?flags=%5CSeen")
         found = self.call_ok("GET", "/mailboxes/inbox")
@@ -95,7 +95,7 @@ class MailTests(UserApiTestCase):
 
     # ------------------------------------------------------------ finding
 
-    def test_user_api_lists_messages_with_envelope_flags_and_preview(self) -> None:
+    def test_message_list_of_the_user_api_includes_details_such_as_subject_and_flags(self) -> None:
         id = self.upload(HELLO, query="?flags=%5CFlagged,work")
         [shown] = self.call_ok("GET", "/mailboxes/INBOX/messages")["messages"]
         self.assertEqual(shown["id"], id)
@@ -272,7 +272,7 @@ class MailTests(UserApiTestCase):
         self.refused(404, "POST", "/messages/move", {"ids": [two], "mailbox": "Nowhere"})
         self.assertEqual(self.listed(), ["two"])
 
-    def test_user_api_delete_moves_a_message_to_trash_unless_told_to_delete_permanently(self) -> None:
+    def test_user_api_moves_a_deleted_message_to_trash_by_default(self) -> None:
         one, two = self.upload_simple("one"), self.upload_simple("two")
         self.call_ok("DELETE", f"/messages/{one}")
         [trashed] = self.list_messages("Trash")

@@ -52,7 +52,7 @@ class SignInTests(UserApiTestCase):
         self.assertEqual(told["code"], "PrivacyRequired")
         self.assertEqual(self.hashing.calls, [])
 
-    def test_x_forwarded_for_is_honoured_only_from_a_trusted_proxy(self) -> None:
+    def test_user_api_accepts_a_forwarded_client_ip_only_from_a_trusted_proxy(self) -> None:
         new = NewCredential(hash=hashed("at home"), name="home", networks=(ip_network("192.0.2.0/24"),))
         self.successResultOf(self.store.credentials.add(self.ids[ANN], new, count_max=10))
         body = {"email": ANN, "password": "at home"}

@@ -60,7 +60,7 @@ class PageAppearanceTests(unittest.SynchronousTestCase):
                     contrast = compute_contrast(colours[text], colours[ground])
                     self.assertGreaterEqual(contrast, 4.5, (parts, text, ground))
 
-    def test_webmail_uses_a_configured_dark_green_unchanged_as_the_accent_of_the_light_theme(self) -> None:
+    def test_light_theme_of_the_webmail_uses_the_configured_accent_colour(self) -> None:
         appearance = PageAppearance(colour="#006644")
         self.assertEqual(read_scheme(appearance.make_theme().decode(), "light")["accent"], "#006644")
         self.assertIn(b"#006644", appearance.make_tab_icon().data)
@@ -112,7 +112,7 @@ class PageAppearanceTests(unittest.SynchronousTestCase):
         )
         self.assertEqual(len({OwnWebmailFiles(appearance=one).version for one in appearances}), 3)
 
-    def test_webmail_serves_its_manifest_icon_and_service_worker_at_unversioned_urls(self) -> None:
+    def test_webmail_serves_the_files_of_the_installable_app_at_unversioned_urls(self) -> None:
         files = OwnWebmailFiles(appearance=PageAppearance("Harbour", icon=PagePicture(".png", PNG)))
         manifest = json.loads(get(files, "/webmail/app.webmanifest").body)
         [icon] = manifest["icons"]

@@ -114,7 +114,7 @@ class SecondFactorTests(SignInTestCase):
         for action in ("offer-factor", "add-factor", "list-factors", "remove-factor", "renew-codes"):
             self.assertEqual(self.send_step(action, token=token, id="totp").status, 401)
 
-    def test_webmail_refuses_the_second_factor_after_a_timeout_password_change_or_suspension(self) -> None:
+    def test_webmail_login_expires_if_the_second_factor_comes_too_late_or_the_account_changes(self) -> None:
         codes, accounts, account = self.enrol(), self.store.accounts, self.ids[ANN]
         for end in (
             lambda: self.clock.advance(601),
@@ -180,7 +180,7 @@ class SecondFactorTests(SignInTestCase):
         self.assertEqual(self.send_step("remove-factor", id="totp").status, 409)
         self.assertEqual(self.add_app(token=step["token"]).status, 403)
 
-    def test_adding_a_totp_factor_fails_with_a_wrong_code_or_the_secret_of_another_account(self) -> None:
+    def test_totp_setup_refuses_a_wrong_code_and_a_secret_that_was_offered_to_another_account(self) -> None:
         self.send_password(BOB)
         offer = self.send_step("offer-factor").json
         self.secret = offer["secret"]
@@ -225,7 +225,7 @@ class SecondFactorTests(SignInTestCase):
         refusal = self.send_step("prove", token=step["token"], passkey=answer, page=f"{origin}/")
         self.assertIn("TLS", refusal.json["detail"])
 
-    def test_passkey_response_is_single_use_and_bound_to_challenge_and_origin(self) -> None:
+    def test_passkey_response_is_refused_if_replayed_or_signed_for_another_challenge_or_origin(self) -> None:
         passkey = SoftwarePasskey()
         self.send_password()
         offer = self.send_step("offer-factor").json

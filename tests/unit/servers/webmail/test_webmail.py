@@ -123,7 +123,7 @@ class WebmailTests(JmapTestCase):
         for body in ({}, [], {"address": ANN, "password": 5}, {"address": ANN, "password": "", "stay": 1}):
             self.assertEqual(self.ask("POST", SESSION, body, sec_fetch_site="same-origin").status, 400)
 
-    def test_webmail_logout_ends_the_current_session_or_on_request_all_sessions(self) -> None:
+    def test_webmail_can_log_out_of_the_current_session_or_of_all_sessions(self) -> None:
         first, second, third = (self.sign_in_for_cookie() for _ in range(3))
         gone = self.ask("DELETE", SESSION, cookie=first, sec_fetch_site="same-origin")
         self.assertEqual(gone.status, 204)
@@ -190,7 +190,7 @@ class WebmailTests(JmapTestCase):
         blob = self.http("POST", f"/jmap/upload/{self.account_id}", b"alert(1)").json["blobId"]
         return self.http("GET", f"/jmap/download/{self.account_id}/{blob}/{name}?type={quote(type, safe='')}")
 
-    def test_jmap_download_is_never_served_as_javascript_html_or_css(self) -> None:
+    def test_jmap_serves_executable_downloads_such_as_javascript_as_octet_stream(self) -> None:
         scripts = (
             "text/javascript",
             "Application/X-EcmaScript; a=b",

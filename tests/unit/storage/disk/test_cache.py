@@ -97,7 +97,7 @@ class SegmentCacheTests(unittest.TestCase):
         self.assertEqual((await self.open_cache()).bodies, 2)
 
     @aio.returns_deferred
-    async def test_disk_cache_misses_if_only_the_first_bytes_of_the_hash_match(self) -> None:
+    async def test_disk_cache_returns_no_body_if_only_a_prefix_of_the_hash_matches(self) -> None:
         body = b"one" * 50
         await self.write_bodies(body)
         cache = await self.open_cache()

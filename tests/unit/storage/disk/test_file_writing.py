@@ -26,7 +26,7 @@ class OwnershipTests(unittest.TestCase):
     def owners(self) -> set[int]:
         return {path.stat().st_uid for path in self.path.rglob("*")}
 
-    def test_root_gives_a_new_directory_the_same_owner_as_the_parent_directory(self) -> None:
+    def test_new_directory_gets_the_owner_of_the_parent_directory_if_sora_runs_as_root(self) -> None:
         made = make_folders(self.path / "a" / "b")
         self.assertEqual(made, [self.path / "a", self.path / "a" / "b"])
         self.assertEqual(self.owners(), {OTHER_UID})
@@ -34,7 +34,7 @@ class OwnershipTests(unittest.TestCase):
         make_folders(self.path / "a")
         self.assertEqual((self.path / "a").stat().st_mode & 0o777, 0o755)
 
-    async def test_disk_store_gives_new_files_to_the_owner_of_the_directory_when_running_as_root(self) -> None:
+    async def test_files_written_by_root_belong_to_the_user_who_owns_the_disk_store(self) -> None:
         store = DirectoryObjectStore(self.path / "objects", reactor=reactor)
         self.addCleanup(store.close)
         await store.put("domain/example.org/key", b"mail")

@@ -33,7 +33,7 @@ class LabelsTests(unittest.SynchronousTestCase):
             writing.write(b"ond\n")
         self.assertEqual(self.other.get("b"), "second")
 
-    def test_disk_store_deletes_expired_object_labels_when_it_starts_a_new_label_file(self) -> None:
+    def test_disk_store_deletes_expired_object_labels_when_a_new_label_is_added(self) -> None:
         self.folder.mkdir()
         (self.folder / "2020-01-01").write_text("old label\n")
         os.utime(self.folder / "2020-01-01", (0, time.time() - KEPT_SECONDS - 60))

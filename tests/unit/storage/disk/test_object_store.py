@@ -46,7 +46,7 @@ class DirectoryTests(unittest.TestCase):
     def files(self) -> list[Path]:
         return [Path(folder) / name for folder, _, names in os.walk(self.path) for name in names]
 
-    async def test_disk_store_keeps_unusual_keys_distinct_and_inside_its_directory(self) -> None:
+    async def test_disk_store_gives_each_unusual_key_a_separate_file_inside_the_objects_folder(self) -> None:
         for key in UNUSUAL_KEYS:
             await self.store.put(key, b"of " + key.encode())
         for key in UNUSUAL_KEYS:
@@ -165,7 +165,7 @@ class DirectoryTests(unittest.TestCase):
         with self.assertRaises(ObjectStoreUnavailable):
             await self.store.put("a", b"")
 
-    async def test_disk_store_recreates_its_directory_if_it_was_deleted(self) -> None:
+    async def test_disk_store_recreates_a_deleted_directory_on_the_next_write(self) -> None:
         await self.store.put("a/b", b"1")
         shutil.rmtree(self.path / "objects")
         await self.store.put("a/b", b"2")

@@ -87,7 +87,7 @@ class RootAccessTests(unittest.TestCase):
         startup.clear_sockets(home, self.closed, 1)
         self.assertEqual(set(os.listdir(self.closed)), {"PG_VERSION", ".s.PGSQL.1", "data.ready", "secret"})
 
-    def test_root_switches_to_the_owner_of_a_symlink_and_not_to_the_owner_of_its_target(self) -> None:
+    def test_root_process_accesses_a_symlinked_directory_with_the_rights_of_the_symlink_owner(self) -> None:
         third = self.top / "third"
         (third / "data").mkdir(parents=True)
         for path in (third, third / "data"):
@@ -108,7 +108,7 @@ class RootAccessTests(unittest.TestCase):
             with self.assertRaisesRegex(client.ServerNotRunning, "nothing listens"):
                 client.exchange_lines(self.theirs, {}, timeout=1)
 
-    def test_root_privileges_stay_dropped_when_the_inner_of_two_unprivileged_blocks_ends(self) -> None:
+    def test_root_privileges_stay_dropped_until_the_outermost_context_manager_exits(self) -> None:
         with act_in(self.theirs):
             with act_in(self.theirs):
                 self.assertRaises(PermissionError, self.secret.read_text)
@@ -144,10 +144,10 @@ class RootAccessTests(unittest.TestCase):
             host.give_backups_to_server(path)
         self.assertEqual((self.closed.stat().st_uid, (self.top / "new").stat().st_uid), (0, OTHER.uid))
 
-    def test_root_does_not_switch_to_the_owner_of_a_directory_if_the_owner_cannot_reach_it(self) -> None:
+    def test_root_does_not_switch_user_if_a_directory_is_inaccessible_to_its_owner(self) -> None:
         self.assertIsNone(find_directory_owner(self.theirs.rename(self.closed / "copy")))
 
-    def test_owner_of_the_disk_store_is_taken_from_a_subfolder_if_root_owns_the_top_folder(self) -> None:
+    def test_disk_store_uses_the_unix_owner_of_a_subfolder_if_root_owns_the_top_folder(self) -> None:
         self.assertIsNone(find_store_owner(self.top))
         for name in ("objects", "arriving"):
             self.theirs = self.theirs.rename(self.top / name)

@@ -44,7 +44,7 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(list(self.directory.iterdir()), [letter])
 
-    def test_disk_cache_for_search_texts_never_overwrites_the_target_of_a_symlink_or_hard_link(self) -> None:
+    def test_disk_cache_never_writes_search_texts_through_a_symlink_or_hard_link(self) -> None:
         self.directory.mkdir()
         letter = self.directory / "letter.txt"
         letter.write_bytes(b"letter")

@@ -10,7 +10,7 @@ from sora.storage.postgres.rows import write_json
 class JsonTests(unittest.SynchronousTestCase):
     """`write_json` keeps all texts except for characters that PostgreSQL refuses."""
 
-    def test_text_with_quotes_and_emoji_is_unchanged_when_encoded_as_json_for_postgresql(self) -> None:
+    def test_json_encoder_for_postgresql_preserves_quotes_and_emoji(self) -> None:
         value = [{"subject": 'Größe "x" \\ \t 😀', "refs": ("a@x", "b@x"), "size": 7, "sent_at": None}]
         self.assertEqual(json.loads(write_json(value)), json.loads(json.dumps(value)))
 

@@ -41,7 +41,7 @@ class XmlTests(unittest.SynchronousTestCase):
         page = xml.parse_listing(LISTING.replace(b">true<", b">false<"))
         self.assertEqual((page.has_more, page.next_token), (False, ""))
 
-    def test_keys_in_an_s3_listing_are_decoded_however_the_server_encodes_them(self) -> None:
+    def test_s3_client_reads_the_keys_of_a_listing_with_or_without_url_encoding(self) -> None:
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         for given, prefix in (
             (LISTING.replace(b"a%2Bb+c", b"a+b%20c"), "a+b c/"),
@@ -52,7 +52,7 @@ class XmlTests(unittest.SynchronousTestCase):
         ):
             self.assertEqual(xml.parse_listing(given, prefix).objects[0][0], "a+b c/ü", given)
 
-    def test_s3_client_decodes_keys_with_an_unexpected_prefix_only_if_the_listing_is_url_encoded(self) -> None:
+    def test_s3_client_decodes_unexpected_keys_only_if_the_listing_declares_url_encoding(self) -> None:
         self.assertEqual(xml.parse_listing(LISTING, "other/").objects[0][0], "a+b c/ü")
         plain = LISTING.replace(b"<EncodingType>url</EncodingType>", b"")
         self.assertEqual(xml.parse_listing(plain, "other/").objects[0][0], "a%2Bb+c/%C3%BC")

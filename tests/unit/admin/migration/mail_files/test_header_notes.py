@@ -47,7 +47,7 @@ class NoteTests(SynchronousTestCase):
             found = read(b"X-GM-THRID: 7\r\nX-Gmail-Labels: " + labels + b"\r\nA: b\r\n\r\n")
             self.assertEqual((found.mailboxes, found.flags, found.raw), (places, bits, b"A: b\r\n\r\n"), labels)
 
-    def test_import_takes_the_arrival_time_from_the_mbox_separator_or_the_received_or_date_header(self) -> None:
+    def test_import_falls_back_to_header_dates_if_the_mbox_separator_gives_no_arrival_time(self) -> None:
         data = (
             b"Received: from x\r\n by y; Tue, 2 Jan 2024 10:00:00 +0100\r\nDate: Wed, 3 Jan 2024 10:00:00 +0000\r\n\r\n"
         )
@@ -122,7 +122,7 @@ class GmailLabelTests(SynchronousTestCase):
         self.assertEqual(read(b'X-Gmail-Labels: "Bob, Ann",Inbox\nA: b\n\n').mailboxes, ("Bob, Ann", "INBOX"))
         self.assertEqual(read(b"X-Gmail-Labels: Categories\nA: b\n\n").mailboxes, ("Categories",))
 
-    def test_operator_can_map_unknown_gmail_labels_to_inbox_and_unread(self) -> None:
+    def test_operator_can_map_translated_gmail_labels_to_standard_labels_such_as_inbox(self) -> None:
         data = b"X-Gmail-Labels: Innhold,Ulestur\nA: b\n\n"
         self.assertEqual(read(data).foreign_labels, ("Innhold", "Ulestur"))
         found = header_notes.read_notes(

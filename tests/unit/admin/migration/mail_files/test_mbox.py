@@ -30,7 +30,7 @@ class MboxTests(SynchronousTestCase):
         ):
             self.assertEqual(split_mbox(line + b"A: b\n\nText\n"), [b"A: b\n\nText\n"], line)
 
-    def test_mbox_reader_does_not_split_at_a_from_line_in_the_body(self) -> None:
+    def test_mbox_reader_does_not_mistake_a_body_line_for_a_message_separator(self) -> None:
         text = b"Subject: a\n\nFrom here on\nFrom Mon Jan  1 10:00:00 2024\nwe walk\n"
         self.assertEqual(split_mbox(FROM + text), [text])
         self.assertEqual(
@@ -46,7 +46,7 @@ class MboxTests(SynchronousTestCase):
         for data in (b"", b"From me to you\nHello: x\n", b"Subject: x\n\n", FROM + b"no header\n"):
             self.assertFalse(mbox.is_mbox(data), data)
 
-    def test_mbox_reader_splits_at_an_undated_from_line_after_an_empty_line(self) -> None:
+    def test_mbox_reader_accepts_a_separator_line_that_has_no_date(self) -> None:
         # Thunderbird since version 122.
         one, two = b"X-Mozilla-Status: 0001\r\nSubject: a\r\n\r\nA\r\n", b"Subject: b\r\nTo: a\r\n\r\nFrom\r\nB: c\r\n"
         for line in (b"From \r\n", b"From\r\n"):
@@ -59,7 +59,7 @@ class MboxTests(SynchronousTestCase):
         data = b"From bob@example.net\nReceived: x\nSubject: a\n\nFrom me to you\nPro: a\nContra: b\n"
         self.assertEqual(split_mbox(data), [data.partition(b"\n")[2]])
 
-    def test_mbox_reader_unescapes_nothing_in_a_message_with_an_unescaped_from_line(self) -> None:
+    def test_mbox_reader_does_not_unescape_a_message_that_was_written_without_escaping(self) -> None:
         self.assertEqual(split_mbox(b"From \nA: b\n\n>From x\n>>From y\n\n"), [b"A: b\n\nFrom x\n>From y\n"])
         # A writer that leaves "From " lines unquoted has not quoted other lines either.
         self.assertEqual(split_mbox(FROM + b"A: b\n\nFrom x\n>From y\n"), [b"A: b\n\nFrom x\n>From y\n"])

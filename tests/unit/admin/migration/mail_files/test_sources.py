@@ -74,7 +74,7 @@ class MailboxTests(SourcesCase):
         expected = ["A", "Customers", "Customers/Old", "Drafts", "INBOX", "Work/2026", "letters", "letters", "mh"]
         self.assertEqual((sorted(found), wrong), (expected, []))
 
-    def test_import_decodes_file_names_in_nfd_nfc_and_latin1(self) -> None:
+    def test_import_decodes_file_names_in_latin1_and_in_both_unicode_normal_forms(self) -> None:
         for name in ("Entwu\u0308rfe".encode(), "Entwürfe".encode(), "Entwürfe".encode("latin-1")):
             self.write(os.fsdecode(name))
         with zipfile.ZipFile(self.folder / "a.zip", "w") as archive:
@@ -104,7 +104,7 @@ class MailboxTests(SourcesCase):
         self.assertIn("Outlook for Windows", wrong[0])
         self.assertEqual(self.read(photo), ([], ["it is neither an mbox nor a message"]))
 
-    def test_import_reads_files_with_cr_line_ends_bom_or_utf16(self) -> None:
+    def test_import_reads_mbox_files_with_unusual_encodings_or_line_ends(self) -> None:
         text = MBOX.replace(b"\r\n", b"\r")
         for data in (text, b"\xef\xbb\xbf" + MBOX, MBOX.decode().encode("utf-16"), text.decode().encode("utf-16")):
             self.assertEqual(self.read(self.write("a.mbox", data)), (["INBOX"], []))

@@ -30,20 +30,20 @@ class LateMailTests(AccountCase):
         files = [file for name in ("cur", "new") for file in Path(self.made.path, folder, name).iterdir()]
         return sorted(file.read_text().partition("Subject: ")[2].partition("\n")[0] for file in files)
 
-    def test_maildir_export_after_a_move_to_dovecot_writes_only_newly_arrived_mail(self) -> None:
+    def test_maildir_export_after_switching_to_dovecot_writes_only_the_missing_messages(self) -> None:
         self.deliver_messages("INBOX", "Late")
         report = self.export_maildir(is_after_move=True)
         self.assertEqual((report.messages, report.problems), (1, []))
         self.assertEqual(self.subjects(), ["From before", "Late", "Written with the others"])
         self.assertEqual(self.export_maildir(is_after_move=True).messages, 0)
 
-    def test_maildir_export_after_a_move_to_dovecot_creates_the_folder_for_a_new_mailbox(self) -> None:
+    def test_maildir_export_to_an_existing_maildir_creates_a_folder_for_a_new_mailbox(self) -> None:
         self.get_result(self.store.mailboxes.create(self.account.id, NewMailbox("Work/2026")))
         self.deliver_messages("Work/2026", "Filed late")
         self.assertEqual(self.export_maildir(is_after_move=True).messages, 1)
         self.assertEqual(self.subjects(".Work.2026"), ["Filed late"])
 
-    def test_maildir_export_neither_flags_nor_deletes_messages_after_the_switch_back_to_dovecot(self) -> None:
+    def test_maildir_export_leaves_existing_messages_unchanged_once_dovecot_serves_the_account(self) -> None:
         before = contents(self.made.path)[INBOX]
         inbox = self.row()
         self.get_result(self.store.messages.store_flags(inbox.id, [FlagChange((1,), FlagChangeMode.REMOVE, SEEN, ())]))

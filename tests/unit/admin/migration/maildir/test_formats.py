@@ -76,7 +76,7 @@ class UidListTests(SynchronousTestCase):
         self.assertEqual(found.uid_next, 3 + uidlist.LOST_UIDS_MAX)
         self.assertEqual(found.complaints, ["its last line is cut off"])
 
-    def test_uidlist_without_a_final_newline_is_accepted_if_complete(self) -> None:
+    def test_dovecot_uidlist_is_accepted_if_only_the_final_newline_is_missing(self) -> None:
         for name in ("c", "c\udcf6"):
             data = f"3 V7 N2 Gabc\r\n1 :a\r\n3 :{name}".encode("utf-8", "surrogateescape")
             found = uidlist.parse_uidlist(data, {"a", file_names.strip_flags(name)})
@@ -124,7 +124,7 @@ class KeywordTests(SynchronousTestCase):
 class FolderNameTests(SynchronousTestCase):
     """Mailboxes are folders."""
 
-    def test_mailbox_names_round_trip_through_maildir_folder_names(self) -> None:
+    def test_mailbox_name_is_unchanged_after_conversion_to_a_maildir_folder_name_and_back(self) -> None:
         for name in (
             "Work",
             "A/B/C",
@@ -169,7 +169,7 @@ class SubscriptionTests(SynchronousTestCase):
         self.assertEqual(subscriptions_file.parse_subscriptions(b"INBOX\nA.B\n", FolderLayout.DOTS), ["INBOX", "A/B"])
         self.assertEqual(subscriptions_file.parse_subscriptions(b"A/B\n", FolderLayout.FOLDERS), ["A/B"])
 
-    def test_dovecot_subscriptions_file_round_trips(self) -> None:
+    def test_dovecot_subscriptions_file_is_read_back_as_it_was_written(self) -> None:
         names = ["INBOX", "A/B.c", "Entwürfe"]
         for layout in FolderLayout:
             self.assertEqual(
@@ -200,7 +200,7 @@ class CompressionTests(SynchronousTestCase):
 
     text = b"Subject: x\r\n\r\n" + b"text " * 1000
 
-    def test_gzip_bzip2_and_xz_messages_are_decompressed(self) -> None:
+    def test_maildir_import_decompresses_gzip_and_bzip2_and_xz(self) -> None:
         for data in (gzip.compress(self.text), bz2.compress(self.text), lzma.compress(self.text), self.text):
             self.assertEqual(compressed.unpack_message(data, 10_000), self.text)
 
@@ -243,7 +243,7 @@ class CompressionTests(SynchronousTestCase):
 class UniqueIdTests(SynchronousTestCase):
     """POP3 UIDL formats."""
 
-    def test_placeholders_in_dovecots_pop3_uidl_format_are_replaced_by_their_values(self) -> None:
+    def test_maildir_import_expands_the_placeholders_in_dovecots_format_for_pop3_uidls(self) -> None:
         for text, expected in (
             ("%08Xu%08Xv", "000000ff6553f100"),
             ("%{uid | hex(8)}%{uidvalidity | hex(8)}", "000000ff6553f100"),

@@ -17,7 +17,7 @@ class AccessTests(AccountCase):
         entries = self.get_result(self.store.grants.read_acl_entries(self.row("Work").id))
         return {entry.identifier: entry.grant.rights for entry in entries}
 
-    def test_import_of_a_courier_acl_omits_the_entries_for_administrators(self) -> None:
+    def test_maildir_import_skips_the_administrators_group_in_a_courier_acl_file(self) -> None:
         (self.made.path / ".Work" / "courierimapacl").write_text(
             "owner aceilrstwx\nadministrators aceilrstwx\ngroup=administrators aceilrstwx\nuser=bob lrs\n"
         )

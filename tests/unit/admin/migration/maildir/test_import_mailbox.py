@@ -24,7 +24,7 @@ class RecentTests(AccountCase):
 class KeywordTests(AccountCase):
     """Keywords of both servers."""
 
-    def test_maildir_import_keeps_the_keywords_uids_and_pop3_uidls_of_courier(self) -> None:
+    def test_import_from_courier_keeps_keywords_and_imap_uids_and_pop3_uidls(self) -> None:
         file = self.made.add("", mail("One"), None, "S")
         (self.made.path / "dovecot-uidlist").unlink()
         name = file.name.partition(":")[0]

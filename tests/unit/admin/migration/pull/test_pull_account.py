@@ -104,7 +104,7 @@ class FailedMessageTests(PullCase):
         self.assertEqual(self.pull(remote_server).problems, [])
         self.assertEqual(len(self.uids()), 4)
 
-    def test_import_from_an_imap_server_tries_previously_unreadable_messages_last_on_the_next_run(self) -> None:
+    def test_repeated_import_from_an_imap_server_postpones_the_messages_that_failed_before(self) -> None:
         remote_server = FakeRemoteServer(INBOX=range(1, 11))
         remote_server.bad, remote_server.patience = set(range(1, 7)), 3
         report = self.pull(remote_server)

@@ -13,7 +13,7 @@ from sora.admin.migration.pull.pulled_messages import (
 class PulledMessageEncodingTests(SynchronousTestCase):
     """The map from remote UIDs to local UIDs and flags."""
 
-    def test_import_from_an_imap_server_can_save_and_reload_the_list_of_known_uids_and_flags(self) -> None:
+    def test_import_from_an_imap_server_can_save_and_reload_the_uids_and_flags_of_copied_mail(self) -> None:
         known = {
             7: PulledMessage(3, "\\Seen"),
             5: PulledMessage(9, ""),

@@ -58,7 +58,7 @@ class AnswerTests(SynchronousTestCase):
         self.patch(self.remote, "_connect", lambda: client)
         return client
 
-    def test_import_from_an_imap_server_accepts_mailbox_names_as_strings_literals_or_atoms(self) -> None:
+    def test_import_from_an_imap_server_parses_every_string_syntax_for_mailbox_names(self) -> None:
         lines = [
             b'(\\HasNoChildren \\Sent) "." "INBOX.Sent"',
             (b'() "/" {3}', b'a"b'),
@@ -253,7 +253,7 @@ class NameTests(SynchronousTestCase):
         self.assertEqual(self.name(b"inbox").name, "INBOX")
         self.assertEqual(self.name(b"Old", renamed={"Old": "New/Old"}).name, "New/Old")
 
-    def test_import_from_an_imap_server_decodes_utf7_utf8_and_latin1_mailbox_names(self) -> None:
+    def test_import_from_an_imap_server_decodes_mailbox_names_in_several_encodings(self) -> None:
         for wire in (b"Entw&APw-rfe", "Entwürfe".encode(), "Entwürfe".encode("latin-1")):
             self.assertEqual(self.name(wire).name, "Entwürfe")
             self.assertEqual(remote.quote_name(wire), b'"' + wire + b'"')

@@ -49,7 +49,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         is_feed_current = False
         self.assertFalse(database.is_modseq_outdated(7, 4))
 
-    def test_change_page_never_repeats_the_value_that_marks_a_mailbox_as_changed(self) -> None:
+    def test_change_page_stores_a_unique_value_each_time_a_mailbox_changes(self) -> None:
         seen = {self.one.read_mark((7,))}
         for _ in range(100):
             for board in (self.one, self.other):
@@ -85,7 +85,7 @@ class ChangePageTests(unittest.SynchronousTestCase):
         self.other.write_modseq(7, 9)
         self.assertFalse(self.one.is_unchanged_since(mark, ((7, 9),)))
 
-    def test_change_page_does_not_report_a_global_change_when_only_single_mailboxes_change(self) -> None:
+    def test_change_page_does_not_mark_everything_as_changed_when_individual_mailboxes_change(self) -> None:
         everything = self.one.read_mark(())
         self.one.write_change(range(-CELLS, CELLS))
         self.one.write_change((2**62, -(2**62)))
@@ -105,7 +105,7 @@ class AnswerCacheTests(unittest.SynchronousTestCase):
         for _ in range(2):
             self.known.store(key, tuple((one, 5) for one in about), self.known.mark_scope(key), f"of {key}")
 
-    def test_cached_query_result_is_dropped_only_when_data_that_it_depends_on_changes(self) -> None:
+    def test_cached_query_result_is_dropped_only_when_the_underlying_data_changes(self) -> None:
         self.store_answer("a", 1, 2)
         self.board.write_change((3,))
         self.assertEqual(self.known.get("a"), "of a")
@@ -195,7 +195,7 @@ class HeartbeatTests(unittest.SynchronousTestCase):
         self.clock.pump([0.5] * int(2 * (CURRENT_TIME - 1)))
         self.assertFalse(self.feed.is_current)
 
-    def test_change_feed_reports_itself_as_out_of_date_if_its_database_is_a_standby(self) -> None:
+    def test_change_feed_is_considered_stale_while_connected_to_a_standby_database(self) -> None:
         self.connection.answer((True,))
         self.assertFalse(self.feed.is_current)
 

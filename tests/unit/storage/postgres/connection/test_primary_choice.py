@@ -32,7 +32,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual([self.choose_host(old, new), self.choose_host(new, old)], ["b", "b"])
         self.assertIn("it is on timeline 1, but b is on timeline 2", self.reasons["a"])
 
-    def test_database_client_prefers_a_read_only_primary_to_a_writable_one_on_an_older_timeline(self) -> None:
+    def test_database_client_chooses_the_primary_with_the_newest_timeline_even_if_read_only(self) -> None:
         self.assertEqual(self.choose_host(make_status("a"), make_status("b", timeline=2, is_writable=False)), "b")
 
     def test_database_client_refuses_a_primary_if_a_standby_has_a_later_postgresql_timeline(self) -> None:
@@ -60,7 +60,7 @@ class PrimaryChoiceTests(unittest.SynchronousTestCase):
         self.assertEqual(self.choose_host(stranger, make_status("a"), used={"7": 1}), "a")
         self.assertIsNone(self.choose_host(stranger, make_standby("a"), used={"7": 1}))
 
-    def test_database_client_accepts_a_primary_whose_system_identifier_changed_in_an_upgrade(self) -> None:
+    def test_database_client_accepts_an_upgraded_primary_despite_its_new_system_identifier(self) -> None:
         upgraded = make_status("b", system="8")
         self.assertEqual(self.choose_host(upgraded, used={"7": 5}), "b")
         self.assertEqual(self.choose_host(make_status("a", is_writable=False), upgraded, used={"7": 1}), "b")

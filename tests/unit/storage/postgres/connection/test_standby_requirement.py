@@ -27,7 +27,7 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
         self.clock.advance(seconds)
         return start(self.requirement.confirm_commit(began_at, self.ask))
 
-    def test_replication_is_not_checked_if_postgresql_requires_no_standby(self) -> None:
+    def test_database_client_skips_replication_checks_if_postgresql_requires_no_standby(self) -> None:
         requirement = StandbyRequirement(DatabaseSettings(), self.clock)
         requirement.record_state(is_required=False)
         self.assertFalse(requirement.needs_checks)
@@ -35,11 +35,11 @@ class StandbyRequirementTests(unittest.SynchronousTestCase):
     def test_commit_succeeds_even_if_the_standby_takes_30_seconds_to_confirm_it(self) -> None:
         self.assertIsNone(self.successResultOf(self.confirm(seconds=30)))
 
-    def test_slow_commit_has_an_unknown_outcome_if_synchronous_replication_was_turned_off(self) -> None:
+    def test_slow_commit_is_reported_as_uncertain_if_synchronous_replication_was_just_disabled(self) -> None:
         self.answer = False
         self.failureResultOf(self.confirm(seconds=3), CommitUnknown)
 
-    def test_commit_is_confirmed_after_a_5_second_wait_if_synchronous_replication_was_turned_off(self) -> None:
+    def test_commit_is_delayed_by_5_seconds_when_synchronous_replication_has_just_been_disabled(self) -> None:
         self.answer = False
         confirming = self.confirm(seconds=0.01)
         self.clock.advance(4.9)

@@ -17,12 +17,12 @@ class TimelineRecordTests(unittest.SynchronousTestCase):
             self.record.save_timeline("7", timeline)
         self.assertEqual(TimelineRecord(str(self.file)).read_timelines(), {"7": 3})
 
-    def test_saving_an_older_postgres_timeline_does_not_overwrite_a_newer_one(self) -> None:
+    def test_saved_postgresql_timeline_number_never_decreases(self) -> None:
         for system, timeline in (("7", 3), ("8", 1), ("7", 2)):
             self.record.save_timeline(system, timeline)
         self.assertEqual(list(self.record.read_timelines().items()), [("7", 3), ("8", 1)])
 
-    def test_deleting_the_timeline_file_makes_the_server_forget_the_last_postgresql_timeline(self) -> None:
+    def test_saved_postgresql_timeline_is_forgotten_when_its_file_is_deleted(self) -> None:
         self.record.save_timeline("7", 3)
         self.file.unlink()
         self.assertEqual(self.record.read_timelines(), {})

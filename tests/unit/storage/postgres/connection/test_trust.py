@@ -23,7 +23,7 @@ class TrustTests(unittest.SynchronousTestCase):
         self.patch(trust, "BUNDLES", ("/nowhere", str(self.bundle), "/etc/passwd"))
         self.patch(os, "environ", {"HOME": str(self.home)})
 
-    def test_database_tls_uses_the_system_ca_bundle_only_for_verify_full(self) -> None:
+    def test_database_client_uses_the_system_ca_bundle_only_if_sslmode_is_verify_full(self) -> None:
         self.assertEqual(
             make_connection_parameters(DatabaseSettings(sslmode="verify-full"))["sslrootcert"], str(self.bundle)
         )
@@ -43,7 +43,7 @@ class TrustTests(unittest.SynchronousTestCase):
         os.environ["SSL_CERT_FILE"] = "/nowhere"
         self.assertIn("/nowhere, which cannot be read", str(trust.find_trust_complaint("verify-full", HOSTS)))
 
-    def test_database_client_keeps_the_default_ca_file_of_libpq_if_that_file_exists(self) -> None:
+    def test_database_client_does_not_override_an_existing_libpq_root_certificate_file(self) -> None:
         (self.home / ".postgresql" / "root.crt").write_text("one of its own")
         for mode in ("verify-ca", "verify-full"):
             self.assertIsNone(trust.find_root_certificates(mode))
