@@ -204,8 +204,8 @@ def pause() -> Generator[None, None, None]:
 class DetachedCoroutine:
     """A coroutine whose end no caller waits for, with a logging context of its own.
 
-    Client connections run as such coroutines and wait for input in `pause`, which needs no Deferred. ADR 6 says what
-    that saves. Everything else uses `start`.
+    Client connections run as such coroutines and wait for input in `pause`, which needs no Deferred. So do batches of
+    SQL statements, without pausing. ADR 6 says what that saves. Everything else uses `start`.
     """
 
     __slots__ = ("_awaited", "_coroutine", "_run", "pausing")

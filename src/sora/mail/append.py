@@ -394,7 +394,10 @@ def _may_refer(key: str, outcome: InsertedMessage | Exception) -> bool:
 
 
 class DeliveryBodies:
-    """The message as it was received, and as scripts have changed it."""
+    """The bodies of one delivery: the message as it was received, and as scripts have changed it.
+
+    Each is prepared once for each dedup scope, and uploaded if it is large. `finish_insertions` cleans up afterwards.
+    """
 
     def __init__(self, appender: Appender, original: DescribedBody) -> None:
         self.original = original

@@ -20,6 +20,16 @@ class _UnlockedCounter(Counter):
         self._value._value += amount
 
 
+class _UnlockedGauge(Gauge):
+    """The same for a gauge."""
+
+    def inc(self, amount: float = 1) -> None:
+        self._value._value += amount
+
+    def dec(self, amount: float = 1) -> None:
+        self._value._value -= amount
+
+
 class _UnlockedHistogram(Histogram):
     """The same for a histogram."""
 
@@ -95,7 +105,7 @@ class MetricRegistry:
 
     def add_gauge(self, name: str, text: str, labels: Sequence[str] = (), *, highest: bool = False) -> Gauge:
         """Add a gauge. One that existing dashboards know by the name of a counter is shown as `untyped`."""
-        gauge = Gauge(name, text, labels, registry=None)
+        gauge = _UnlockedGauge(name, text, labels, registry=None)
         self._add(MetricFamily(name, "untyped" if name.endswith("_total") else "gauge", text, labels, gauge, highest))
         return gauge
 

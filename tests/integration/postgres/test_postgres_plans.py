@@ -1,10 +1,13 @@
 """Tests of query plans: rows read when statistics are stale, and reuse of prepared plans."""
 
+from contextlib import closing
+
 from sora.aio import gather
 from sora.core.flags import FLAGGED, FlagChangeMode
 from sora.core.ids import MailboxId, ModSeq
 from sora.storage.interfaces.model import FetchWant, FlagChange, NewMailbox
 from sora.storage.postgres.connection.statement import format_runs
+from sora.storage.postgres.mail import flags
 from sora.storage.postgres.mail.message_columns import FEW_MESSAGES_MAX
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
@@ -24,6 +27,11 @@ CHANGING = {
     "copy_or_move_messages",
     "copy_or_move_for_reader",
 }
+MANY_MAILBOXES = """
+INSERT INTO mailboxes OVERRIDING SYSTEM VALUE
+SELECT (jsonb_populate_record(b, jsonb_build_object('id', 1000 + n, 'name', 'Box ' || n))).*
+  FROM mailboxes AS b, generate_series(1, 1200) AS n WHERE b.id = %s
+"""
 COPIES = """
 INSERT INTO messages (mailbox_id, uid, body_id, modseq, email_id, thread_id, internal_date, size, flags, trace)
 SELECT mailbox_id, uid + n, body_id, modseq, email_id, thread_id, internal_date, size, flags, trace
@@ -63,6 +71,18 @@ class StaleStatisticsTests(DatabaseTests):
     def test_changing_flags_reads_only_the_database_rows_of_the_given_messages(self) -> None:
         self.assertLess(self.rows_read([700], times=8), 10)
         self.assertLess(self.rows_read([700], times=8, unchanged_since=10**9), 10)
+
+    def test_batch_of_single_flag_changes_does_not_read_whole_mailboxes(self) -> None:
+        changes = {"mailbox": [self.inbox], "uid": [700], "keep_mask": [-3], "added": [2], "wait": False}
+        with closing(server().connect(self.settings.name)) as connection, connection.cursor() as cursor:
+            # Until the rollback, the statistics say that there are many mailboxes, and that each has few messages.
+            connection.autocommit = False
+            cursor.execute(MANY_MAILBOXES, (self.inbox,))
+            cursor.execute("ALTER TABLE messages ALTER mailbox_id SET (n_distinct = 1000); ANALYZE messages, mailboxes")
+            cursor.execute("SET plan_cache_mode = force_generic_plan")
+            cursor.execute(flags._CHANGE_ONE_EACH.prepare, changes)
+            cursor.execute(READ)
+            self.assertLess(cursor.fetchone()[0], 10)
 
     def test_changing_the_flags_of_all_messages_reads_fewer_than_ten_rows_per_message(self) -> None:
         self.assertLess(self.rows_read(list(range(1, COUNT + 1)), times=1), 10 * COUNT)

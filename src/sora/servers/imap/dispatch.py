@@ -212,9 +212,9 @@ def _start_command(session: ImapSession, event: framer.ImapCommandLine) -> Await
         )
     if row.reads_selected and session.selected is not None and session.selected.mailbox.state.is_behind():
         return _run_after_refresh(session, row, command)
-    if session.notify is None and (session.selected is None or not session.selected.is_foreign):
-        return row.handler(session, command)
-    return _run_with_checks(session, row, command)
+    if session.notify is not None or (session.selected is not None and session.selected.is_foreign):
+        return _run_with_checks(session, row, command)
+    return row.handler(session, command)
 
 
 async def _run_after_refresh(session: ImapSession, row: CommandRow, command: Any) -> CommandDone | None:

@@ -86,6 +86,11 @@ class FetchPlan:
     body_item_name: bytes
     """The name of the body in the answer: `BODY[]` or `RFC822` (WHOLE_MESSAGES)."""
 
+    @property
+    def needs_only_bodies(self) -> bool:
+        """Whether the store must read the bodies, and besides them at most dates and sizes."""
+        return (self.want & ~_DATE_AND_SIZE) == FetchWant.BODY_REF
+
 
 def plan_command(session: ImapSession, command: FetchCommand) -> FetchPlan:
     """Return the plan for a command's items, as the enabled extensions change them."""

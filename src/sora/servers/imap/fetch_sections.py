@@ -23,12 +23,9 @@ from sora.servers.imap.fetch_items import (
 from sora.servers.imap.fetch_plan import FetchPlan
 from sora.servers.imap.fetch_reading import mark_seen, read_bodies_in_pages
 from sora.servers.imap.session import ImapSession
-from sora.storage.interfaces.model import FetchWant
 
 SCANNED_OCTETS_MAX: Final = 1_048_576
 """Octets that are processed for sections before other sessions can run."""
-_BODY_DATE_AND_SIZE: Final = FetchWant.BODY_REF | FetchWant.INTERNAL_DATE | FetchWant.SIZE
-"""What `read_bodies_in_pages` returns of each message."""
 
 
 @attrs.define
@@ -46,8 +43,8 @@ async def send_sections(
 ) -> None:
     """Read the messages in pages, set \\Seen if the items do that, and send the items of each message."""
     pages: AsyncIterator[Iterable[ReadMessage]]
-    if FetchWant.BODY_REF in plan.want and plan.want in _BODY_DATE_AND_SIZE:
-        # Only the bodies are needed, as for `FLAGS BODY[1]`. This reader caches where they are, and reads ahead.
+    if plan.needs_only_bodies:
+        # As for `FLAGS BODY[1]`. This reader caches where they are, and reads ahead.
         pages = read_bodies_in_pages(session, targets)
     else:
         # Other columns are needed too, as for `ENVELOPE BODY[1]`.

@@ -51,7 +51,7 @@ async def write_changes(
         if outcome.done:
             context.progress.record_change()
             context.forget_view()
-            await _retry_incomplete_removals(context, view, changes, outcome)
+            await _mark_incomplete_removals(context, view, changes, outcome)
 
         # Step 3: record the result of each id.
         to_retry = {}
@@ -91,7 +91,7 @@ async def retry_with_newer_views(
     return dict.fromkeys(given_up, SetError("notFound", "the Email was deleted or moved meanwhile"))
 
 
-async def _retry_incomplete_removals(
+async def _mark_incomplete_removals(
     context: JmapContext, before: AccountView, changes: Mapping[str, EmailChange], outcome: EditOutcome
 ) -> None:
     """Move destroyed Emails from `done` to `to_retry` if another client has made a copy that `before` did not show."""

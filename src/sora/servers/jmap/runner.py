@@ -104,10 +104,7 @@ class MethodRunner:
         async with guard_state(account_context, call.name.partition("/")[0], getattr(command, "if_in_state", None)):
             result = await method.handler(account_context, command)
         if context.progress.has_changes and arguments.get("update"):
-            # An update to values that are stored already commits nothing, so no commit waits for the standby.
-            # The standby may still lack those values: wait for it here.
-            is_for_flags = call.name == "Email/set" and not _patches_mailbox_ids(arguments["update"])
-            await context.services.object_changes.wait_for_standby(is_for_flags=is_for_flags)
+            await _wait_for_standby(context, call.name, arguments["update"])
         if isinstance(result, dict):
             return [MethodCall(call.name, result, call.call_id)]
         return [MethodCall(response.name, response.arguments, call.call_id) for response in result]
@@ -123,9 +120,16 @@ class MethodRunner:
         return MethodError("serverFail", "internal error")
 
 
-def _patches_mailbox_ids(patches: Mapping[str, Any]) -> bool:
-    """Tell whether any patch of an Email/set has `mailboxIds`."""
-    return any(name.startswith("mailboxIds") for patch in patches.values() for name in patch)
+async def _wait_for_standby(context: JmapContext, method_name: str, patches: Mapping[str, Any]) -> None:
+    """Wait until a standby has the values of an update.
+
+    An update to values that are stored already commits nothing, so no commit has waited, though the standby may still
+    lack those values.
+    """
+    is_for_flags = method_name == "Email/set" and not any(
+        name.startswith("mailboxIds") for patch in patches.values() for name in patch
+    )
+    await context.services.object_changes.wait_for_standby(is_for_flags=is_for_flags)
 
 
 async def _write_responses(responses: list[MethodCall], context: JmapContext, *, is_refusable: bool) -> list[bytes]:

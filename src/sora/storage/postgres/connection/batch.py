@@ -10,7 +10,7 @@ from typing import Any, Final, Generic, TypeVar
 
 from twisted.internet.defer import Deferred
 
-from sora.aio import Reactor, call_after_turn, gather, start
+from sora.aio import DetachedCoroutine, Reactor, call_after_turn, gather, start
 from sora.core.errors import AccountMoved, Temporary
 
 Q = TypeVar("Q")
@@ -119,7 +119,7 @@ class RequestBatcher(Generic[Q, A]):
             if batch:
                 self._in_flight += 1
                 self._last_size = len(batch)
-                start(self._send_batch(batch))
+                DetachedCoroutine(self._send_batch(batch)).resume()
 
     def _take_batch(self) -> list[_BatchEntry[Q, A]]:
         batch: list[_BatchEntry[Q, A]] = []

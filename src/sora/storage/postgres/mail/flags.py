@@ -33,6 +33,7 @@ BULK_MIN: Final = 100
 # Changes the system flags of one message in each of some mailboxes, and the counters of these mailboxes.
 # * The new flags are `flags & {keep_mask} | {added}`. Bit 1 is \Seen and bit 8 is \Deleted.
 # * Locking reads the newest version of each row, and the updates find the rows by their keys.
+# * `+ 0` keeps the planner from going from the mailbox's row to its messages, where it would read all of them.
 # * Two kinds of messages are skipped: those whose keywords would be replaced too (`{keep_mask}` is 0), and those in
 #   mailboxes that have not entered the epoch.
 _CHANGE_TEMPLATE: Final = """
@@ -40,7 +41,7 @@ WITH flagged AS MATERIALIZED (
     SELECT b.id, b.highest_modseq, b.changed_modseq, b.messages, m.uid, m.size, m.modseq, m.keywords,
            m.flags AS old_flags, (m.flags & {keep_mask} | {added})::smallint AS new_flags
       FROM {requests}
-      JOIN mailboxes AS b ON b.id = request.mailbox
+      JOIN mailboxes AS b ON b.id = request.mailbox + 0
       JOIN messages AS m ON m.mailbox_id = request.mailbox AND m.uid = {uid}
      WHERE (m.keywords IS NULL OR {keep_mask} <> 0) AND {is_in_epoch}
      ORDER BY b.id FOR NO KEY UPDATE OF b, m

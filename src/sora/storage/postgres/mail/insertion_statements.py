@@ -84,7 +84,8 @@ WITH quota AS MATERIALIZED (
       FROM body WHERE b.id = (SELECT id FROM target) AND b.uid_next <= 4294967295
     RETURNING b.id, b.uid_validity, b.uid_next - 1 AS uid, b.highest_modseq AS modseq, body.id AS body
 ), text AS (
-    -- If the mailbox was deleted or filled in this very moment, 0 violates the foreign key, and all is repeated.
+    -- If the mailbox was deleted or filled in this very moment, 0 violates the foreign key. `DatabaseClient.change`
+    -- then repeats the statement.
     INSERT INTO body_texts (body_id, complete, fields, header_text, body_text)
     SELECT coalesce((SELECT c.body FROM counted AS c), 0), %(complete)s::boolean, %(fields)s::text::jsonb,
            %(header_text)s::text, %(text)s::text

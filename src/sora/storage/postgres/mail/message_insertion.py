@@ -74,9 +74,9 @@ class MessageInserter(SqlStore):
         # `change` commits. It announces no mailbox, because only its answer says which ones have changed.
         if self._suits_insert_one(messages):
             parameters = make_single_parameters(messages[0], self._policy.texts)
-            [(answer, has_quotas, _)] = await self._database.change(INSERT_ONE, parameters, mailboxes=())
+            [(answer, quota_marker, _)] = await self._database.change(INSERT_ONE, parameters, mailboxes=())
             # If there are quotas, `INSERT` is faster from now on.
-            self._expects_quota = has_quotas is not None
+            self._expects_quota = quota_marker is not None
         else:
             [(answer,)] = await self._database.change(INSERT, self._make_parameters(messages), mailboxes=())
         outcomes = read_outcomes(messages, answer)

@@ -101,6 +101,7 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION find_mailbox_ids IS 'Return mailbox ids for ids, or for accounts and names; 0 if there is no such mailbox.';
 
+-- `INSERT_ONE` in mail/insertion_statements.py does the same for the usual single message. Change both together.
 CREATE OR REPLACE FUNCTION add_messages(
     body_ids bigint[], new_body_ids bigint[], mailbox_ids bigint[], arrivals json, traces bytea[], keywords_max integer,
     storage_default bigint, messages_default bigint
