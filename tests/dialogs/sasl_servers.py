@@ -114,9 +114,9 @@ class Client:
         self.transport.clear()
         for at in range(0, len(data), self._piece):
             self.protocol.dataReceived(data[at : at + self._piece])
-        return self.heard()
+        return self.read_response()
 
-    def heard(self) -> str:
+    def read_response(self) -> str:
         """Return the response so far to the last octets that were sent."""
         self.said = self.transport.value().decode()
         return self.said
@@ -131,7 +131,7 @@ class Client:
         """Answer a challenge with a line that is base64, or should be."""
         return self.talk(line + b"\r\n")
 
-    def asked(self) -> bytes:
+    def read_challenge(self) -> bytes:
         """Return the challenge that was made."""
         match = re.fullmatch(self.challenge, self.said)
         if match is None:

@@ -66,13 +66,13 @@ class PasswordCases(SaslCases):
 
     def test_sasl_mechanism_login_prompts_for_the_user_name_and_then_the_password(self) -> None:
         self.client.start("login")
-        self.assertEqual(self.client.asked(), b"Username:")
+        self.assertEqual(self.client.read_challenge(), b"Username:")
         self.client.answer(b64encode(USER.encode()))
-        self.assertEqual(self.client.asked(), b"Password:")
+        self.assertEqual(self.client.read_challenge(), b"Password:")
         self.assert_accepted(self.client.answer(b64encode(PASSWORD.encode())))
         other = self.connect()
         other.start("LOGIN", b64encode(USER.encode()))
-        self.assertEqual(other.asked(), b"Password:")
+        self.assertEqual(other.read_challenge(), b"Password:")
         self.assert_accepted(other.answer(b64encode(PASSWORD.encode())))
 
     # Covers A4 of docs/develop/promises.md.
@@ -97,7 +97,7 @@ class PasswordCases(SaslCases):
     def test_cancelled_sasl_exchange_leaves_the_connection_usable(self) -> None:
         for mechanism in ("PLAIN", "LOGIN", "OAUTHBEARER", "XOAUTH2", SCRAM):
             self.client.start(mechanism)
-            self.client.asked()
+            self.client.read_challenge()
             self.assert_refused(self.client.answer(b"*"))
         self.client.start("LOGIN")
         self.client.answer(b64encode(USER.encode()))
@@ -123,7 +123,7 @@ class PasswordCases(SaslCases):
             b64encode(b"\0n\0" + b"p" * (limits.PASSWORD_MAX + 1)),
         ):
             self.client.start("PLAIN")
-            self.client.asked()
+            self.client.read_challenge()
             self.assert_refused(self.client.answer(answer))
         self.assert_accepted(self.client.start("PLAIN", whole))
 
@@ -153,7 +153,7 @@ class TokenCases(SaslCases):
         for mechanism, message in self.messages(self.token()).items():
             self.assert_accepted(self.connect().start(mechanism, message))
             self.connect().start(mechanism)
-            self.assertEqual(self.client.asked(), b"")
+            self.assertEqual(self.client.read_challenge(), b"")
             self.assert_accepted(self.client.answer(message))
 
     def test_oauth_login_accepts_an_alias_or_an_empty_string_as_the_user_name(self) -> None:
@@ -184,7 +184,7 @@ class TokenCases(SaslCases):
         for mechanism, message in expired.items():
             for dummy in (DUMMY, b"", b"*"):
                 self.connect().start(mechanism, message)
-                self.assertEqual(json.loads(self.client.asked()), told[mechanism])
+                self.assertEqual(json.loads(self.client.read_challenge()), told[mechanism])
                 self.assert_refused(self.client.answer(dummy))
                 self.assert_accepted(self.client.start("PLAIN", plain()))
 
@@ -203,8 +203,8 @@ class TokenCases(SaslCases):
         ):
             self.connect().start("OAUTHBEARER", self.messages(token, name)["OAUTHBEARER"])
             self.servers.advance(20)
-            self.client.heard()
-            self.client.asked()
+            self.client.read_response()
+            self.client.read_challenge()
             said.add(self.client.answer(DUMMY))
             self.assert_refused(self.client.said)
         self.assertEqual(len(said), 1)
@@ -252,12 +252,12 @@ class TokenCases(SaslCases):
             while not said:
                 self.servers.advance(1)
                 waited[-1] += 1
-                said = self.client.heard()
-            self.client.asked()
+                said = self.client.read_response()
+            self.client.read_challenge()
         self.assertEqual(waited, [0, 0, 1, 2, 4])
         self.connect().start("XOAUTH2", self.messages(self.token())["XOAUTH2"])
         self.servers.advance(8)
-        self.assert_accepted(self.client.heard())
+        self.assert_accepted(self.client.read_response())
         self.assert_accepted(self.connect().start("XOAUTH2", self.messages(self.token())["XOAUTH2"]))
 
 
@@ -275,9 +275,9 @@ class ProofCases(SaslCases):
             self.connect().start(SCRAM, b64encode(self.first))
         else:
             self.connect().start(SCRAM)
-            self.assertEqual(self.client.asked(), b"")
+            self.assertEqual(self.client.read_challenge(), b"")
             self.client.answer(b64encode(self.first))
-        return self.client.asked()
+        return self.client.read_challenge()
 
     def prove(self, challenge: bytes, password: str = PASSWORD, header: bytes = b"n,,") -> str:
         """Send the final message; returns the answer."""
@@ -287,7 +287,7 @@ class ProofCases(SaslCases):
     def test_successful_scram_login_returns_the_server_signature(self) -> None:
         for name, initial in ((USER, True), (ALIAS.title(), False), (unicodedata.normalize("NFD", USER), True)):
             self.prove(self.begin(name, initial=initial))
-            self.assertRegex(self.client.asked(), rb"\Av=[A-Za-z0-9+/]{43}=\Z")
+            self.assertRegex(self.client.read_challenge(), rb"\Av=[A-Za-z0-9+/]{43}=\Z")
             self.assert_accepted(self.client.answer(b""))
 
     def test_scram_login_is_refused_if_the_server_does_not_advertise_it(self) -> None:
@@ -297,7 +297,7 @@ class ProofCases(SaslCases):
 
     def test_scram_exchange_cancelled_at_its_last_step_does_not_log_the_client_in(self) -> None:
         self.prove(self.begin())
-        self.client.asked()
+        self.client.read_challenge()
         self.assert_refused(self.client.answer(b"*"))
         self.assertIsNone(self.client.protocol.user)
         self.assert_accepted(self.client.start("PLAIN", plain()))
@@ -311,7 +311,7 @@ class ProofCases(SaslCases):
             self.assertRegex(challenge, rb"\Ar=abc[!-+\--~]{32},s=[A-Za-z0-9+/]{22}==,i=4096\Z")
             self.prove(challenge, password)
             self.servers.advance(20)
-            said.add(self.client.heard())
+            said.add(self.client.read_response())
             self.assertEqual(self.begin(name).split(b",")[1], salts[name])
         self.assertEqual((len(said), len(set(salts.values()))), (1, 4))
         self.assertIn(REFUSAL_TEXT, said.pop())
@@ -325,7 +325,7 @@ class ProofCases(SaslCases):
             while not said:
                 self.servers.advance(1)
                 waited[-1] += 1
-                said = self.client.heard()
+                said = self.client.read_response()
             self.assert_refused(said)
         self.assertEqual(waited, [0, 0, 1, 2])
 

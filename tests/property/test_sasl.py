@@ -74,9 +74,9 @@ class ProtocolPropertyTests(SynchronousTestCase):
                 break
             client.answer(line)
             self.servers.advance(20)
-            client.heard()
+            client.read_response()
         self.assertRegex(client.said, rf"\A{client.bad}\Z")
         client.start("PLAIN", b64encode(f"\0{USER}\0{PASSWORD}".encode()))
         self.servers.advance(20)
-        self.assertRegex(client.heard(), rf"\A{client.good}\Z")
+        self.assertRegex(client.read_response(), rf"\A{client.good}\Z")
         client.close()

@@ -175,11 +175,11 @@ class ProxyFactTests(ProxyTests):
         (watched,) = two.servers.pools.values()
         call = watched.connect_backend
 
-        async def seen(backend: Backend, *rest: object, **details: bool) -> object:
+        async def record_probe(backend: Backend, *rest: object, **details: bool) -> object:
             looked.append(str(backend))
             return await call(backend, *rest, **details)  # type: ignore[arg-type]
 
-        self.patch(watched, "connect_backend", seen)
+        self.patch(watched, "connect_backend", record_probe)
         (pool,) = one.servers.pools.values()
         for _ in range(3):
             pool.record_failure(pool.backends[0], BackendUnavailable("it is cut off from here", proven=True))

@@ -226,7 +226,7 @@ class ServingTests(WorkerTests):
         process = self.serve()
         one, other = self.client_in(process, "0"), self.client_in(process, "1")
 
-        def told(client: imaplib.IMAP4, number: str = "1") -> bytes:
+        def fetch_flags(client: imaplib.IMAP4, number: str = "1") -> bytes:
             """Return the FETCH response for a message."""
             found = client.fetch(number, "(ENVELOPE BODY.PEEK[HEADER.FIELDS (SUBJECT)])")[1]
             return b"".join(piece if isinstance(piece, bytes) else b"".join(piece) for piece in found if piece)
@@ -235,18 +235,18 @@ class ServingTests(WorkerTests):
             one.append("INBOX", "", "", f"Subject: {number}\r\n\r\n".encode())
         for client in (one, other):
             client.noop()
-            self.assertEqual(told(client), told(client))
+            self.assertEqual(fetch_flags(client), fetch_flags(client))
         # Another worker expunges a message.
         one.store("1", "+FLAGS", r"(\Deleted)")
         one.expunge()
         other.noop()
-        self.assertIn(b"second", told(other))
+        self.assertIn(b"second", fetch_flags(other))
         # A mailbox is made anew.
         for subject in ("before", "after"):
             one.create("Box")
             one.append("Box", "", "", f"Subject: {subject}\r\n\r\n".encode())
             other.select("Box")
-            self.assertEqual(told(other).count(subject.encode()), 2)
+            self.assertEqual(fetch_flags(other).count(subject.encode()), 2)
             other.unselect()
             one.delete("Box")
         # New descriptions also reach mailboxes that no session has open.
@@ -255,7 +255,7 @@ class ServingTests(WorkerTests):
         )
         other.select("INBOX")
         for client in (one, other):
-            self.until(lambda client=client: b"ENVELOPE (better)" in told(client))
+            self.until(lambda client=client: b"ENVELOPE (better)" in fetch_flags(client))
 
     def test_workers_share_the_search_cache_until_it_is_invalidated(self) -> None:
         process = self.serve()

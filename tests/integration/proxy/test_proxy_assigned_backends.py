@@ -121,11 +121,11 @@ remote_addrs = [{addresses}]
         self.assertTrue((await in_thread(client.ask, b"RCPT TO:<anna@example.org>")).startswith(b"250 "))
 
     async def test_lmtp_proxy_routes_aliases_and_subaddresses_to_the_backend_of_their_account(self) -> None:
-        def taken(server: ScriptedServer, _: bytes) -> None:
+        def accept_message(server: ScriptedServer, _: bytes) -> None:
             server.transport.write(b"250 OK\r\n")
 
-        one, heard = self.start_scripted_server(b"220 one\r\n", LMTP | {b"RCPT": taken})
-        two, others = self.start_scripted_server(b"220 two\r\n", LMTP | {b"RCPT": taken})
+        one, heard = self.start_scripted_server(b"220 one\r\n", LMTP | {b"RCPT": accept_message})
+        two, others = self.start_scripted_server(b"220 two\r\n", LMTP | {b"RCPT": accept_message})
         bob = await self.store.accounts.create("bob@example.org", None, [], aliases=["b@example.org"])
         await self.store.accounts.set_backend(self.account, f"{HOST}:{one}")
         await self.store.accounts.set_backend(bob, f"{HOST}:{two}")

@@ -38,7 +38,7 @@ NEEDLES = (
 class ImapServerTests(unittest.TestCase):
     """A server and its clients."""
 
-    async def world(self) -> MemoryDialogServer:
+    async def make_server(self) -> MemoryDialogServer:
         """Return a server with one account."""
         world = MemoryDialogServer(bytes_kept.SCENE)
         await world.set_up()
@@ -55,7 +55,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers A1 of docs/develop/promises.md.
     async def test_all_login_failures_get_the_same_response(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         client = await self.connect_unauthenticated(world)
         said = set()
         for who in (
@@ -70,7 +70,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers A5 of docs/develop/promises.md.
     async def test_failed_sasl_exchange_does_not_affect_other_connections(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         connection = await world.connect()
         failing = ImapClient(connection)
         await failing.answer()
@@ -89,7 +89,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers D9 of docs/develop/promises.md.
     async def test_fetch_skips_unreadable_message_and_returns_the_others(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         client = await bytes_kept.signed_in(world)
         for number in range(3):
             await bytes_kept.append(client, b"Subject: %d\r\n\r\ntext %d\r\n" % (number, number))
@@ -108,17 +108,17 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers P10 of docs/develop/promises.md.
     async def test_imap_answers_unavailable_during_a_database_outage_and_the_session_survives(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         client = await bytes_kept.signed_in(world)
 
-        def away(*_: object, **__: object) -> None:
+        def fail_as_unavailable(*_: object, **__: object) -> None:
             raise DatabaseUnavailable("no database server answers")
 
         store = world.store
         calls = ((store.mailboxes, "find"), (store.messages, "insert"))
         with_database = [getattr(owner, name) for owner, name in calls]
         for owner, name in calls:
-            self.patch(owner, name, away)
+            self.patch(owner, name, fail_as_unavailable)
         self.patch(store.mailboxes, "find_cached_row", lambda *_: None)
         for command in (b"STATUS INBOX (MESSAGES)", b"APPEND INBOX {2+}\r\nhi"):
             (answer,) = await client.command(command)
@@ -131,7 +131,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers L1 of docs/develop/promises.md.
     async def test_server_buffers_only_a_limited_amount_of_input_before_login(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         for flood in (
             [b"a LOGIN"] + [b" {4000+}\r\n" + b"x" * 4_000] * 50,
             [b"a LOGIN {4000}\r\n"] + [b"y" * 3_000] * 50,
@@ -151,7 +151,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers L1 of docs/develop/promises.md.
     async def test_imap_connection_is_closed_if_the_client_does_not_log_in_within_a_minute(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         for idle in (b"", b"a LOGIN {10}\r\n", b"a AUTHENTICATE PLAIN\r\n", b"a NOOP\r\n"):
             client = await world.connect()
             world.advance(limits.UNAUTHENTICATED_TIME_MAX / 2)
@@ -166,7 +166,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers L4 of docs/develop/promises.md.
     async def test_imap_server_refuses_oversized_arguments_and_keeps_the_session_open(self) -> None:
-        world = await self.world()
+        world = await self.make_server()
         client = await bytes_kept.signed_in(world)
         await bytes_kept.append(client, b"Subject: x\r\n\r\n")
         many = b" ".join([b"x"] * (limits.IMAP_LIST_ITEMS_MAX + 1))
@@ -207,7 +207,7 @@ class ImapServerTests(unittest.TestCase):
 
     # Covers L6 of docs/develop/promises.md.
     async def test_imap_search_treats_special_characters_as_plain_text_and_stays_fast(self) -> None:
-        await search_for_needles(self, await bytes_kept.signed_in(await self.world()))
+        await search_for_needles(self, await bytes_kept.signed_in(await self.make_server()))
 
 
 class PostgresSearchTests(DatabaseTests):

@@ -29,9 +29,9 @@ class LoginAccountCacheTests(SynchronousTestCase):
         self.asked.append(address)
         if self.answers:
             return self.answers.pop()
-        return succeed(self.found(address))
+        return succeed(self.find_account(address))
 
-    def found(self, address: str) -> LoginAccount | None:
+    def find_account(self, address: str) -> LoginAccount | None:
         ids = {ANN: 1, ALIAS: 1, BOB: 2}
         if address not in ids:
             return None
@@ -41,7 +41,7 @@ class LoginAccountCacheTests(SynchronousTestCase):
         """Look up these addresses; return those for which the store was queried."""
         self.asked.clear()
         for address in addresses:
-            self.assertEqual(self.successResultOf(self.known.find_login_account(address)), self.found(address))
+            self.assertEqual(self.successResultOf(self.known.find_login_account(address)), self.find_account(address))
         return list(self.asked)
 
     def test_account_lookup_is_cached_until_the_ttl_ends(self) -> None:
@@ -63,8 +63,8 @@ class LoginAccountCacheTests(SynchronousTestCase):
         self.answers.append(late)
         waiting = self.known.find_login_account(ANN)
         self.known.forget(AccountId(1))
-        late.callback(self.found(ANN))
-        self.assertEqual(self.successResultOf(waiting), self.found(ANN))
+        late.callback(self.find_account(ANN))
+        self.assertEqual(self.successResultOf(waiting), self.find_account(ANN))
         self.assertEqual(self.collect_lookups(ANN), [ANN])
 
     def test_login_bypasses_the_account_cache_while_database_notifications_are_delayed(self) -> None:

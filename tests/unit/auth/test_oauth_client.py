@@ -48,7 +48,7 @@ class DocumentsTests(SynchronousTestCase):
         self.client: Any = StubTreq(self.provider)
         self.patch(web_client, "HTTPClient", lambda _: self.client)
 
-    def asked(self, **how: Any) -> Any:
+    def send_request(self, **how: Any) -> Any:
         """Send the request, deliver all pending bytes and return a Deferred of the response."""
         asked = start(self.documents.fetch_document(URL, **how))
         for _ in range(10):
@@ -56,10 +56,10 @@ class DocumentsTests(SynchronousTestCase):
         return asked
 
     def ask(self, **how: Any) -> dict[str, Any]:
-        return self.successResultOf(self.asked(**how))
+        return self.successResultOf(self.send_request(**how))
 
     def refusal(self, **how: Any) -> str:
-        return str(self.failureResultOf(self.asked(**how), IssuerUnavailable).value)
+        return str(self.failureResultOf(self.send_request(**how), IssuerUnavailable).value)
 
     def test_oauth_client_reads_a_large_response_completely(self) -> None:
         self.provider.body = json.dumps({"keys": ["x" * 100_000]}).encode()

@@ -99,16 +99,16 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.messages.asked, [])
 
     def test_full_search_cache_evicts_the_least_recently_used_result(self) -> None:
-        def asked(text: str) -> bool:
+        def queries_store(text: str) -> bool:
             self.find(body(text))
             return bool(self.messages.asked)
 
-        self.assertEqual([asked("word"), asked("word")], [True, False])
+        self.assertEqual([queries_store("word"), queries_store("word")], [True, False])
         self.searcher.forget(self.mailbox.row.id)
-        self.assertEqual([asked("word"), asked("word")], [True, False])
+        self.assertEqual([queries_store("word"), queries_store("word")], [True, False])
         self.searcher._answers._answers.weight_max = 2 * (SEGMENT + 1)
-        self.assertEqual([asked("word1"), asked("word"), asked("word11")], [True, False, True])
-        self.assertEqual([asked("word"), asked("word1")], [False, True])
+        self.assertEqual([queries_store("word1"), queries_store("word"), queries_store("word11")], [True, False, True])
+        self.assertEqual([queries_store("word"), queries_store("word1")], [False, True])
 
     def test_text_search_in_a_large_mailbox_is_split_into_two_database_queries(self) -> None:
         self.patch(searcher, "_HALVED", 4)

@@ -92,7 +92,7 @@ class SharedTests(unittest.SynchronousTestCase):
     def process(self, **how: Any) -> SearchProcess:
         return SearchProcess(self.fixture, self.memory, **how)
 
-    def asked(self, process: SearchProcess) -> tuple[list[int], bytes, bytes, bytes]:
+    def ask_questions(self, process: SearchProcess) -> tuple[list[int], bytes, bytes, bytes]:
         """Return what a process answers to each kind of question."""
         return (
             self.successResultOf(process.search(TWO)),
@@ -108,17 +108,17 @@ class SharedTests(unittest.SynchronousTestCase):
         object.__setattr__(described, "base_subject", subject)
 
     def test_search_result_of_one_process_is_reused_by_another_without_query(self) -> None:
-        found = self.asked(self.one)
+        found = self.ask_questions(self.one)
         self.assertEqual(found, ([2], b"3 1 2", b"3 1 2", b"(1)(2)(3)"))
         self.fixture.messages.calls.clear()
         for _ in range(2):
-            self.assertEqual(self.asked(self.other), found)
+            self.assertEqual(self.ask_questions(self.other), found)
         self.assertEqual(self.successResultOf(self.other.search(TWO, keys.NotOperator())), [1, 3])
         self.assertEqual(self.fixture.messages.calls, [])
 
     def test_process_reuses_the_cached_search_result_of_another_process(self) -> None:
         another = keys.TextCriterion(keys.SearchField.SUBJECT, "e")
-        self.asked(self.one)
+        self.ask_questions(self.one)
         self.assertEqual(self.successResultOf(self.one.search(another)), [1, 3])
         self.fixture.messages.calls.clear()
         self.assertEqual(self.successResultOf(self.other.search(another)), [1, 3])
@@ -126,28 +126,28 @@ class SharedTests(unittest.SynchronousTestCase):
 
     def test_search_cache_is_per_process_if_there_is_no_shared_memory(self) -> None:
         alone, another = (SearchProcess(self.fixture, None) for _ in range(2))
-        found = self.asked(alone)
+        found = self.ask_questions(alone)
         asked = len(self.fixture.messages.calls)
-        self.assertEqual(self.asked(another), found)
+        self.assertEqual(self.ask_questions(another), found)
         self.assertEqual(len(self.fixture.messages.calls), 2 * asked)
 
     def test_search_result_cached_by_another_process_is_updated_with_new_mail(self) -> None:
-        self.asked(self.one)
+        self.ask_questions(self.one)
         self.fixture.deliver(message("two again"))
         self.other.open_inbox()
-        self.assertEqual(self.asked(self.other), ([2, 4], b"3 1 2 4", b"3 1 2 4", b"(1)(2)(3)(4)"))
-        self.assertEqual(self.asked(self.one), ([2], b"3 1 2", b"3 1 2", b"(1)(2)(3)"))
+        self.assertEqual(self.ask_questions(self.other), ([2, 4], b"3 1 2 4", b"3 1 2 4", b"(1)(2)(3)(4)"))
+        self.assertEqual(self.ask_questions(self.one), ([2], b"3 1 2", b"3 1 2", b"(1)(2)(3)"))
 
     def test_cached_sort_result_omits_an_expunged_message_only_for_sessions_that_were_notified(self) -> None:
-        self.asked(self.one)
+        self.ask_questions(self.one)
         state = self.fixture.store.state.mailboxes[self.inbox]
         self.fixture.store.state.make_tombstones(
             state, [state.messages[1]], modseq=state.raise_modseq(), actor=self.fixture.actor
         )
         self.fixture.get_result(self.other.mailbox.refresh())
         self.other.view.update(self.other.mailbox.version, ExpungePolicy.ALLOWED)
-        self.assertEqual(self.asked(self.other), ([2], b"3 2", b"2 1", b"(2)(3)"))
-        self.assertEqual(self.asked(self.one)[1], b"3 1 2")
+        self.assertEqual(self.ask_questions(self.other), ([2], b"3 2", b"2 1", b"(2)(3)"))
+        self.assertEqual(self.ask_questions(self.one)[1], b"3 1 2")
 
     def test_search_for_unseen_mail_uses_current_flags_even_if_another_process_cached_the_result(self) -> None:
         unseen = keys.FlagCriterion(SEEN, False), TWO, keys.AndOperator(2)
@@ -163,26 +163,26 @@ class SharedTests(unittest.SynchronousTestCase):
         self.assertEqual(self.fixture.messages.calls, [])
 
     def test_uidvalidity_change_invalidates_search_results_shared_between_processes(self) -> None:
-        self.asked(self.one)
+        self.ask_questions(self.one)
         self.describe("another")
         state = self.other.mailbox.state
         state.row = attrs.evolve(state.row, uid_validity=state.row.uid_validity + 1)
-        self.assertEqual(self.asked(self.other)[:2], ([], b"2 3 1"))
+        self.assertEqual(self.ask_questions(self.other)[:2], ([], b"2 3 1"))
 
     def test_processes_using_different_databases_do_not_share_cached_search_results(self) -> None:
-        self.asked(self.one)
+        self.ask_questions(self.one)
         self.describe("another")
-        self.assertEqual(self.asked(self.process(database="there"))[:2], ([], b"2 3 1"))
+        self.assertEqual(self.ask_questions(self.process(database="there"))[:2], ([], b"2 3 1"))
 
     def test_reparsing_a_mailbox_invalidates_the_shared_search_cache(self) -> None:
-        before = self.asked(self.one)
+        before = self.ask_questions(self.one)
         self.describe("another")
         SharedSearchCache(self.memory).renew_edition(self.inbox)
         self.other.forget(self.inbox)
         # The first process was not notified and still has its own caches.
-        self.assertNotEqual(self.asked(self.one), before)
+        self.assertNotEqual(self.ask_questions(self.one), before)
         self.fixture.messages.calls.clear()
-        self.assertEqual(self.asked(self.other), ([], b"2 3 1", b"2 3 1", b"(1)(2)(3)"))
+        self.assertEqual(self.ask_questions(self.other), ([], b"2 3 1", b"2 3 1", b"(1)(2)(3)"))
         self.assertEqual(self.fixture.messages.calls, [])
 
     def test_result_is_not_put_in_the_search_cache_if_mail_is_reparsed_during_the_search(self) -> None:
@@ -197,13 +197,13 @@ class SharedTests(unittest.SynchronousTestCase):
             self.fixture.messages.release()
             self.successResultOf(under_way)
         self.describe("another")
-        self.assertEqual(self.asked(self.other)[:2], ([], b"2 3 1"))
+        self.assertEqual(self.ask_questions(self.other)[:2], ([], b"2 3 1"))
 
     def test_reparsing_one_mailbox_keeps_the_cached_search_results_of_others(self) -> None:
-        self.asked(self.one)
+        self.ask_questions(self.one)
         SharedSearchCache(self.memory).renew_edition(self.fixture.id("Sent"))
         self.fixture.messages.calls.clear()
-        self.asked(self.other)
+        self.ask_questions(self.other)
         self.assertEqual(self.fixture.messages.calls, [])
 
 

@@ -173,10 +173,10 @@ class DovecotAuthTests(MtaServerCase):
         self.assertEqual(transport.value(), b"OK\t2\t" + OK + b"FAIL\t1\t" + REFUSED)
 
     def test_dovecot_auth_closes_the_connection_without_a_reply_if_the_database_is_down(self) -> None:
-        def away(_: object) -> "Deferred[Any]":
+        def fail_as_unavailable(_: object) -> "Deferred[Any]":
             return fail(DatabaseUnavailable("no connection"))
 
-        self.patch(self.store.accounts, "find_login_account", away)
+        self.patch(self.store.accounts, "find_login_account", fail_as_unavailable)
         protocol, transport = self.connect()
         protocol.dataReceived(HANDSHAKE + postfix(1, "PLAIN", PLAIN))
         self.assertEqual((transport.value(), transport.disconnecting), (b"", True))

@@ -109,10 +109,10 @@ class PolicyTests(MtaServerCase):
         self.assertEqual(self.exchange(rcpt(ANN)), DUNNO)
 
     def test_policy_server_gives_the_configured_answer_during_a_database_outage(self) -> None:
-        def away(_: object) -> "Deferred[Any]":
+        def fail_as_unavailable(_: object) -> "Deferred[Any]":
             return fail(DatabaseUnavailable("no connection"))
 
-        self.patch(self.store.quotas, "read_rooms", away)
+        self.patch(self.store.quotas, "read_rooms", fail_as_unavailable)
         self.assertEqual(self.exchange(rcpt(ANN)), b"action=DEFER_IF_PERMIT 4.3.0 no connection\n\n")
         self.serve(defers=False)
         self.assertEqual(self.exchange(rcpt(ANN)), DUNNO)

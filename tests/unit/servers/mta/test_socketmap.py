@@ -92,11 +92,11 @@ class SocketmapTests(MtaServerCase):
         self.assertTrue(said.endswith(b":PERM a request is the name of a map, a blank and a key,"))
 
     def test_socketmap_answers_temp_during_a_database_outage(self) -> None:
-        def away(_: object) -> "Deferred[Any]":
+        def fail_as_unavailable(_: object) -> "Deferred[Any]":
             return fail(DatabaseUnavailable("no connection"))
 
-        self.patch(self.store.accounts, "find_recipients", away)
-        self.patch(self.store.accounts, "has_domain", away)
+        self.patch(self.store.accounts, "find_recipients", fail_as_unavailable)
+        self.patch(self.store.accounts, "has_domain", fail_as_unavailable)
         for question in ("recipients a@example.org", "domains example.org"):
             self.assertEqual(self.answers(question), netstring("TEMP no connection"))
 
