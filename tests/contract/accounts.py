@@ -217,7 +217,7 @@ class AccountsContract(StoreContract):
         row = await accounts.read_account(ADDRESS)
         self.assertEqual((row.id, row.aliases), (self.account, ("al@example.org",)))
 
-    async def test_reactivated_account_gets_back_only_the_addresses_that_nobody_else_has_taken(self) -> None:
+    async def test_reactivated_account_gets_back_only_the_addresses_that_are_still_free(self) -> None:
         accounts = self.store.accounts
         await accounts.add_alias(self.account, "al@example.org")
         await accounts.set_status(self.account, AccountStatus.DELETED)

@@ -90,7 +90,7 @@ class ForwardingServices:
 
 @attrs.define
 class _ForwardResult:
-    """What became of the copies for the targets of one forward."""
+    """The outcome of the copies for the targets of one forward."""
 
     to_queue: list[ForwardTarget] = attrs.Factory(list)
     """Outside addresses have no account, and those that a catch-all of another cell receives have 0."""

@@ -42,7 +42,7 @@ class RetryReason(Enum):
 
 @attrs.define
 class EditOutcome:
-    """What became of Emails, by email id. Each is in one of `done`, `failed` and `to_retry`."""
+    """The outcome for each Email, by email id. Each is in one of `done`, `failed` and `to_retry`."""
 
     done: set[int] = attrs.Factory(set)
     failed: dict[int, SoraError] = attrs.Factory(dict)

@@ -25,7 +25,7 @@ from sora.storage.interfaces.model import Actor, FlagChange
 
 @attrs.frozen
 class EmailWritingServices:
-    """What is needed to change messages for one user."""
+    """The store and the services that change messages, and the user who changes them."""
 
     store: NamespacedStore
     mailbox_states: MailboxStateCache

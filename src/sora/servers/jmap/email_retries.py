@@ -17,7 +17,7 @@ from sora.servers.jmap.error_mapping import make_set_error
 
 @attrs.define
 class ChangeResults:
-    """What became of the ids that a client has named. Each id is in `written` or in `errors`."""
+    """The outcome for each id that a client has named. Each id is in `written` or in `errors`."""
 
     written: dict[str, EmailChange] = attrs.Factory(dict)
     errors: dict[str, SetError] = attrs.Factory(dict)
