@@ -6,7 +6,7 @@ from collections.abc import Collection
 import attrs
 
 from sora.core.ids import AccountId, PermanentId
-from sora.storage.interfaces.catalogue import CatalogueOrigin, ExaminedAccount, LostTime
+from sora.storage.interfaces.catalogue import CatalogueOrigin, ExaminedAccount, LostTime, UnlabelledPage
 from tests.memory.state import MemoryState, StoredAccount, returns_fired_deferred
 
 
@@ -43,6 +43,18 @@ class MemoryCatalogue:
 
     @returns_fired_deferred
     def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int]]:
+        raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
+
+    @returns_fired_deferred
+    def read_unlabelled(self, *, bodies_max: int) -> UnlabelledPage:
+        raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
+
+    @returns_fired_deferred
+    def forget_unlabelled(self, ids: Collection[int]) -> None:
+        raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
+
+    @returns_fired_deferred
+    def expire_unlabelled(self, *, age: float) -> None:
         raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
 
     @returns_fired_deferred

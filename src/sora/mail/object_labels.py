@@ -27,8 +27,8 @@ class LabelledOwner:
 
 def encode_label(places: Sequence[CatalogueLocation]) -> str:
     """Return a label with as many locations as fit, without trace headers if not even one fits with its header."""
-    return _join_within_limit(_to_json(_place_to_dict(location)) for location in places) or _join_within_limit(
-        _to_json({name: member for name, member in _place_to_dict(location).items() if name != "trace"})
+    return _join_within_limit(_to_json(encode_location(location)) for location in places) or _join_within_limit(
+        _to_json({name: member for name, member in encode_location(location).items() if name != "trace"})
         for location in places
     )
 
@@ -64,7 +64,7 @@ def decode_label(label: str) -> tuple[list[CatalogueLocation], list[LabelledOwne
     for member in values if isinstance(values, list) else []:
         try:
             if "mailbox" in member:
-                places.append(_dict_to_place(member))
+                places.append(decode_location(member))
             else:
                 owners.append(_read_owner(member))
         except (KeyError, TypeError, ValueError, OverflowError, AttributeError):
@@ -77,7 +77,8 @@ def _to_json(member: Any) -> str:
     return json.dumps(member, separators=(",", ":")).replace(" ", "\\u0020")
 
 
-def _place_to_dict(location: CatalogueLocation) -> dict[str, Any]:
+def encode_location(location: CatalogueLocation) -> dict[str, Any]:
+    """Return the JSON object for a location."""
     fields = {
         **_name_account(location.address, location.permanent_id),
         "mailbox": location.mailbox,
@@ -90,7 +91,8 @@ def _place_to_dict(location: CatalogueLocation) -> dict[str, Any]:
     return fields if location.special_use is None else {**fields, "use": location.special_use}
 
 
-def _dict_to_place(member: Any) -> CatalogueLocation:
+def decode_location(member: Any) -> CatalogueLocation:
+    """Return the location in a JSON object. An invalid one raises the error of the failed conversion."""
     bits, keywords = flags.split_flags(str(member["flags"]).split())
     use = member.get("use")
     return CatalogueLocation(

@@ -13,7 +13,7 @@ from sora.admin.rebuild.plan import RebuildPlan, StrayBody, derive_owner
 from sora.core.ids import PermanentId
 from sora.mail.catalogue import CatalogueMailbox, CatalogueMessage, CatalogueRecord
 from sora.mail.object_labels import LabelledOwner
-from sora.storage.interfaces.catalogue import CatalogueLocation
+from sora.storage.interfaces.catalogue import CatalogueLocation, CatalogueSupplement
 
 CLOCK_SKEW: Final = 60.0
 """The greatest difference, in seconds, between the clocks of hosts and object stores."""
@@ -56,9 +56,25 @@ class LabelReader:
         self._span = span
         self._source = source
 
+    def add_supplement(self, supplement: CatalogueSupplement) -> None:
+        """Add the messages of a supplement that were not deleted. This comes before all labels."""
+        for key, location in supplement.messages:
+            if self._add_location(key, None, supplement.at, location):
+                self._plan.add_supplemented(location.permanent_id, key)
+
     def add_message(self, body: ListedObject, location: CatalogueLocation) -> bool:
-        """Add the message that a label locates, unless it was deleted; returns whether it was added."""
+        """Add the message that a label locates, unless it was deleted; returns whether the plan has it."""
         key, size, modified = body
+        # The message may have moved between the label and the supplement.
+        if location.permanent_id in self._plan.list_supplemented(key):
+            return True
+        return self._add_location(key, size, modified, location)
+
+    def find_supplemented(self, bodies: Sequence[ListedObject]) -> set[str]:
+        """Return the keys of the bodies that a supplement has given to some account."""
+        return {key for key, _, _ in bodies if self._plan.list_supplemented(key)}
+
+    def _add_location(self, key: str, size: int | None, modified: float, location: CatalogueLocation) -> bool:
         named = LabelledOwner(location.address, location.permanent_id)
         owner = self._find_recorded_owner(named, location.uid_validity)
         record = self._find_witness(owner, modified)

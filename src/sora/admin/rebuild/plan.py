@@ -31,6 +31,7 @@ CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, 
                        PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
 CREATE TABLE claims (key TEXT PRIMARY KEY, scope TEXT);
 CREATE INDEX messages_content ON messages (content);
+CREATE TABLE supplemented (content TEXT, owner TEXT, PRIMARY KEY (content, owner)) WITHOUT ROWID;
 CREATE TABLE strays (key TEXT PRIMARY KEY, size INTEGER, modified REAL, owners TEXT);
 """
 
@@ -162,6 +163,10 @@ class RebuildPlan:
         )
         self._database.executemany("INSERT OR IGNORE INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
 
+    def add_supplemented(self, owner: PermanentId, key: str) -> None:
+        """Record that a supplement to the catalogue has all messages of an account with a body."""
+        self._database.execute("INSERT OR IGNORE INTO supplemented VALUES (?, ?)", (find_content_name(key), owner))
+
     def add_stray(self, stray: StrayBody) -> None:
         """Add a body whose mailbox is unknown."""
         row = stray.key, stray.size, stray.modified, json.dumps(stray.owners)
@@ -216,6 +221,10 @@ class RebuildPlan:
     def find_holders(self, key: str) -> set[PermanentId]:
         """Return the accounts that have messages with a body."""
         return set(self._list_column("SELECT owner FROM messages WHERE content = ?", find_content_name(key)))
+
+    def list_supplemented(self, key: str) -> list[PermanentId]:
+        """Return the accounts whose messages with a body come from a supplement."""
+        return self._list_column("SELECT owner FROM supplemented WHERE content = ?", find_content_name(key))
 
     def find_latest_time(self) -> float:
         """Return when the latest record of an account was written, in epoch seconds; 0 if there is none."""

@@ -17,6 +17,7 @@ from sora.core.errors import OverQuota, SoraError
 from sora.mail import catalogue
 from sora.mail.account_settings import list_missing_members
 from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue_supplements import SUPPLEMENTS_PART
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.accounts import AccountStatus
@@ -28,8 +29,8 @@ LATER_CHANGES: Final = (
     "passwords and rights of later accounts",
 )
 """What a database that was set back does not get back."""
-UNCATALOGUED: Final = "mail after the last catalogue that was not uploaded, or was a further copy of a stored message"
-"""What no label proves. It is lost unless the catalogue was written after the last change."""
+UNCATALOGUED: Final = "mail that was not uploaded yet, and copies of the last minute"
+"""Neither labels nor supplements prove this. It is lost unless the catalogue was written after the last change."""
 
 
 @attrs.frozen(kw_only=True)
@@ -206,5 +207,5 @@ async def _renew_catalogue(
     await tools.objects.put(catalogue.SINCE_KEY, str(findings.since).encode())
     for name in lost:
         # Its mark stays, for the day on which a dump of it is loaded again.
-        for part in ("whole", "accounts/", "messages/"):
+        for part in ("whole", "accounts/", "messages/", SUPPLEMENTS_PART):
             await cataloguer.delete_objects(f"{catalogue.PREFIX}{name}/{part}")

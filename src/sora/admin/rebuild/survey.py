@@ -1,4 +1,4 @@
-"""Reads what the object store knows about accounts and messages: the catalogue, then the labels of newer objects.
+"""Reads what the object store knows about accounts and messages: the catalogue, its supplements, and the labels.
 
 A body that is older than the catalogue but not mentioned in it was deleted, and is not restored.
 """
@@ -18,6 +18,7 @@ from sora.admin.terminal import TerminalProgress
 from sora.core.errors import Corrupt
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
+from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
 from sora.mail.object_labels import decode_label
 from sora.mail.uploaded_blobs import UPLOAD_LABEL
 from sora.storage import packs
@@ -126,6 +127,8 @@ class ObjectSurvey:
         is_complete = bool(others or databases) and all(databases[name] for name in others or databases)
         self._span = CatalogueSpan(self.findings.since, until, is_complete, tuple(self._lost_times))
         self._labels = LabelReader(self._plan, self._span, self.findings.source)
+        for name in others or databases:
+            await self._read_supplements(name)
         async for page in self._list_pages(""):
             await self._survey_bodies(
                 [
@@ -178,6 +181,21 @@ class ObjectSurvey:
                         await self._add_account(key, data)
                     else:
                         await self._add_part(key, key.uid_validity, data)
+
+    async def _read_supplements(self, database: str) -> None:
+        lost = self._lost_time
+        async for page in self._list_pages(make_supplements_prefix(database)):
+            recent = [listed for listed in page if not self._span.covers(listed[2])]
+            for start in range(0, len(recent), REQUESTS_AT_ONCE):
+                some = recent[start : start + REQUESTS_AT_ONCE]
+                for data in filter(None, await self._ask_for_each(some, lambda listed: self._objects.get(listed[0]))):
+                    try:
+                        supplement = decode_supplement(data)
+                    except Corrupt as error:
+                        self.findings.unreadable.append(str(error))
+                        continue
+                    if lost is None or supplement.at > lost.since:
+                        await self._run_in_thread(self._labels.add_supplement, supplement)
 
     async def _list_pages(self, prefix: str) -> AsyncIterator[list[ListedObject]]:
         after = ""
@@ -251,7 +269,9 @@ class ObjectSurvey:
         known_keys = await self._store.checks.find_known_keys([key for key, _, _ in others]) if others else set()
         # If several messages share a body, the catalogue may have only the first one.
         bodies_to_read = [listed for listed in others if listed[0] not in known_keys]
-        bodies_to_read += [listed for listed in page if listed[0] in matched and listed[2] > self._span.until]
+        planned = [listed for listed in page if listed[0] in matched]
+        supplemented = await self._run_in_thread(self._labels.find_supplemented, planned)
+        bodies_to_read += [listed for listed in planned if listed[2] > self._span.until or listed[0] in supplemented]
         bodies_to_read = [listed for listed in bodies_to_read if self._may_be_lost(listed)]
         labels = await self._ask_for_each(bodies_to_read, lambda listed: self._read_label(listed[0], labels_by_key))
         for listed, text in zip(bodies_to_read, labels, strict=True):

@@ -14,6 +14,7 @@ from sora.app.wiring.use_cases import UseCases, make_delivery_journal
 from sora.app.wiring.web_push import make_web_push_job
 from sora.config.model import Configuration
 from sora.jobs.catalogue import CatalogueKeeper
+from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.jobs.cell_addresses import CellAddressKeeper
 from sora.jobs.collect import Collector
 from sora.jobs.describe import Describer
@@ -67,6 +68,7 @@ class BackgroundJobs:
         self.sort_key_packer = SortKeyPacker(storage.store.messages, clock=reactor)
         self.describer = _make_describer(configuration, storage, reactor, parsing)
         self.catalogue_keeper = _make_catalogue_keeper(configuration, storage, reactor)
+        self.supplement_writer = _make_supplement_writer(configuration, storage, reactor)
         hostname = find_hostname(configuration)
         self._journal = make_delivery_journal(configuration, storage.store, reactor)
         self.relays = make_relay_jobs(configuration, storage, reactor, hostname, parsing, self._journal)
@@ -95,6 +97,7 @@ class BackgroundJobs:
             self.sort_key_packer,
             self.describer,
             self.catalogue_keeper,
+            self.supplement_writer,
             self.event_runner,
             self.web_push_sender,
             self.health_watcher,
@@ -250,6 +253,12 @@ def _make_catalogue_keeper(
         return None
     cataloguer = CatalogueWriter(storage.store, storage.objects)
     return CatalogueKeeper(storage.store.catalogue, cataloguer, clock=reactor, age=section.interval)
+
+
+def _make_supplement_writer(configuration: Configuration, storage: OpenStorage, reactor: Reactor) -> SupplementWriter:
+    section = configuration.catalogue
+    cataloguer = CatalogueWriter(storage.store, storage.objects) if section.enabled else None
+    return SupplementWriter(storage.store.catalogue, cataloguer, storage.objects, clock=reactor, age=section.interval)
 
 
 def _make_uploader(

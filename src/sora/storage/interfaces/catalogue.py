@@ -34,6 +34,25 @@ class CatalogueLocation:
 
 
 @attrs.frozen
+class CatalogueSupplement:
+    """All messages that some accounts had with some bodies at one moment."""
+
+    at: float
+    """Seconds since 1970, by the database's clock."""
+    messages: list[tuple[str, CatalogueLocation]]
+    """The key of each message's body, and its location."""
+
+
+@attrs.frozen
+class UnlabelledPage:
+    """The oldest notes about messages that the labels of their bodies may not describe."""
+
+    ids: list[int]
+    supplement: CatalogueSupplement
+    has_more: bool
+
+
+@attrs.frozen
 class LostTime:
     """The time that a database lacks because it was set back. Moments are in seconds since 1970."""
 
@@ -94,6 +113,18 @@ class CatalogueStore(Protocol):
 
     def claim_accounts(self, *, age: float, limit: int) -> "Deferred[list[ExaminedAccount]]":
         """Return accounts that were not examined for `age` seconds. No two callers get the same account."""
+
+    def read_unlabelled(self, *, bodies_max: int) -> "Deferred[UnlabelledPage]":
+        """Return the messages of the oldest notes, which have about `bodies_max` bodies.
+
+        A note is made for each copy, restored message, move to another account, and delivery of a shared body.
+        """
+
+    def forget_unlabelled(self, ids: Collection[int]) -> "Deferred[None]":
+        """Delete notes whose messages are in a supplement."""
+
+    def expire_unlabelled(self, *, age: float) -> "Deferred[None]":
+        """Delete the notes that are older than `age` seconds."""
 
     def is_complete(self) -> "Deferred[bool]":
         """Return whether every account was written at least once."""

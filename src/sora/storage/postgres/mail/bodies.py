@@ -36,15 +36,19 @@ SELECT count(*), coalesce(sum(size), 0)::bigint,
   FROM staged_bodies
 """)
 _DISCARDED: Final = SqlStatement("DELETE FROM discarded_objects WHERE object_key = ANY (%(keys)s::text[])")
-_PLACES: Final = SqlStatement("""
-SELECT m.body_id, a.address, b.name, b.special_use, b.uid_validity, m.uid, m.internal_date, m.flags,
-       coalesce(m.keywords, '{}'), m.trace, o.permanent_id::text
+LOCATION_COLUMNS: Final = """
+a.address, b.name, b.special_use, b.uid_validity, m.uid, m.internal_date, m.flags, coalesce(m.keywords, '{}'), m.trace,
+o.permanent_id::text
+"""
+"""The fields of `CatalogueLocation`, from an address `a`, a mailbox `b`, a message `m` and an account `o`."""
+_PLACES: Final = SqlStatement(f"""
+SELECT m.body_id, {LOCATION_COLUMNS}
   FROM unnest(%(bodies)s::bigint[]) AS u (id)
  CROSS JOIN LATERAL (SELECT * FROM messages AS x WHERE x.body_id = u.id LIMIT %(limit)s) AS m
   JOIN mailboxes AS b ON b.id = m.mailbox_id
   JOIN accounts AS o ON o.id = b.account_id
   JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
-""")
+""")  # noqa: S608  the piece is a constant
 _PLACES_MAX: Final = 8
 """Messages listed for one body at most, since an object label has no room for more."""
 _KEYS: Final = SqlStatement("SELECT id, object_key FROM bodies WHERE id = ANY (%(bodies)s::bigint[])")

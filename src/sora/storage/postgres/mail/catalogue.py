@@ -5,9 +5,18 @@ from typing import Final
 
 from sora.aio import returns_deferred
 from sora.core.ids import AccountId, PermanentId
-from sora.storage.interfaces.catalogue import CatalogueOrigin, ExaminedAccount, LostTime
+from sora.storage.interfaces.catalogue import (
+    CatalogueLocation,
+    CatalogueOrigin,
+    CatalogueSupplement,
+    ExaminedAccount,
+    LostTime,
+    UnlabelledPage,
+)
 from sora.storage.postgres.connection.database_client import DatabaseTransaction
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.mail.bodies import LOCATION_COLUMNS
+from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
 # The state is JSON in `keys`, because a restore must write it together with the rows of a backup of any schema.
@@ -60,6 +69,28 @@ SELECT NOT EXISTS (SELECT FROM accounts AS a LEFT JOIN catalogued AS c ON c.acco
 """)
 _WRITTEN: Final = SqlStatement("UPDATE catalogued SET state = %(state)s WHERE account_id = %(account)s")
 _GONE: Final = SqlStatement("DELETE FROM catalogued WHERE account_id = %(account)s")
+_UNLABELLED: Final = SqlStatement("""
+WITH oldest AS (
+    SELECT id, greatest(cardinality(account_ids), cardinality(body_ids)) AS weight
+      FROM unlabelled_messages ORDER BY id LIMIT %(limit)s)
+SELECT coalesce(array_agg(id), '{}'), coalesce(sum(weight) >= %(limit)s, false), extract(epoch FROM now())::float8
+  FROM (SELECT id, weight, sum(weight) OVER (ORDER BY id) - weight AS before FROM oldest) AS summed
+ WHERE before < %(limit)s
+""")
+_UNLABELLED_LOCATIONS: Final = SqlStatement(f"""
+WITH noted AS MATERIALIZED (SELECT * FROM unlabelled_messages WHERE id = ANY (%(ids)s::bigint[]))
+SELECT (SELECT object_key FROM bodies WHERE id = u.id), {LOCATION_COLUMNS}
+  FROM (SELECT DISTINCT unnest(body_ids) AS id FROM noted) AS u
+ CROSS JOIN LATERAL (SELECT * FROM messages WHERE body_id = u.id OFFSET 0) AS m
+ CROSS JOIN LATERAL (SELECT * FROM mailboxes WHERE id = m.mailbox_id OFFSET 0) AS b
+  JOIN accounts AS o ON o.id = b.account_id
+  JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
+ WHERE b.account_id IN (SELECT unnest(account_ids) FROM noted)
+""")  # noqa: S608  the piece is a constant
+_FORGET_UNLABELLED: Final = SqlStatement("DELETE FROM unlabelled_messages WHERE id = ANY (%(ids)s::bigint[])")
+_EXPIRE_UNLABELLED: Final = SqlStatement(
+    "DELETE FROM unlabelled_messages WHERE noted_at < now() - make_interval(secs => %(age)s)"
+)
 
 
 class PostgresCatalogue(SqlStore):
@@ -112,6 +143,21 @@ class PostgresCatalogue(SqlStore):
             ExaminedAccount(AccountId(id), address, state, state != recorded_state)
             for id, address, state, recorded_state in rows
         ]
+
+    @returns_deferred
+    async def read_unlabelled(self, *, bodies_max: int) -> UnlabelledPage:
+        [(ids, has_more, now)] = await self._database.fetch(_UNLABELLED, {"limit": bodies_max})
+        rows = await self._database.fetch(_UNLABELLED_LOCATIONS, {"ids": format_integers(ids)}) if ids else []
+        messages = [(row[0], make_value(CatalogueLocation, row[1:])) for row in rows]
+        return UnlabelledPage(list(ids), CatalogueSupplement(now, messages), has_more)
+
+    @returns_deferred
+    async def forget_unlabelled(self, ids: Collection[int]) -> None:
+        await self._database.change(_FORGET_UNLABELLED, {"ids": format_integers(ids)}, mailboxes=())
+
+    @returns_deferred
+    async def expire_unlabelled(self, *, age: float) -> None:
+        await self._database.change(_EXPIRE_UNLABELLED, {"age": float(age)}, mailboxes=())
 
     @returns_deferred
     async def is_complete(self) -> bool:

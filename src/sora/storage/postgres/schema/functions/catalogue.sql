@@ -54,3 +54,12 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION next_catalogued IS
     'Claim up to `step` accounts that were not examined for `age` seconds. A deleted account has no address.';
+
+-- A row has few bodies, so that the job reads a large copy in small steps.
+CREATE OR REPLACE FUNCTION note_unlabelled(accounts bigint[], bodies bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO unlabelled_messages (account_ids, body_ids)
+    SELECT accounts, bodies[first : first + 249] FROM generate_series(1, cardinality(bodies), 250) AS first;
+END $$;
+COMMENT ON FUNCTION note_unlabelled IS
+    'Have the messages of some accounts with some bodies written into a supplement to the catalogue.';

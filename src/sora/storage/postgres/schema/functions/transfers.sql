@@ -70,7 +70,8 @@ BEGIN
            coalesce(string_agg(uid_octets(uid), '' ORDER BY uid), '') AS octets,
            coalesce(sum((flags & 1 = 0)::integer), 0) AS unseen, coalesce(sum((flags & 8 <> 0)::integer), 0) AS deleted,
            coalesce(sum(size), 0) AS size, coalesce(sum(size) FILTER (WHERE flags & 8 <> 0), 0) AS deleted_size,
-           coalesce(sum((uid >= source.recent_from)::integer), 0) AS recent, bool_or(keywords IS NOT NULL) AS worded
+           coalesce(sum((uid >= source.recent_from)::integer), 0) AS recent, bool_or(keywords IS NOT NULL) AS worded,
+           array_agg(body_id) AS bodies
       INTO total FROM messages WHERE ctid = ANY (find_message_rows(source_id, runs));
     uid_validity := target.uid_validity;
     source_octets := total.octets;
@@ -133,6 +134,10 @@ BEGIN
                internal_date, size, flags,
                CASE WHEN keywords IS NOT NULL THEN spell_keywords(merged, keywords) END, trace
           FROM messages WHERE ctid = ANY (total.places) ORDER BY uid;
+    END IF;
+
+    IF NOT moving OR source.account_id <> target.account_id THEN
+        PERFORM note_unlabelled(ARRAY[target.account_id], total.bodies);
     END IF;
 
     -- Step 5: update the counters of the mailboxes.

@@ -1,0 +1,179 @@
+"""`sora-admin import-s3` brings back the newer messages that the label of their body cannot describe."""
+
+import time
+
+from twisted.internet.task import Clock
+
+from sora.admin.rebuild import label_reading
+from sora.core.ids import AccountId, MailboxId
+from sora.jobs.catalogue_supplements import SupplementWriter
+from sora.mail.catalogue import PREFIX, CatalogueWriter
+from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.storage.interfaces.model import NewMessage
+from sora.storage.interfaces.recovery import ExpungedChoice
+from sora.storage.packing import PackingObjectStore
+from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message
+from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
+
+PLACES = """
+SELECT split_part(address, '@', 1) || ' ' || b.name FROM messages AS m JOIN mailboxes AS b ON b.id = m.mailbox_id
+  JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary ORDER BY 1
+"""
+WEEK = 7 * 86_400
+
+
+class SupplementCase(OwnerCase):
+    packs = True
+
+    async def make_objects(self) -> object:
+        return PackingObjectStore(await super().make_objects())
+
+    def make_job(self, clock: Clock, *, writes: bool = True) -> SupplementWriter:
+        cataloguer = CatalogueWriter(self.store, self.objects) if writes else None
+        return SupplementWriter(
+            self.store.catalogue,
+            cataloguer,
+            self.objects,
+            clock=clock,
+            age=3_600,
+            now=lambda: time.time() + clock.seconds(),
+        )
+
+    async def write_supplements(self) -> None:
+        job = self.make_job(Clock())
+        while await job.step():
+            pass
+
+    async def list_supplements(self) -> list[str]:
+        return [key for key, _, _ in await self.objects.list_keys(prefix=PREFIX, limit=99) if "/supplements/" in key]
+
+    async def find_box(self, account: AccountId, name: str = "INBOX") -> MailboxId:
+        return (await self.store.mailboxes.find(account, name)).id
+
+    async def rebuild_places(self) -> list[str]:
+        """Lose the database, rebuild it, and return the account and the mailbox of each message."""
+        await self.write_supplements()
+        self.assertEqual(await self.lose_and_rebuild(), [])
+        return [place for (place,) in self.sql(PLACES)]
+
+    async def copy_for_bob(self) -> None:
+        await self.deliver(SECRET, self.account)
+        await self.upload()
+        await self.store.messages.copy(await self.find_box(self.account), [1], await self.find_box(self.bob))
+
+
+class RebuildCopyTests(SupplementCase):
+    async def test_second_delivery_of_uploaded_octets_comes_back(self) -> None:
+        await self.catalogue()
+        for account in (self.account, self.bob):
+            await self.deliver(SECRET, account)
+            await self.deliver(LARGE, account)
+            await self.upload()
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX", "anna Recovered", "bob INBOX", "bob INBOX"])
+        self.assertEqual({bytes(trace) for (trace,) in self.sql("SELECT trace FROM messages")}, {TRACE, b""})
+        self.assertEqual(await self.list_supplements(), [])
+
+    async def test_every_recipient_of_a_message_to_many_gets_it_back_once(self) -> None:
+        accounts = [await self.store.accounts.create(f"p{n}@example.org", HASH, DEFAULT_MAILBOXES) for n in range(10)]
+        await self.catalogue()
+        scope = self.appender.find_dedup_scope(self.account, ANNA)
+        body = await self.appender.place_body(await self.appender.describe_message(SECRET), scope, owners={})
+        await self.store.messages.insert([NewMessage(await self.find_box(one), body, trace=TRACE) for one in accounts])
+        await self.upload()
+        await self.store.messages.move(
+            await self.find_box(accounts[0]), [1], await self.find_box(accounts[0], "Trash"), NOBODY
+        )
+        self.assertEqual(await self.rebuild_places(), ["p0 Trash", *(f"p{n} INBOX" for n in range(1, 10))])
+
+    async def test_copy_and_move_to_another_account_come_back_but_a_move_within_one_is_not_doubled(self) -> None:
+        inbox = await self.find_box(self.account)
+        for number in range(3):
+            await self.deliver(make_message(f"Number {number}"), self.account)
+        await self.upload()
+        await self.catalogue()
+        await self.store.messages.copy(inbox, [1], await self.find_box(self.account, "Sent"))
+        await self.store.messages.move(inbox, [2], await self.find_box(self.bob), NOBODY)
+        await self.store.messages.move(inbox, [3], await self.find_box(self.account, "Trash"), NOBODY)
+        self.assertEqual(await self.rebuild_places(), [*["anna INBOX"] * 3, "anna Sent", "bob INBOX"])
+
+    async def test_message_that_was_restored_after_the_catalogue_comes_back(self) -> None:
+        inbox = await self.find_box(self.account)
+        await self.deliver(SECRET, self.account)
+        await self.upload()
+        await self.store.messages.remove(inbox, [1], NOBODY)
+        await self.catalogue()
+        await self.store.recoveries.restore(inbox, ExpungedChoice(), inbox, limit=9)
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX"])
+
+    async def test_copy_that_a_later_catalogue_shows_as_deleted_stays_deleted(self) -> None:
+        await self.copy_for_bob()
+        await self.write_supplements()
+        await self.store.messages.remove(await self.find_box(self.bob), [1], NOBODY)
+        await self.catalogue()
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX"])
+
+    async def test_purged_account_does_not_return_with_a_supplement(self) -> None:
+        await self.copy_for_bob()
+        await self.write_supplements()
+        await self.catalogue()
+        await self.purge(self.bob)
+        await self.catalogue()
+        await self.rebuild_places()
+        self.assertEqual(await self.count_messages(), {ANNA: 1})
+
+    async def test_label_of_an_old_body_is_still_read_if_only_a_supplement_names_the_body(self) -> None:
+        await self.catalogue()
+        await self.copy_for_bob()
+        # The body seems older than the catalogue, as if Anna's record could not be written for a long time.
+        self.patch(label_reading, "UPLOAD_MARGIN", -WEEK)
+        await self.objects.delete([key for key, _, _ in await self.objects.list_keys(limit=99) if "/whole" in key])
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX", "bob INBOX"])
+
+    async def test_damaged_supplement_is_reported_and_costs_no_other_mail(self) -> None:
+        await self.catalogue()
+        await self.copy_for_bob()
+        await self.write_supplements()
+        [key] = await self.list_supplements()
+        await self.objects.put(key.rpartition("/")[0] + "/0", b"damaged")
+        [problem] = await self.lose_and_rebuild()
+        self.assertIn("a supplement to the catalogue cannot be read", problem)
+        self.assertEqual(await self.count_messages(), {ANNA: 1, BOB: 1})
+
+
+class SupplementWriterTests(SupplementCase):
+    async def test_message_with_a_body_of_its_own_needs_no_supplement(self) -> None:
+        await self.give_mail_to_anna()
+        self.assertEqual(self.sql("SELECT FROM unlabelled_messages"), [])
+
+    async def test_large_copy_is_written_in_several_supplements(self) -> None:
+        inbox, scope = await self.find_box(self.account), self.appender.find_dedup_scope(self.account, ANNA)
+        described = [await self.appender.describe_message(make_message(str(number))) for number in range(501)]
+        bodies = [await self.appender.place_body(one, scope, owners={}) for one in described]
+        await self.store.messages.insert([NewMessage(inbox, body) for body in bodies])
+        await self.store.messages.copy(inbox, range(1, 502), await self.find_box(self.bob))
+        first = await self.store.catalogue.read_unlabelled(bodies_max=500)
+        self.assertEqual({location.address for _, location in first.supplement.messages}, {BOB})
+        self.assertEqual((len(first.supplement.messages), first.has_more), (500, True))
+        await self.write_supplements()
+        self.assertEqual((len(await self.list_supplements()), self.sql("SELECT FROM unlabelled_messages")), (2, []))
+
+    async def test_supplement_is_deleted_after_a_week(self) -> None:
+        await self.copy_for_bob()
+        clock = Clock()
+        job = self.make_job(clock)
+        for seconds, count in ((0, 1), (WEEK - 600, 1), (3_600, 0)):
+            clock.advance(seconds)
+            await job.step()
+            self.assertEqual(len(await self.list_supplements()), count)
+
+    async def test_node_without_a_catalogue_leaves_notes_to_others_for_a_week(self) -> None:
+        await self.copy_for_bob()
+        clock = Clock()
+        job = self.make_job(clock, writes=False)
+        for count in (1, 0):
+            clock.advance(3_600)
+            await job.step()
+            self.assertEqual(
+                len(self.sql("UPDATE unlabelled_messages SET noted_at = now() - '8d'::interval RETURNING id")), count
+            )
+        self.assertEqual(await self.list_supplements(), [])
