@@ -26,6 +26,7 @@ from sora.config.servers import AUTOCONFIG, CHALLENGES, METRICS, PROXIES, USER_A
 from sora.config.setting import setting, table, tables
 from sora.config.sharing import MetadataSection, QuotaSection, SharedMailboxesSection
 from sora.config.storage import (
+    AttachmentsSection,
     BackupSection,
     CatalogueSection,
     CleanupSection,
@@ -82,6 +83,7 @@ class Configuration:
     catalogue: CatalogueSection = table(CatalogueSection)
     backup: BackupSection = table(BackupSection)
     descriptions: DescriptionsSection = table(DescriptionsSection)
+    attachments: AttachmentsSection = table(AttachmentsSection)
     limits: LimitsSection = table(LimitsSection)
     parsing: ParsingSection = table(ParsingSection)
     auth: AuthSection = table(AuthSection)

@@ -382,6 +382,24 @@ class DescriptionsSection:
 
 
 @attrs.frozen(kw_only=True)
+class AttachmentsSection:
+    """Reading the text in attachments, so that searches find it. A file that exceeds a limit is skipped or cut."""
+
+    enabled: bool = setting(
+        BOOLEAN,
+        True,
+        "Take part on this node, if it has `uploader.enabled`. Turning it off keeps the texts read so far.",
+    )
+    max_time: float = setting(in_range(DURATION, 1, 600), 10.0, "CPU time for one document.")
+    max_memory: int = setting(in_range(SIZE, 134_217_728, 2**40), 536_870_912, "Memory for one document.")
+    max_text: int = setting(
+        integer(1_000, 4_000_000), 1_000_000, "Characters that are kept of all files of a message together."
+    )
+    max_files: int = setting(integer(1, 1_000), 100, "Files of one message that are read, pictures not counted.")
+    max_depth: int = setting(integer(1, 20), 5, "Levels of files within attached messages.")
+
+
+@attrs.frozen(kw_only=True)
 class CleanupSection:
     """Removal of deleted data."""
 

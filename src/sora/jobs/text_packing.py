@@ -1,7 +1,7 @@
 """Writes headers and search texts into text packs, and writes packs again that have garbage or are damaged."""
 
 import secrets
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from typing import Final
 
@@ -9,7 +9,7 @@ from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from sora.core.errors import BodyMissing, Corrupt
-from sora.core.ids import AccountId
+from sora.core.ids import AccountId, BodyId
 from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.message_reader import split_sizes
@@ -136,12 +136,24 @@ class TextPacker(BackgroundWorker):
             await self._texts.request_check(pack.object.key)
         return texts
 
-    async def _pack_texts(self, account: AccountId, waiting: Sequence[WaitingTexts]) -> None:
-        """Put the first waiting texts of an account into its newest pack if that is small, or into a new one."""
+    async def _open_small_pack(self, account: AccountId) -> tuple[TextPack | None, dict[int, BodyTexts]]:
+        """Return the account's newest pack and its texts, if it can take more."""
         former = await self._texts.find_small_pack(account, bodies=ENOUGH_BODIES, octets=_SMALL_PACK_OCTETS)
         texts = {} if former is None else await self._read_former_pack(former)
         if not texts or sum(one.size for one in texts.values()) >= PACK_OCTETS_MAX:
-            former, texts = None, {}
+            return None, {}
+        return former, texts
+
+    async def pack_with_attachments(self, account: AccountId, added: Mapping[BodyId, BodyTexts]) -> None:
+        """Pack texts that include those of attachments at once, also of bodies that are in a pack already."""
+        former, texts = await self._open_small_pack(account)
+        texts.update(added.items())
+        members = [NewPackMember(body, VERSION) for body in added]
+        await self._write_pack(account, texts, members, former, has_attachments=True)
+
+    async def _pack_texts(self, account: AccountId, waiting: Sequence[WaitingTexts]) -> None:
+        """Put the first waiting texts of an account into its newest pack if that is small, or into a new one."""
+        former, texts = await self._open_small_pack(account)
         waiting = waiting[: PACK_BODIES_MAX - len(texts)]
         members: list[NewPackMember] = []
         for portion in split_sizes([one.stored_size or one.body.size for one in waiting], _READ_OCTETS):
@@ -204,7 +216,13 @@ class TextPacker(BackgroundWorker):
         return {}
 
     async def _write_pack(
-        self, account: AccountId, texts: dict[int, BodyTexts], members: Sequence[NewPackMember], former: TextPack | None
+        self,
+        account: AccountId,
+        texts: dict[int, BodyTexts],
+        members: Sequence[NewPackMember],
+        former: TextPack | None,
+        *,
+        has_attachments: bool = False,
     ) -> None:
         stored, data = await self._reader.encode_pack(make_text_pack_key(), texts)
         await self._texts.announce_object(stored.key)
@@ -212,7 +230,13 @@ class TextPacker(BackgroundWorker):
         # A reader that misses the former object parses the bodies instead, so the object need not stay for long.
         patience = min(self._delay, _LEASE)
         await self._texts.record_pack(
-            account, stored, bodies=len(texts), members=members, former=former, patience=patience
+            account,
+            stored,
+            bodies=len(texts),
+            members=members,
+            former=former,
+            patience=patience,
+            has_attachments=has_attachments,
         )
         await self._reader.forget(None if former is None else former.object)
 

@@ -253,7 +253,7 @@ class TextReader:
                     errors[id] = outcome
                     continue
                 try:
-                    texts[id] = await self._parse_texts(id, outcome)
+                    texts[id] = await self.parse_texts(id, outcome)
                 except (CancelledError, Temporary):
                     raise
                 except Exception as error:  # noqa: BLE001 - a fault of the parser with one body must not stop the others
@@ -262,7 +262,8 @@ class TextReader:
             await self._run_in_thread(self._write_single_texts, [ref for ref in missing if ref.id in texts], texts)
         return texts, errors
 
-    async def _parse_texts(self, body: BodyId, raw: bytes) -> BodyTexts:
+    async def parse_texts(self, body: BodyId, raw: bytes) -> BodyTexts:
+        """Return the texts of a body, without those of its attachments."""
         try:
             return extract_texts(await self.run_parsing(make_description, raw))
         except TooCostly as error:

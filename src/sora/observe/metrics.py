@@ -135,6 +135,15 @@ TEXTS_PACKED: Final = REGISTRY.add_counter(
 TEXTS_WAITING: Final = REGISTRY.add_gauge(
     "sora_texts_waiting", "Bodies whose header and search texts wait for a text pack.", highest=True
 )
+ATTACHMENTS_READ: Final = REGISTRY.add_counter(
+    "sora_attachments_read_total",
+    "Attached files whose text was wanted for searches, by outcome: `extracted`, `cut`, `empty`, `unsupported`,"
+    " `damaged`, `encrypted`, `too_large`, `too_slow` or `too_many`.",
+    ("outcome",),
+)
+ATTACHMENTS_WAITING: Final = REGISTRY.add_gauge(
+    "sora_attachments_waiting", "Bodies whose attachments wait to be read for searches.", highest=True
+)
 OBJECTS_DELETED: Final = REGISTRY.add_counter(
     "sora_objects_deleted_total", "Counts the unused objects that were deleted from the object store."
 )

@@ -20,6 +20,7 @@ from sora.admin.doctor.forward_checks import check_forwards
 from sora.admin.doctor.host_probe import HostProbe
 from sora.admin.doctor.mail_check import check_mail
 from sora.admin.doctor.service_checks import (
+    check_attachments,
     check_backups,
     check_certificates,
     check_clock,
@@ -58,6 +59,7 @@ CHECKS: Final[dict[str, Check]] = {
     "relay": check_relay,
     "forwards": check_forwards,
     "queue": check_queue,
+    "attachments": check_attachments,
     "disk": check_disk,
     "clock": check_clock,
     "backups": check_backups,

@@ -87,6 +87,21 @@ async def check_storage(service: ExaminedService) -> list[DoctorFinding]:
     ]
 
 
+def check_attachments(service: ExaminedService) -> list[DoctorFinding]:
+    """Check whether this host can start the confined process that reads attachments."""
+    from sora.extraction.launcher import PROBE, ExtractionUnavailable, extract_document
+
+    settings = service.configuration.attachments
+    if not settings.enabled:
+        return skip_check("`attachments.enabled` is off")
+    try:
+        for data in PROBE:
+            extract_document(data, settings.max_time, settings.max_memory, settings.max_text)
+    except ExtractionUnavailable as error:
+        return [make_warning(str(error), "install libseccomp2, or set `attachments.enabled = false`")]
+    return []
+
+
 async def check_replication(service: ExaminedService) -> list[DoctorFinding]:
     """Check the database's standbys, and the settings with which a fail-over can lose mail."""
     if service.storage is not None:

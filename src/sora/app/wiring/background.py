@@ -4,7 +4,7 @@ from functools import partial
 
 from twisted.internet.defer import Deferred
 
-from sora.aio import Reactor
+from sora.aio import Reactor, run_in_own_thread
 from sora.app.hostname import find_hostname
 from sora.app.processes.parsing_pool import ParsingPool
 from sora.app.wiring.issued_certificates import make_certificate_jobs
@@ -13,6 +13,7 @@ from sora.app.wiring.storage import OpenStorage
 from sora.app.wiring.use_cases import UseCases, make_delivery_journal
 from sora.app.wiring.web_push import make_web_push_job
 from sora.config.model import Configuration
+from sora.jobs.attachments import AttachmentExtractor
 from sora.jobs.catalogue import CatalogueKeeper
 from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.jobs.cell_addresses import CellAddressKeeper
@@ -29,6 +30,7 @@ from sora.jobs.text_index import TextIndexer
 from sora.jobs.text_packing import TextPacker
 from sora.jobs.upload import Uploader
 from sora.jobs.worker import BackgroundWorker
+from sora.mail.attachment_reader import AttachmentReader
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.catalogue import CatalogueWriter
 from sora.mail.description_renewal import DescriptionRenewer
@@ -65,6 +67,22 @@ class BackgroundJobs:
             storage.store.text_indexes, clock=reactor, background=parsing.run_with_lowest_priority
         )
         self.text_packer = _make_text_packer(configuration, storage, reactor, texts)
+        self.attachment_extractor = None
+        if self.text_packer is not None and configuration.attachments.enabled:
+            attachments = AttachmentReader(
+                configuration.attachments,
+                run_parsing=parsing.run_by_size,
+                run_in_thread=partial(run_in_own_thread, reactor),
+            )
+            self.attachment_extractor = AttachmentExtractor(
+                storage.store.texts,
+                storage.store.leases,
+                bodies,
+                attachments=attachments,
+                reader=texts,
+                packer=self.text_packer,
+                clock=reactor,
+            )
         self.sort_key_packer = SortKeyPacker(storage.store.messages, clock=reactor)
         self.describer = _make_describer(configuration, storage, reactor, parsing)
         self.catalogue_keeper = _make_catalogue_keeper(configuration, storage, reactor)
@@ -94,6 +112,7 @@ class BackgroundJobs:
             self.directory_sync,
             self.indexer,
             self.text_packer,
+            self.attachment_extractor,
             self.sort_key_packer,
             self.describer,
             self.catalogue_keeper,

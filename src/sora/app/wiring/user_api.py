@@ -163,6 +163,7 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
             find_key=servers.token_key.get_key,
         ),
         departures=store.departures,
+        texts=store.texts,
         leases=store.leases,
         object_changes=store.object_changes,
         identities=store.identities,

@@ -99,12 +99,15 @@ class Searcher:
         self._background = background
         self._now = now
         self._shared_cache = shared_cache or SharedSearchCache()
+        self.forget_count = 0
+        """How often stored texts have changed. Results that others keep are valid for one value."""
         self._answers = SearchAnswerCache(self._shared_cache)
         self._columns = SearchColumnCache(messages)
         self._texts = texts
 
     def forget(self, mailbox: MailboxId | None) -> None:
         """Drop all caches for a mailbox, or for all, after its messages were described again."""
+        self.forget_count += 1
         self._answers.forget(mailbox)
         self._columns.forget(mailbox)
 

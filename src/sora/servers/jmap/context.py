@@ -41,6 +41,7 @@ from sora.storage.interfaces.mail_store import BodyReader
 from sora.storage.interfaces.object_changes import ObjectChangeLog
 from sora.storage.interfaces.push_subscriptions import PushSubscriptionStore
 from sora.storage.interfaces.submissions import SubmissionStore
+from sora.storage.interfaces.texts import TextStore
 
 CORE: Final = "urn:ietf:params:jmap:core"
 MAIL: Final = "urn:ietf:params:jmap:mail"
@@ -103,6 +104,8 @@ class JmapServices(UserServices):
     sending: SubmissionSection = attrs.field(factory=SubmissionSection)
     web_push: WebPushServices | None = None
     """None: Web Push is off."""
+    texts: TextStore | None = None
+    """None: snippets do not name the attachments that match."""
     _turns: WeakValueDictionary[AccountId, AccountTurns] = attrs.field(factory=WeakValueDictionary, init=False)
 
     def make_budget(self, account: AccountId) -> RequestBudget:

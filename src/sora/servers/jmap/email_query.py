@@ -451,7 +451,10 @@ def _find_only_mailbox(view: AccountView, search: EmailSearch) -> MailboxView | 
 
 async def find_emails(context: JmapContext, view: AccountView, search: EmailSearch) -> Sequence[int]:
     """Return the Emails that a query finds, in order."""
-    cached = context.services.queries.find(view, search)
+    # The texts of attachments arrive later, without a change in the account.
+    has_text = any(isinstance(step, ContainsText) for step in search.program)
+    key = (search, context.services.searcher.forget_count) if has_text else search
+    cached = context.services.queries.find(view, key)
     if cached is not None:
         return cached
     evaluation = _FilterEvaluator(context, view, search.program)
@@ -471,7 +474,7 @@ async def find_emails(context: JmapContext, view: AccountView, search: EmailSear
                 first.setdefault(threads[email], email)
         emails = list(first.values())
     await context.budget.pause()
-    context.services.queries.keep(view, search, emails)
+    context.services.queries.keep(view, key, emails)
     return emails
 
 

@@ -4,6 +4,7 @@
 
 from collections import defaultdict
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -14,11 +15,13 @@ from sora.mail.emails.mailbox_view import EmailCopy
 from sora.protocols.jmap.arguments import argument, read_id, read_ids
 from sora.protocols.jmap.email_filters import read_email_condition
 from sora.protocols.jmap.email_properties import select_properties
+from sora.protocols.jmap.file_snippets import show_file_matches
 from sora.protocols.jmap.filters import parse_filter
 from sora.protocols.jmap.snippets import find_search_terms, show_preview, show_subject
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.servers.jmap.emails import BODIES_SIZE_MAX, find_emails_by_ids, read_messages, show_emails
 from sora.servers.jmap.objects import check_count, read_as_given
+from sora.storage.attachment_texts import find_matching_parts
 
 _SUBJECT: Final = select_properties(("id", "subject"), None)
 _SHORT_SUBJECT_MAX: Final = 300
@@ -86,11 +89,25 @@ async def _read_previews(
     services.sending_memory.require(context.user.account, BODIES_SIZE_MAX - max(0, octets_left))
     previews: dict[str, str | None] = {}
     for mailbox, ids in by_mailbox.items():
+        file_matches = await _find_file_matches(context, mailbox, sorted(ids), terms)
         async for uid, raw in read_messages(context, mailbox, sorted(ids)):
             # A message that takes too long to parse has no preview.
             with suppress(TooCostly):
                 previews[ids[uid]] = await services.run_parsing(show_preview, raw, terms)
+                if previews[ids[uid]] is None and uid in file_matches:
+                    previews[ids[uid]] = await services.run_parsing(show_file_matches, raw, file_matches[uid])
     return previews
+
+
+async def _find_file_matches(
+    context: JmapContext, mailbox: MailboxId, uids: list[int], terms: frozenset[str]
+) -> dict[int, dict[int, list[str]]]:
+    """Return by UID and part the terms that the texts of attachments contain."""
+    texts = context.services.texts
+    if texts is None:
+        return {}
+    found = await texts.map_search_texts(mailbox, uids, partial(find_matching_parts, terms=terms))
+    return {uid: matches for uid, matches in found.items() if matches}
 
 
 def _measure(copy: EmailCopy) -> int:

@@ -90,6 +90,16 @@ class WaitingTexts:
 
 
 @value
+class WaitingAttachments:
+    """A body whose attachments wait to be read."""
+
+    body: BodyRef
+    account: AccountId
+    is_in_database: bool
+    """Whether its texts are in the database, and not in a pack or waiting for one."""
+
+
+@value
 class StoredTexts:
     """Texts that were written into the database, with the summary that replaces their row's columns."""
 
@@ -201,12 +211,32 @@ class TextStore(Protocol):
         members: Sequence[NewPackMember],
         former: TextPack | None,
         patience: float,
+        has_attachments: bool = False,
     ) -> "Deferred[None]":
         """Record a new pack, or the new object of the `former` pack, whose old object is deleted after `patience`.
 
         The object has the texts of so many `bodies`, of which `members` are new. Nothing is recorded if another
-        process has changed the pack meanwhile.
+        process has changed the pack meanwhile. `has_attachments`: the members' texts include their attachments.
         """
+
+    def list_waiting_attachments(self, version: int, *, limit: int) -> "Deferred[list[WaitingAttachments]]":
+        """Return the newest uploaded bodies whose attachments wait, except those that a later `version` described."""
+
+    def count_waiting_attachments(self) -> "Deferred[tuple[int, int]]":
+        """Return how many bodies have attachments that wait, and how many of them are delayed after a failure."""
+
+    def queue_attachments(self, after: int) -> "Deferred[int | None]":
+        """Let the attachments of some bodies wait again. Return the last body's id; None if none follows `after`."""
+
+    def record_attachments(
+        self, body: BodyId, version: int, search_text: bytes | None, *, has_files: bool
+    ) -> "Deferred[None]":
+        """Record that a body's files were read, with its new text in the database; None if they have no text."""
+
+    def map_search_texts(
+        self, mailbox: MailboxId, uids: Sequence[int], function: Callable[[bytes], T]
+    ) -> "Deferred[dict[int, T]]":
+        """Return by UID a function's results for the search texts of messages with files, if they can be read."""
 
     def confirm_pack(self, pack: TextPack) -> "Deferred[None]":
         """Record that a pack was checked and is intact."""

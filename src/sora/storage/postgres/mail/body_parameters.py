@@ -4,6 +4,7 @@ from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
 from typing import Any, Final
 
+from sora.mime.attached_files import may_have_files
 from sora.mime.description import BodyDescription
 from sora.storage.interfaces.model import NewBody
 from sora.storage.interfaces.texts import make_summary
@@ -18,7 +19,7 @@ BODY_PARAMETERS: Final = """
 SHORT_VALUES: Final = (
     *("scope", "size", "object_key", "sent_at", "sent_day", "thread", "subject", "base_subject", "sort_from"),
     *("sort_to", "sort_cc", "display_from", "display_to", "message_id", "in_reply_to", "refs", "preview"),
-    *("description", "summary"),
+    *("description", "summary", "attachments"),
 )
 """The columns of `bodies` that `add_bodies` reads from JSON."""
 _SUMMARISED: Final = {
@@ -82,6 +83,7 @@ def _make_description_row(number: int, description: BodyDescription, texts: Text
         "refs": description.references or None,
         "preview": "" if texts.are_packed else description.preview,
         "description": description.version,
+        "attachments": int(may_have_files(description.structure)),
         "summary": _write_summary(description, texts) if texts.are_packed else None,
     }
 

@@ -63,13 +63,13 @@ WITH quota AS MATERIALIZED (
 ), body AS (
     INSERT INTO bodies (scope, hash, size, object_key, stored, sent_at, sent_day, thread, envelope, structure, body,
                         header, subject, base_subject, sort_from, sort_to, sort_cc, display_from, display_to,
-                        message_id, in_reply_to, refs, preview, description, summary)
+                        message_id, in_reply_to, refs, preview, description, summary, attachments)
     SELECT %(scope)s::text, %(hash)s::bytea, %(size)s::bigint, %(object_key)s::text, %(data)s::bytea IS NULL,
            %(sent_at)s::timestamptz, %(sent_day)s::date, %(thread)s::bigint, %(envelope)s::bytea, %(structure)s::bytea,
            %(plain_structure)s::bytea, %(header)s::bytea, %(subject)s::text, %(base_subject)s::text,
            %(sort_from)s::text, %(sort_to)s::text, %(sort_cc)s::text, %(display_from)s::text, %(display_to)s::text,
            %(message_id)s::text, %(in_reply_to)s::text, %(refs)s::text[], %(preview)s::text, %(description)s::integer,
-           %(summary)s::text::bytea
+           %(summary)s::text::bytea, %(attachments)s::integer
       FROM target
         ON CONFLICT DO NOTHING
     RETURNING id

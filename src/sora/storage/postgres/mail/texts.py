@@ -3,9 +3,9 @@
 # ruff: noqa: S608  the pieces are constants of this file
 
 import json
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from struct import Struct
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from sora.aio import returns_deferred
 from sora.core.ids import AccountId, BodyId, MailboxId
@@ -17,6 +17,7 @@ from sora.storage.interfaces.texts import (
     TextPack,
     TextPackObject,
     TextWork,
+    WaitingAttachments,
     WaitingTexts,
     make_summary,
 )
@@ -24,7 +25,9 @@ from sora.storage.postgres.connection.binary import BinaryStatement, OctetStatem
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
 from sora.storage.postgres.rows import make_body_ref, read_numbers
 from sora.storage.postgres.sql_store import SqlStore
-from sora.storage.text_packs import BodyTexts, encode_fields
+from sora.storage.text_packs import BodyTexts, TextSection, encode_fields
+
+T = TypeVar("T")
 
 _STEP: Final = 2_000
 """Bodies that one statement queues or assigns to accounts."""
@@ -113,9 +116,41 @@ SELECT {_PACK}, p.garbage_since IS NOT NULL
   FROM ((SELECT * FROM text_packs WHERE {_HAS_OLD_GARBAGE} AND {_IS_DUE} ORDER BY garbage_since LIMIT 1)
         UNION ALL (SELECT * FROM text_packs WHERE needs_check AND {_IS_DUE} ORDER BY id DESC LIMIT 1) LIMIT 1) AS p
 """)
-_RECORD: Final = BinaryStatement("""
-SELECT record_text_pack(%(account)s, %(key)s, %(headers_size)s, %(size)s, %(hashes)s, %(bodies)s, %(ids)s, %(versions)s,
-                        %(summaries)s, %(former)s, %(former_key)s, %(patience)s)::text
+_RECORD_PARAMETERS: Final = """
+    %(account)s, %(key)s, %(headers_size)s, %(size)s, %(hashes)s, %(bodies)s, %(ids)s, %(versions)s, %(summaries)s,
+    %(former)s, %(former_key)s, %(patience)s"""
+_RECORD: Final = BinaryStatement(f"SELECT record_text_pack({_RECORD_PARAMETERS})::text")
+_RECORD_WITH_ATTACHMENTS: Final = BinaryStatement(f"SELECT record_attachment_pack({_RECORD_PARAMETERS})::text")
+_HAS_WAITING_FILES: Final = "b.attachments = 1 AND b.condemned_at IS NULL"
+_IS_DELAYED: Final = "is_item_delayed('attachments', 'body ' || b.id)"
+_WAITING_ATTACHMENTS: Final = SqlStatement(f"""
+SELECT {_BODY_REF}, find_body_account(b.id), b.summary IS NULL
+  FROM (SELECT * FROM bodies AS b
+         WHERE {_HAS_WAITING_FILES} AND b.stored AND b.description <= %(version)s AND NOT {_IS_DELAYED}
+         ORDER BY b.id DESC LIMIT %(limit)s) AS b
+ ORDER BY b.id DESC
+""")
+_COUNT_ATTACHMENTS: Final = SqlStatement(f"""
+SELECT count(*), count(*) FILTER (WHERE 'body ' || b.id IN (SELECT item FROM stuck_items WHERE job = 'attachments'))
+  FROM bodies AS b WHERE {_HAS_WAITING_FILES}
+""")
+_QUEUE_ATTACHMENTS: Final = SqlStatement(f"""
+WITH page AS (SELECT id FROM bodies WHERE id > %(after)s ORDER BY id LIMIT {_STEP}),
+queued AS (
+    UPDATE bodies SET attachments = 1 WHERE id = ANY (ARRAY(
+        SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page)) AND coalesce(attachments, 2) = 2
+         ORDER BY id FOR NO KEY UPDATE))
+)
+SELECT max(id) FROM page
+""")
+_RECORD_ATTACHMENTS: Final = BinaryStatement(
+    "SELECT record_attachments(%(body)s, %(version)s, convert_from((%(text)s::bytea[])[1], 'UTF8'), %(files)s)::text"
+)
+_SEARCH_TEXTS: Final = OctetStatement("""
+SELECT uid_octets(m.uid), (SELECT convert_to(t.body_text, 'UTF8') FROM body_texts AS t WHERE t.body_id = m.body_id)
+  FROM messages AS m
+ WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = ANY (%(uids)s::bigint[])
+   AND (SELECT b.attachments > 0 FROM bodies AS b WHERE b.id = m.body_id)
 """)
 _CONFIRM: Final = SqlStatement("UPDATE text_packs SET needs_check = false WHERE id = %(id)s AND object_key = %(key)s")
 
@@ -223,6 +258,7 @@ class PostgresTexts(SqlStore):
         members: Sequence[NewPackMember],
         former: TextPack | None,
         patience: float,
+        has_attachments: bool = False,
     ) -> None:
         encode = self._policy.texts.summaries.encode
         parameters = {
@@ -239,7 +275,46 @@ class PostgresTexts(SqlStore):
             "former_key": former and former.object.key,
             "patience": str(patience),
         }
-        await self._database.change(_RECORD, parameters, mailboxes=())
+        if has_attachments:
+            await self._database.change(_RECORD_WITH_ATTACHMENTS, parameters)
+        else:
+            await self._database.change(_RECORD, parameters, mailboxes=())
+
+    @returns_deferred
+    async def list_waiting_attachments(self, version: int, *, limit: int) -> list[WaitingAttachments]:
+        rows = await self._database.fetch(_WAITING_ATTACHMENTS, {"version": version, "limit": limit})
+        return [WaitingAttachments(make_body_ref(row[:5]), AccountId(row[5]), row[6]) for row in rows]
+
+    @returns_deferred
+    async def count_waiting_attachments(self) -> tuple[int, int]:
+        [(waiting, delayed)] = await self._database.fetch(_COUNT_ATTACHMENTS)
+        return waiting, delayed
+
+    @returns_deferred
+    async def queue_attachments(self, after: int) -> int | None:
+        [(last,)] = await self._database.change(_QUEUE_ATTACHMENTS, {"after": after}, mailboxes=())
+        return None if last is None else int(last)
+
+    @returns_deferred
+    async def record_attachments(
+        self, body: BodyId, version: int, search_text: bytes | None, *, has_files: bool
+    ) -> None:
+        parameters = {"body": str(body), "version": str(version), "files": "t" if has_files else "f"}
+        await self._database.change(_RECORD_ATTACHMENTS, {**parameters, "text": make_octet_array([search_text])})
+
+    @returns_deferred
+    async def map_search_texts(
+        self, mailbox: MailboxId, uids: Sequence[int], function: Callable[[bytes], T]
+    ) -> dict[int, T]:
+        rows = await self._database.fetch(_SEARCH_TEXTS, {"mailbox": str(mailbox), "uids": format_integers(uids)})
+        texts = {int.from_bytes(uid, "big"): function(bytes(text)) for uid, text in rows if text is not None}
+        packed = [int.from_bytes(uid, "big") for uid, text in rows if text is None]
+        if packed and (source := self._policy.texts.source) is not None:
+            mapped = await source.map_texts(
+                mailbox, packed, [TextSection.BODIES], lambda table, row: function(table.get_value(row, "body_text"))
+            )
+            texts |= mapped.values[0]
+        return texts
 
     @returns_deferred
     async def confirm_pack(self, pack: TextPack) -> None:

@@ -30,13 +30,14 @@ _COLUMNS: Final = """
 SELECT string_agg(quote_ident(attname), ', ') FROM pg_attribute
  WHERE attrelid = %(table)s::regclass AND attnum > 0 AND NOT attisdropped AND attname <> ALL (%(own)s::name[])
 """
-# Texts in packs are not copied: the job makes them again from the bodies.
+# Texts in packs are not copied: the job makes them again from the bodies, and the attachments are read again.
 _INSERT: Final = """
 WITH given AS (
     SELECT * FROM unnest(%(ids)s::bigint[], %(keys)s::text[]) AS u (source_id, new_key)
 ), made AS (
-    INSERT INTO bodies (object_key, stored, {body_columns})
-    SELECT new_key, true, {body_columns} FROM json_populate_recordset(NULL::bodies, %(bodies)s::json)
+    INSERT INTO bodies (object_key, stored, attachments, {body_columns})
+    SELECT new_key, true, CASE WHEN attachments = 2 THEN 1 ELSE attachments END, {body_columns}
+      FROM json_populate_recordset(NULL::bodies, %(bodies)s::json)
       JOIN given ON source_id = id ORDER BY scope, hash
         ON CONFLICT (scope, hash) DO NOTHING
     RETURNING id, object_key
@@ -169,7 +170,7 @@ class BodyRowCopier:
 
     async def _insert_bodies(self, transaction: DatabaseTransaction, keys: Mapping[int, str]) -> None:
         if not self._insert:
-            own = ["id", "object_key", "stored", "condemned_at"]
+            own = ["id", "object_key", "stored", "condemned_at", "attachments"]
             ((body_columns,),) = await transaction.fetch(_COLUMNS, {"table": "bodies", "own": own})
             ((text_columns,),) = await transaction.fetch(_COLUMNS, {"table": "body_texts", "own": ["body_id"]})
             self._insert = _INSERT.format(body_columns=body_columns, text_columns=text_columns)

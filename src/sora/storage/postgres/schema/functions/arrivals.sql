@@ -17,15 +17,15 @@ BEGIN
     ids := ARRAY(SELECT nextval('bodies_id_seq') FROM generate_series(1, cardinality(hashes)));
     INSERT INTO bodies (id, scope, hash, size, object_key, stored, sent_at, sent_day, thread, envelope, structure, body,
                         header, subject, base_subject, sort_from, sort_to, sort_cc, display_from, display_to, message_id,
-                        in_reply_to, refs, preview, description, summary)
+                        in_reply_to, refs, preview, description, summary, attachments)
     SELECT ids[n], scope, hashes[n], size, object_key, datas[n] IS NULL, sent_at, sent_day, thread, envelopes[n],
            structures[n], plain_structures[n], headers[n], subject, base_subject, sort_from, sort_to, sort_cc,
-           display_from, display_to, message_id, in_reply_to, refs, preview, description, summary
+           display_from, display_to, message_id, in_reply_to, refs, preview, description, summary, attachments
       FROM json_to_recordset(described) AS u (
                n integer, scope text, size bigint, object_key text, sent_at timestamptz, sent_day date, thread bigint,
                subject text, base_subject text, sort_from text, sort_to text, sort_cc text, display_from text,
                display_to text, message_id text, in_reply_to text, refs text[], preview text, description integer,
-               summary bytea)
+               summary bytea, attachments smallint)
     -- Concurrent insertions of one body may meet in the index of the object keys first.
     ON CONFLICT DO NOTHING;
     GET DIAGNOSTICS inserted = ROW_COUNT;

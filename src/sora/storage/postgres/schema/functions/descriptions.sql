@@ -29,7 +29,7 @@ BEGIN
                body = plain_structures[ordinality], header = headers[ordinality], subject = u.subject, base_subject = u.base_subject, sort_from = u.sort_from,
                sort_to = u.sort_to, sort_cc = u.sort_cc, display_from = u.display_from, display_to = u.display_to,
                message_id = u.message_id, in_reply_to = u.in_reply_to, refs = u.refs, preview = u.preview,
-               summary = u.summary
+               summary = u.summary, attachments = u.attachments
           FROM json_populate_recordset(NULL::bodies, described) WITH ORDINALITY AS u
           JOIN bodies AS was ON was.id = ids[ordinality]
          WHERE b.id = was.id AND b.description < u.description

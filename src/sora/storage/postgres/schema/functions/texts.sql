@@ -80,6 +80,9 @@ BEGIN
         RETURNING body_id
     )
     SELECT array_agg(body_id) INTO joined FROM taken;
+    -- These texts were made from the bodies alone, after a pack was lost, say. The attachments must be read again.
+    UPDATE bodies SET attachments = 1 WHERE id = ANY (ids) AND attachments = 2 AND EXISTS (
+        SELECT FROM unnest(ids, summaries) AS u (body_id, new_summary) WHERE body_id = id AND new_summary IS NULL);
     -- Two nodes that begin a conversion together can queue a body that has just been packed.
     PERFORM mark_text_garbage(joined);
     INSERT INTO packed_texts (body_id, pack_id) SELECT unnest(joined), pack;
@@ -115,3 +118,54 @@ BEGIN
     END IF;
 END $$;
 COMMENT ON FUNCTION drop_text_pack IS 'Delete a text pack. The bodies that still use it wait for a new one.';
+
+CREATE OR REPLACE FUNCTION announce_attachment_texts(ids bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    UPDATE bodies SET attachments = 2 WHERE id = ANY (ids);
+    PERFORM remove_from_text_indexes(ids);
+    -- Cached results of searches are outdated (-1: `core.events.DESCRIPTIONS_CHANGED`).
+    PERFORM announce_to(-1, m.mailbox_id, 1) FROM (SELECT DISTINCT mailbox_id FROM messages WHERE body_id = ANY (ids)) AS m;
+END $$;
+COMMENT ON FUNCTION announce_attachment_texts IS 'Record that the search texts of bodies now include their attachments.';
+
+CREATE OR REPLACE FUNCTION record_attachments(target bigint, version integer, search_text text, has_files boolean)
+RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    PERFORM FROM bodies WHERE id = target AND description <= version FOR NO KEY UPDATE;
+    IF NOT FOUND THEN
+        RETURN;
+    ELSIF search_text IS NULL THEN
+        UPDATE bodies SET attachments = CASE WHEN has_files THEN 2 ELSE 0 END WHERE id = target;
+    ELSE
+        -- A body that was packed meanwhile keeps waiting.
+        UPDATE body_texts SET body_text = search_text WHERE body_id = target;
+        IF FOUND THEN
+            PERFORM announce_attachment_texts(ARRAY[target]);
+        END IF;
+    END IF;
+END $$;
+COMMENT ON FUNCTION record_attachments IS
+    'Record that the files of a body were read, with its new search text in the database; NULL if they have no text.';
+
+CREATE OR REPLACE FUNCTION record_attachment_pack(
+    account bigint, key text, headers_octets integer, octets integer, hashes bytea[], written integer, ids bigint[],
+    versions integer[], summaries bytea[], former bigint, former_key text, patience double precision
+) RETURNS boolean LANGUAGE plpgsql AS $$
+DECLARE
+    members bigint[] := ARRAY(
+        SELECT id FROM bodies WHERE id = ANY (ids) AND summary IS NOT NULL AND description <= versions[1]
+         ORDER BY id FOR NO KEY UPDATE);
+    queued bigint[];
+BEGIN
+    -- Only waiting bodies join a pack, and these may be in another one.
+    WITH added AS (INSERT INTO waiting_texts (body_id) SELECT unnest(members) ON CONFLICT DO NOTHING RETURNING body_id)
+    SELECT array_agg(body_id) INTO queued FROM added;
+    IF NOT record_text_pack(account, key, headers_octets, octets, hashes, written, members,
+                            versions[1:cardinality(members)], summaries, former, former_key, patience) THEN
+        DELETE FROM waiting_texts WHERE body_id = ANY (queued);
+        RETURN false;
+    END IF;
+    PERFORM announce_attachment_texts(members);
+    RETURN true;
+END $$;
+COMMENT ON FUNCTION record_attachment_pack IS 'As `record_text_pack`, for texts of one version that include attachments.';

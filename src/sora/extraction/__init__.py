@@ -1,0 +1,1 @@
+"""Reads the text of documents, in a confined process for each file."""

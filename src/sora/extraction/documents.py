@@ -1,0 +1,150 @@
+"""Reads the text of PDF, Microsoft Office and OpenDocument files. Only an extraction process may call the readers."""
+
+import io
+import zipfile
+from collections.abc import Callable, Iterator
+from functools import partial
+from importlib import import_module
+from typing import Final, Literal
+from xml.parsers import expat
+
+from sora.extraction.outcome import ExtractionOutcome, FileSkipped
+
+_ZIP: Final = b"PK\x03\x04"
+_COMPOUND_FILE: Final = bytes.fromhex("d0cf11e0a1b11ae1")
+_OfficeFormat = Literal["docx", "xlsx", "pptx", "doc", "xls", "ppt"]
+_OFFICE_FOLDERS: Final[dict[str, _OfficeFormat]] = {"word": "docx", "xl": "xlsx", "ppt": "pptx"}
+_OFFICE_STREAMS: Final[dict[str, _OfficeFormat]] = {
+    "WordDocument": "doc",
+    "PowerPoint Document": "ppt",
+    "Workbook": "xls",
+    "Book": "xls",
+}
+_ODF_TEXT: Final = "urn:oasis:names:tc:opendocument:xmlns:text:1.0 "
+_ODF_PARAGRAPHS: Final = frozenset(_ODF_TEXT + name for name in ("p", "h"))
+_ODF_SPACES: Final = frozenset(_ODF_TEXT + name for name in ("s", "tab", "line-break", "note"))
+_ELEMENT_DEPTH_MAX: Final = 1_000
+_PIECE: Final = 65_536
+
+
+def load_reader(data: bytes, memory: int) -> Callable[[], Iterator[str]]:
+    """Import what a file's first octets call for, and return a function that yields its text in pieces.
+
+    `memory`: the octets to which the XML in an archive may expand.
+    """
+    for codec in ("cp437", "utf_16_le"):
+        import_module(f"encodings.{codec}")
+    if not data.startswith((_ZIP, _COMPOUND_FILE)):
+        import_module("pypdfium2")
+        return partial(_read_pdf, data)
+    import_module("office_oxide")
+    return partial(_read_archive, data, memory) if data.startswith(_ZIP) else partial(_read_compound_file, data)
+
+
+def is_document(data: bytes) -> bool:
+    """Tell by its first octets whether a file may be one that `load_reader` knows."""
+    return data.startswith((_ZIP, _COMPOUND_FILE)) or b"%PDF-" in data[:1_024]
+
+
+def _read_pdf(data: bytes) -> Iterator[str]:
+    import pypdfium2
+
+    try:
+        document = pypdfium2.PdfDocument(data)
+    except pypdfium2.PdfiumError as error:
+        is_locked = error.err_code in (pypdfium2.raw.FPDF_ERR_PASSWORD, pypdfium2.raw.FPDF_ERR_SECURITY)
+        raise FileSkipped(ExtractionOutcome.ENCRYPTED if is_locked else ExtractionOutcome.DAMAGED) from None
+    for page in document:
+        # PDFium puts U+FFFE where a hyphen divides a word at the end of a line.
+        yield page.get_textpage().get_text_range().replace("\ufffe", "") + "\n"
+        page.close()
+
+
+def _read_office(data: bytes, format: _OfficeFormat) -> str:
+    import office_oxide
+
+    try:
+        return office_oxide.Document.from_bytes(data, format).plain_text()
+    except office_oxide.OfficeOxideError as error:
+        is_locked = "encrypt" in str(error).lower() or "password" in str(error).lower()
+        raise FileSkipped(ExtractionOutcome.ENCRYPTED if is_locked else ExtractionOutcome.DAMAGED) from None
+
+
+def _read_compound_file(data: bytes) -> Iterator[str]:
+    def has_stream(name: str) -> bool:
+        return f"{name}\0".encode("utf-16-le") in data
+
+    if has_stream("EncryptedPackage"):
+        raise FileSkipped(ExtractionOutcome.ENCRYPTED)
+    failure = FileSkipped(ExtractionOutcome.UNSUPPORTED)
+    # Embedded documents have such streams too, so several formats may have to be tried.
+    for format in dict.fromkeys(format for name, format in _OFFICE_STREAMS.items() if has_stream(name)):
+        try:
+            yield _read_office(data, format)
+        except FileSkipped as error:
+            failure = failure if failure.outcome is ExtractionOutcome.ENCRYPTED else error
+        else:
+            return
+    raise failure
+
+
+def _read_archive(data: bytes, memory: int) -> Iterator[str]:
+    archive = zipfile.ZipFile(io.BytesIO(data))
+    names = set(archive.namelist())
+    formats = [format for folder, format in _OFFICE_FOLDERS.items() if any(n.startswith(f"{folder}/") for n in names)]
+    is_open_document = {"content.xml", "META-INF/manifest.xml"} <= names
+    if not is_open_document and not (formats and "[Content_Types].xml" in names):
+        raise FileSkipped(ExtractionOutcome.UNSUPPORTED)
+    if sum(member.file_size for member in archive.infolist() if member.filename.endswith(".xml")) > memory:
+        raise FileSkipped(ExtractionOutcome.TOO_LARGE)
+    if not is_open_document:
+        yield _read_office(data, formats[0])
+        return
+    if b"encryption-data" in archive.read("META-INF/manifest.xml"):
+        raise FileSkipped(ExtractionOutcome.ENCRYPTED)
+    # The styles have the headers and footers.
+    for name in sorted(names & {"content.xml", "styles.xml"}):
+        reader = _OpenDocumentReader()
+        with archive.open(name) as member:
+            while piece := member.read(_PIECE):
+                yield reader.read_piece(piece)
+
+
+class _OpenDocumentReader:
+    """Collects the paragraphs in the XML of an OpenDocument file, which also hold the values of cells."""
+
+    def __init__(self) -> None:
+        self._texts: list[str] = []
+        self._depth = self._open_paragraphs = 0
+        self._parser = expat.ParserCreate(namespace_separator=" ")
+        self._parser.StartElementHandler = self._start_element
+        self._parser.EndElementHandler = self._end_element
+        self._parser.CharacterDataHandler = self._add_text
+        self._parser.EntityDeclHandler = self._refuse_entity
+
+    def read_piece(self, xml: bytes) -> str:
+        """Return the text in the next octets."""
+        self._texts = []
+        self._parser.Parse(xml, False)
+        return "".join(self._texts)
+
+    def _start_element(self, name: str, _: object) -> None:
+        self._depth += 1
+        if self._depth > _ELEMENT_DEPTH_MAX:
+            raise FileSkipped(ExtractionOutcome.TOO_LARGE)
+        if name in _ODF_PARAGRAPHS or name in _ODF_SPACES:
+            self._add_text(" ")
+        self._open_paragraphs += name in _ODF_PARAGRAPHS
+
+    def _end_element(self, name: str) -> None:
+        self._depth -= 1
+        if name in _ODF_PARAGRAPHS:
+            self._add_text("\n")
+            self._open_paragraphs -= 1
+
+    def _add_text(self, text: str) -> None:
+        if self._open_paragraphs:
+            self._texts.append(text)
+
+    def _refuse_entity(self, *_: object) -> None:
+        raise FileSkipped(ExtractionOutcome.DAMAGED)

@@ -1,0 +1,66 @@
+"""Starts an extraction process for a file, and reads its result without trusting it."""
+
+import os
+import signal
+import subprocess
+import sys
+import tempfile
+from typing import IO, Final
+
+from sora.core.errors import Temporary
+from sora.extraction import process
+from sora.extraction.outcome import ExtractionOutcome
+
+_OUTCOMES: Final = {
+    **{outcome.value: outcome for outcome in ExtractionOutcome},
+    **dict.fromkeys((-signal.SIGPROF, -signal.SIGALRM), ExtractionOutcome.TOO_SLOW),
+    -signal.SIGKILL: ExtractionOutcome.TOO_LARGE,
+}
+_ERRORS_MAX: Final = 8_192
+_START_SECONDS: Final = 30.0
+_ENVIRONMENT: Final = {"MALLOC_ARENA_MAX": "1"}
+"""Otherwise each thread reserves memory that counts against the limit."""
+PROBE: Final = (b"%PDF-", b"PK\x03\x04")
+"""Files with which a process loads each of its libraries."""
+
+
+class ExtractionUnavailable(Temporary):
+    """No confined process can be started, whatever the file is."""
+
+
+def extract_document(data: bytes, seconds: float, memory: int, characters: int) -> tuple[ExtractionOutcome, str]:
+    """Return the outcome for a document, and the text that was read, also before a failure. Blocks."""
+    command = [sys.executable, "-I", "-B", "-m", process.__name__, str(seconds), str(memory), str(characters)]
+    try:
+        with _open_memory() as source, _open_memory() as output, _open_memory() as errors:
+            source.write(data)
+            source.seek(0)
+            try:
+                code = subprocess.call(  # noqa: S603  ourselves
+                    command,
+                    stdin=source,
+                    stdout=output,
+                    stderr=errors,
+                    env=_ENVIRONMENT,
+                    cwd="/",
+                    # The process does not get the signals of a terminal.
+                    start_new_session=True,
+                    timeout=_START_SECONDS + seconds * process.CLOCK_FACTOR,
+                )
+            except subprocess.TimeoutExpired:
+                code = -signal.SIGALRM
+            written = os.pread(output.fileno(), process.compute_output_limit(characters), 0)
+            complaint = os.pread(errors.fileno(), _ERRORS_MAX, 0).decode("utf-8", "replace").strip()
+    except OSError as error:
+        raise ExtractionUnavailable(f"no process can be started to read attachments: {error.strerror}") from None
+    if code in (-signal.SIGTERM, -signal.SIGINT) or not written.startswith(process.READY):
+        reason = f"exit code {code}" if written or not complaint else complaint.splitlines()[-1]
+        raise ExtractionUnavailable(f"the process that reads attachments does not work: {reason}")
+    # Rust ends a process with this message when it is refused memory.
+    crash = ExtractionOutcome.TOO_LARGE if "memory allocation of" in complaint else ExtractionOutcome.DAMAGED
+    return _OUTCOMES.get(code, crash), written[len(process.READY) :].decode("utf-8", "replace")[:characters]
+
+
+def _open_memory() -> IO[bytes]:
+    """Return a file without a name, which on Linux never reaches a disk."""
+    return open(os.memfd_create("sora"), "w+b") if hasattr(os, "memfd_create") else tempfile.TemporaryFile()

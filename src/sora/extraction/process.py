@@ -1,0 +1,71 @@
+"""The extraction process: `python -m sora.extraction.process SECONDS MEMORY CHARACTERS`.
+
+It reads one file from standard input, and writes `READY` and the text to standard output. Its exit code is an
+`ExtractionOutcome`. A file that takes over the process finds no secrets in it, and no other mail.
+"""
+
+import contextlib
+import os
+import resource
+import signal
+import sys
+from collections.abc import Iterator
+from typing import Final, NoReturn
+
+from sora.extraction.confinement import confine_process
+from sora.extraction.documents import load_reader
+from sora.extraction.outcome import ExtractionOutcome, FileSkipped
+
+READY: Final = b"+"
+"""Says that the process is confined. Without it, a failure is not the file's fault."""
+CLOCK_FACTOR: Final = 10
+"""The limit in real time, as a multiple of the processor time: the host may be busy."""
+_NICENESS: Final = 10
+
+
+def compute_output_limit(characters: int) -> int:
+    """Return the most octets that a process writes."""
+    return len(READY) + 4 * characters
+
+
+def _set_limits(seconds: float, memory: int, characters: int) -> None:
+    with contextlib.suppress(OSError), open("/proc/self/oom_score_adj", "w", encoding="ascii") as score:
+        score.write("1000")
+    os.nice(_NICENESS)
+    # Taken over, the process could block the signals of the timers, but not the kill at RLIMIT_CPU.
+    signal.setitimer(signal.ITIMER_PROF, seconds)
+    signal.setitimer(signal.ITIMER_REAL, seconds * CLOCK_FACTOR)
+    limits = {resource.RLIMIT_AS: memory, resource.RLIMIT_FSIZE: compute_output_limit(characters)}
+    for kind, limit in (limits | {resource.RLIMIT_CORE: 0, resource.RLIMIT_CPU: int(seconds) + 3}).items():
+        hard = resource.getrlimit(kind)[1]
+        lowest = limit if hard == resource.RLIM_INFINITY else min(limit, hard)
+        resource.setrlimit(kind, (lowest, lowest))
+
+
+def _write_text(pieces: Iterator[str], characters_left: int) -> ExtractionOutcome:
+    try:
+        for piece in pieces:
+            os.write(1, piece[:characters_left].encode("utf-8", "replace"))
+            characters_left -= len(piece)
+            if characters_left < 0:
+                return ExtractionOutcome.CUT
+    except FileSkipped as error:
+        return error.outcome
+    except MemoryError:
+        return ExtractionOutcome.TOO_LARGE
+    except Exception:  # noqa: BLE001  the boundary: libraries raise all kinds of errors for damaged files
+        return ExtractionOutcome.DAMAGED
+    return ExtractionOutcome.EXTRACTED
+
+
+def main(seconds: float, memory: int, characters: int) -> NoReturn:
+    """Extract the text of the file on standard input."""
+    read_text = load_reader(sys.stdin.buffer.read(), memory)
+    _set_limits(seconds, memory, characters)
+    confine_process()
+    os.write(1, READY)
+    os._exit(_write_text(read_text(), characters))
+
+
+if __name__ == "__main__":
+    main(float(sys.argv[1]), int(sys.argv[2]), int(sys.argv[3]))

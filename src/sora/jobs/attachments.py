@@ -1,0 +1,133 @@
+"""Adds the texts of attachments to the search texts of their bodies, in one process of all nodes."""
+
+import secrets
+from collections import Counter
+from collections.abc import Sequence
+from functools import partial
+from typing import Final
+
+import attrs
+from twisted.internet.interfaces import IReactorTime
+from twisted.logger import Logger
+
+from sora.core.ids import BodyId
+from sora.extraction.launcher import ExtractionUnavailable
+from sora.extraction.outcome import ExtractionOutcome
+from sora.jobs.item_guard import ObjectAccess
+from sora.jobs.text_packing import TextPacker
+from sora.jobs.worker import BackgroundWorker
+from sora.mail.attachment_reader import AttachmentReader
+from sora.mail.text_reader import TextReader
+from sora.mime.description import VERSION
+from sora.observe import metrics
+from sora.storage.interfaces.leases import LeaseStore
+from sora.storage.interfaces.mail_store import BodyReader
+from sora.storage.interfaces.texts import TextStore, WaitingAttachments
+from sora.storage.text_packs import BodyTexts
+
+log = Logger()
+
+_NAME: Final = "attachments"
+_INTERVAL: Final = 5.0
+_LEASE: Final = 60.0
+_BODIES_AT_ONCE: Final = 64
+_BATCH_SECONDS: Final = 5.0
+_BATCH_OCTETS: Final = 1_048_576
+"""Texts are stored, and newer mail gets its turn, after so much time or text."""
+_REPORT_INTERVAL: Final = 30.0
+_UNREMARKABLE: Final = (ExtractionOutcome.EXTRACTED, ExtractionOutcome.EMPTY, ExtractionOutcome.UNSUPPORTED)
+
+
+class AttachmentExtractor(BackgroundWorker):
+    """Reads the attachments of the bodies that wait for it, the newest first."""
+
+    def __init__(
+        self,
+        texts: TextStore,
+        leases: LeaseStore,
+        bodies: BodyReader,
+        *,
+        attachments: AttachmentReader,
+        reader: TextReader,
+        packer: TextPacker,
+        clock: IReactorTime,
+    ) -> None:
+        super().__init__(_NAME, clock=clock, interval=_INTERVAL, backoff_max=300.0)
+        self._texts = texts
+        self._leases = leases
+        self._bodies = bodies
+        self._attachments = attachments
+        self._reader = reader
+        self._packer = packer
+        self._holder = secrets.token_hex(8)
+        self._report_at = 0.0
+        self._unavailable: ExtractionUnavailable | None = None
+
+    async def step(self) -> bool:
+        """Read and store the texts of some bodies of one account."""
+        if self._clock.seconds() >= self._report_at:
+            self._report_at = self._clock.seconds() + _REPORT_INTERVAL
+            metrics.ATTACHMENTS_WAITING.set((await self._texts.count_waiting_attachments())[0])
+        waiting = await self._texts.list_waiting_attachments(VERSION, limit=_BODIES_AT_ONCE)
+        turn = await self._leases.acquire(_NAME, self._holder, seconds=_LEASE) if waiting else None
+        if turn is None:
+            return False
+        try:
+            await self._extract_batch([one for one in waiting if one.account == waiting[0].account], turn)
+        finally:
+            if self.running:
+                await self._leases.release(_NAME, turn)
+        if (error := self._unavailable) is not None:
+            self._unavailable = None
+            raise error
+        return True
+
+    async def _extract_batch(self, waiting: Sequence[WaitingAttachments], turn: int) -> None:
+        batch: dict[BodyId, BodyTexts] = {}
+        end = self._clock.seconds() + _BATCH_SECONDS
+        for one in waiting:
+            item = f"body {one.body.id}"
+            await self.guard.attempt([item], partial(self._extract_body, one, turn, batch))
+            if self._unavailable or self._clock.seconds() > end or sum(t.size for t in batch.values()) > _BATCH_OCTETS:
+                break
+        if batch:
+            store = partial(self._packer.pack_with_attachments, waiting[0].account, batch)
+            await self.guard.attempt([f"body {id}" for id in batch], store, ObjectAccess.WRITE)
+
+    async def _extract_body(self, waiting: WaitingAttachments, turn: int, batch: dict[BodyId, BodyTexts]) -> None:
+        """Store the texts of a body, or add them to `batch` if they belong into a pack."""
+        body = waiting.body
+        raw = (await self._bodies.read_bodies([body]))[body.id]
+        if isinstance(raw, Exception):
+            raise raw
+        try:
+            extracted = await self._attachments.read_texts(
+                raw, partial(self._leases.extend, _NAME, turn, seconds=_LEASE)
+            )
+        except ExtractionUnavailable as error:
+            # It is no fault of this body, so the whole round fails.
+            self._unavailable = error
+            return
+        _report_outcomes(body.id, extracted.outcomes)
+        if not extracted.texts:
+            await self._texts.record_attachments(body.id, VERSION, None, has_files=bool(extracted.outcomes))
+            return
+        texts = await self._reader.parse_texts(body.id, raw)
+        texts = attrs.evolve(texts, body_text=texts.body_text + extracted.texts)
+        if waiting.is_in_database:
+            await self._texts.record_attachments(body.id, VERSION, texts.body_text, has_files=True)
+        else:
+            batch[body.id] = texts
+
+
+def _report_outcomes(body: BodyId, outcomes: Sequence[ExtractionOutcome]) -> None:
+    counts = Counter(outcomes)
+    for outcome, count in counts.items():
+        metrics.ATTACHMENTS_READ.labels(outcome.name.lower()).inc(count)
+    if skipped := [f"{count} {one.name.lower()}" for one, count in counts.items() if one not in _UNREMARKABLE]:
+        log.info(
+            "searches miss text in attachments of body {body}: {files}",
+            event="attachments-skipped",
+            body=body,
+            files=", ".join(skipped),
+        )

@@ -1,0 +1,78 @@
+"""Finds the files in a message whose text its description lacks. Their content counts more than their declared type."""
+
+import re
+from typing import Final
+
+import attrs
+
+from sora.mime import decode
+from sora.mime.parse import parse_message
+from sora.mime.rtf import read_rtf
+from sora.mime.shown_message import find_file_name, get_media_type
+from sora.mime.text import extract_texts, find_part_charset, html_to_text, is_text
+from sora.mime.wrapped import is_wrapped_message, unwrap_message
+
+_FILE_IN_STRUCTURE: Final = re.compile(rb'"(?:application|message|attachment|(?:file)?name[*0-9]*)"', re.I)
+_PICTURE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8")
+_BINARY: Final = re.compile(r"[\x00-\x08\x0e-\x19]")
+_HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?:[ \t].*\n)*+){2}")
+_MAIL_FIELD: Final = re.compile(rb"^(?:from|received|mime-version):", re.I | re.M)
+_SNIFFED: Final = 4_096
+_WITHOUT_WORDS: Final = re.compile(r"image/svg|application/(?:x-)?(?:pgp-|pkcs7-signature|postscript)")
+
+
+@attrs.frozen
+class AttachedFile:
+    """The decoded content of a part."""
+
+    index: int
+    """Of the part in `ParsedMessage.parts`."""
+    media_type: str
+    charset: bytes | None
+    is_described: bool
+    """Whether the description has its content as a text."""
+    data: bytes
+
+
+def may_have_files(structure: bytes) -> bool:
+    """Tell by its BODYSTRUCTURE whether `list_files` may find something in a message."""
+    return _FILE_IN_STRUCTURE.search(structure) is not None
+
+
+def list_files(raw: bytes) -> list[AttachedFile]:
+    """Return the parts of a message that are files, except pictures."""
+    files = []
+    for index, part in enumerate(parse_message(raw).parts):
+        name, media_type = find_file_name(part), get_media_type(part)
+        if part.is_multipart or part.is_message or _WITHOUT_WORDS.match(media_type):
+            continue
+        if name or part.disposition or not media_type.startswith("text/"):
+            data = decode.decode_transfer_encoding(raw[part.body_start : part.end], part.encoding)
+            if data and not _PICTURE.match(data):
+                files.append(AttachedFile(index, media_type, find_part_charset(part, data), is_text(part), data))
+    return files
+
+
+def read_file(
+    data: bytes, media_type: str, charset: bytes | None, is_described: bool, text_max: int
+) -> tuple[str, list[AttachedFile]] | None:
+    """Return the new text of an attached message or text, and the files in it; None for other formats."""
+    start = data[:_SNIFFED]
+    if is_wrapped_message(data):
+        message = unwrap_message(data)
+    elif media_type in ("message/rfc822", "message/global") or (_HEADER.match(start) and _MAIL_FIELD.search(start)):
+        message = data
+    elif data.startswith(b"{\\rtf"):
+        text, kind = read_rtf(data)
+        return html_to_text(text)[0] if kind == "text/html" else text, []
+    elif is_described:
+        return "", []
+    else:
+        text = decode.decode_text(data[: 4 * text_max], charset)
+        return None if _BINARY.search(text, 0, _SNIFFED) else (text, [])
+    if message is None:
+        return None
+    parsed = parse_message(message)
+    shown = [value for name, value in parsed.headers[0] if name in (b"from", b"to", b"cc", b"subject")]
+    texts = [*map(decode.decode_words, shown), extract_texts(message, parsed, text_max=text_max)[0]]
+    return "\n".join([*texts, *map(find_file_name, parsed.parts)]), list_files(message)

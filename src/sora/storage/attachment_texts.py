@@ -1,0 +1,32 @@
+"""The form in which the texts of attachments follow the search text of their body.
+
+Each has a mark before it: the index of its part in binary digits, written in control characters that nobody types.
+"""
+
+import re
+from collections.abc import Collection, Mapping
+from typing import Final
+
+from sora.storage.text_packs import encode_text
+
+_MARK: Final = re.compile(rb"\n\x1e([\x0e\x0f]{1,32})\x1e")
+_TO_CONTROLS: Final = bytes.maketrans(b"01", b"\x0e\x0f")
+_TO_DIGITS: Final = bytes.maketrans(b"\x0e\x0f", b"01")
+
+
+def encode_attachment_texts(texts: Mapping[int, str]) -> bytes:
+    """Return what is appended to a body's search text, for folded texts by the indexes of their parts."""
+    return b"".join(
+        b"\n\x1e%b\x1e%b" % (f"{index:b}".encode().translate(_TO_CONTROLS), encode_text(text).replace(b"\x1e", b" "))
+        for index, text in texts.items()
+    )
+
+
+def find_matching_parts(search_text: bytes, terms: Collection[str]) -> dict[int, list[str]]:
+    """Return, by the indexes of parts, those of the folded terms that their text contains."""
+    pieces = _MARK.split(search_text)
+    return {
+        int(mark.translate(_TO_DIGITS), 2): found
+        for mark, text in zip(pieces[1::2], pieces[2::2], strict=True)
+        if (found := [term for term in sorted(terms) if encode_text(term) in text])
+    }

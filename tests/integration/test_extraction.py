@@ -1,0 +1,89 @@
+"""Tests of reading the files of a message, with real extraction processes."""
+
+import subprocess
+import sys
+from pathlib import Path
+from typing import Any
+
+import office_oxide
+from twisted.internet.defer import maybeDeferred, succeed
+from twisted.trial import unittest
+
+from sora.config.storage import AttachmentsSection
+from sora.extraction.launcher import extract_document
+from sora.mail.attachment_reader import AttachmentReader
+from sora.mail.part_reader import run_at_once
+from sora.protocols.jmap.file_snippets import show_file_matches
+from sora.storage.attachment_texts import find_matching_parts
+from tests.unit.extraction.samples import attach_files, make_open_document, make_pdf
+
+CONFINED = """
+import os, socket
+from sora.extraction.confinement import confine_process
+confine_process()
+for attempt in (lambda: open(os.devnull), socket.socketpair, os.fork, lambda: os.kill(os.getpid(), 0)):
+    try:
+        attempt()
+    except PermissionError:
+        os.write(1, b"refused ")
+os._exit(0)
+"""
+
+
+async def read_files(raw: bytes, **settings: Any) -> tuple[list[str], list[int]]:
+    """Return the outcomes, and the parts that contain "mooring"."""
+    reader = AttachmentReader(AttachmentsSection(**settings), run_parsing=run_at_once, run_in_thread=maybeDeferred)
+    read = await reader.read_texts(raw, lambda: succeed(None))
+    return [one.name.lower() for one in read.outcomes], list(find_matching_parts(read.texts, ["mooring"]))
+
+
+class ExtractionTests(unittest.TestCase):
+    async def test_formats_are_told_by_their_content(self) -> None:
+        workbook, path = office_oxide.XlsxWriter(), Path(self.mktemp())
+        workbook.set_cell(workbook.add_sheet("fees"), 0, 0, "Mooring")
+        workbook.save(path)
+        raw = attach_files(
+            a=make_pdf("Mooring"),
+            b=path.read_bytes(),
+            c=make_open_document("<t:p>Moo<t:span>ring</t:span></t:p>"),
+            d="fee;MOORING".encode("utf-16"),
+            e=attach_files(inner=make_pdf("mooring")),
+            f=b"{\\rtf1 moo{\\b ring}}",
+        )
+        self.assertEqual(await read_files(raw), (["extracted"] * 7, [2, 3, 4, 5, 6, 7]))
+
+    async def test_skipped_files_are_counted_and_cost_no_other_its_text(self) -> None:
+        raw = attach_files(
+            a=b"%PDF-1.4 torn",
+            b=make_open_document("", manifest="<encryption-data/>"),
+            c=make_open_document("<a>" * 2_000),
+            d=make_open_document("<t:p>&e;</t:p>", prologue='<!DOCTYPE d [<!ENTITY e "mooring">]>'),
+            e=b"\0\1\2",
+            f=make_open_document("mooring is in no paragraph"),
+            g=b"\x89PNG mooring",
+            h=b"mooring",
+        )
+        outcomes = ["damaged", "encrypted", "too_large", "damaged", "unsupported", "empty", "extracted"]
+        self.assertEqual(await read_files(raw), (outcomes, [9]))
+
+    async def test_a_long_text_leaves_room_for_the_others(self) -> None:
+        raw = attach_files(a=b"word " * 1_000 + b"mooring", b=b"mooring")
+        self.assertEqual(await read_files(raw, max_text=1_000), (["cut", "extracted"], [3]))
+
+    async def test_files_beyond_the_limits_of_depth_and_number_are_counted(self) -> None:
+        raw = attach_files(a=attach_files(b=b"mooring"), c=b"mooring")
+        self.assertEqual(await read_files(raw, max_depth=1), (["extracted", "extracted", "too_large"], [3]))
+        self.assertEqual(await read_files(raw, max_files=1), (["extracted", "too_many", "too_many"], []))
+
+    def test_a_slow_document_is_ended(self) -> None:
+        outcome, _ = extract_document(make_open_document("<a/>" * 2_000_000), 0.1, 2**29, 1_000)
+        self.assertEqual(outcome.name, "TOO_SLOW")
+
+    def test_a_confined_process_reaches_no_file_socket_or_process(self) -> None:
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", CONFINED]), b"refused " * 4)
+
+    def test_a_preview_names_the_files_within_its_size(self) -> None:
+        raw = attach_files(**{"a<b_pdf": b"x", "c" * 200: b"x", "d" * 200: b"x"})
+        preview = show_file_matches(raw, {2: ["fee", "moor"], 3: ["fee"], 4: ["fee"], 9: ["fee"]})
+        first = "a&lt;b.pdf: <mark>fee</mark> <mark>moor</mark>"
+        self.assertEqual(preview, f"{first} · {'c' * 117}…: <mark>fee</mark>")

@@ -1,0 +1,34 @@
+"""Makes documents, and messages that have them attached."""
+
+import io
+import zipfile
+from base64 import encodebytes
+
+
+def make_pdf(text: str) -> bytes:
+    """Return a page without a table of objects, which readers then make themselves."""
+    font = "<</Font<</F<</Type/Font/Subtype/Type1/BaseFont/Courier>>>>>>"
+    drawing = f"BT /F 9 Tf 9 9 Td ({text}) Tj ET"
+    return (
+        "%PDF-1.4\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj\n2 0 obj<</Type/Pages/Count 1/Kids[3 0 R]>>endobj\n"
+        f"3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 500 500]/Resources{font}/Contents 4 0 R>>endobj\n"
+        f"4 0 obj<</Length {len(drawing)}>>stream\n{drawing}\nendstream endobj\ntrailer<</Root 1 0 R>>"
+    ).encode()
+
+
+def make_open_document(content: str, *, manifest: str = "<m/>", prologue: str = "") -> bytes:
+    """Return a file with this XML, in which `t:` is the namespace of texts."""
+    with zipfile.ZipFile(file := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+        archive.writestr("META-INF/manifest.xml", manifest)
+        namespace = "urn:oasis:names:tc:opendocument:xmlns:text:1.0"
+        archive.writestr("content.xml", f'{prologue}<d xmlns:t="{namespace}">{content}</d>')
+    return file.getvalue()
+
+
+def attach_files(**files: bytes) -> bytes:
+    """Return a message with files that have no telling type. `a_pdf` is named a.pdf."""
+    pieces = [b"From: bob@example.net\nContent-Type: multipart/mixed; boundary=b\n\n--b\n\nSee the file.\n"]
+    for name, data in files.items():
+        field = f'Content-Type: application/octet-stream; name="{name.replace("_", ".")}"'
+        pieces += [f"--b\n{field}\nContent-Transfer-Encoding: base64\n\n".encode(), encodebytes(data)]
+    return b"".join([*pieces, b"--b--\n"]).replace(b"\n", b"\r\n")
