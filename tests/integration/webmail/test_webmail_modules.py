@@ -28,6 +28,27 @@ ZONED = """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:2027%s END:VEVENT BEGIN
 BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH=10 END:STANDARD
 BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
 END:VTIMEZONE END:VCALENDAR""".replace(" ", "\n")
+SEARCH_PROBLEMS = {
+    "label:work is:big has:wings is:constructor": "unknown unknown unknown unknown",
+    "(a OR b) c": "unknown",
+    "until:2026-02-30 before:soon after:01/02/2026 on:31-Foo-2026": "date date ambiguous date",
+    "a OR larger:big": "size",
+    'OR a "" from:': "incomplete incomplete incomplete",
+    "-in:nowhere": "no-mailbox",
+}
+SEARCH_CONDITIONS = {
+    "Re: „annual report“ 10:30 http://example.org": [{"text": 'Re: "annual report" 10:30 http://example.org'}],
+    'a OR -b subject: "c d': [
+        {"operator": "OR", "conditions": [{"text": "a"}, {"operator": "NOT", "conditions": [{"text": "b"}]}]},
+        {"subject": '"c d"'},
+    ],
+    "is:read AND filename:a.pdf larger:1.5MB": [
+        {"hasKeyword": "$seen"},
+        {"attachmentName": "a.pdf"},
+        {"minSize": 1_572_864},
+    ],
+    "until:2025": [{"before": "2025-12-31T23:00:00Z"}],
+}
 PASTED = {
     "a@x.net\r\nb@x.net c@x.net": [(None, "a@x.net"), (None, "b@x.net"), (None, "c@x.net")],
     "Ann A\ta@x.net\nb@x.net\tBob": [("Ann A", "a@x.net"), ("Bob", "b@x.net")],
@@ -99,6 +120,17 @@ class ModuleTests(WebmailTests):
             self.assertEqual((main, cc, list(before)), ({"text": "plan"}, {"cc": "c"}, ["before"]))
             self.assertEqual(excluded, {"operator": "NOT", "conditions": [{"text": "draft"}]})
             self.assertEqual(senders, {"operator": "OR", "conditions": [{"from": "a"}, {"from": "b"}]})
+
+            for typed, kinds in SEARCH_PROBLEMS.items():
+                found = call("mail/search.js", "readSearch", typed)
+                self.assertEqual([one["kind"] for one in found["problems"]], kinds.split(), typed)
+                self.assertEqual(found["filter"], {"hasKeyword": "$seen", "notKeyword": "$seen"})
+            for typed, conditions in SEARCH_CONDITIONS.items():
+                found = call("mail/search.js", "makeFilter", typed)
+                self.assertEqual([one for one in found.get("conditions", [found]) if one], conditions, typed)
+            for day in ("2026-01-31", "2026/1/31", "31.1.2026", "31/01/2026", "1/31/2026", '"Jan 31st, 2026"'):
+                found = call("mail/search.js", "makeFilter", f"on:{day}")["conditions"][1]
+                self.assertEqual(found, {"after": "2026-01-30T23:00:00Z", "before": "2026-01-31T23:00:00Z"}, day)
 
             for address, route in (
                 ("#/F1/T2", ("mail", "F1", "T2", "")),

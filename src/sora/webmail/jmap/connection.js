@@ -107,14 +107,17 @@ export function capability(name) {
  * Send a request to the server, and return the answer. Throws `Unreachable`, `SignedOut`.
  * @param {string} url
  * @param {RequestInit} [options]
+ * @param {AbortSignal} [cancellation] ends a request whose answer is no longer wanted
  */
-export async function ask(url, options = {}) {
+export async function ask(url, options = {}, cancellation = undefined) {
   const askedIn = session;
   let answer;
   try {
-    answer = await fetch(url, { signal: AbortSignal.timeout(PATIENCE), ...options });
+    const timeout = AbortSignal.timeout(PATIENCE);
+    const signal = cancellation && AbortSignal.any ? AbortSignal.any([timeout, cancellation]) : timeout;
+    answer = await fetch(url, { signal, ...options });
   } catch (error) {
-    setOnline(false);
+    if (!cancellation?.aborted) setOnline(false);
     throw new Unreachable(String(error));
   }
   if (answer.status === 401) {
@@ -242,7 +245,12 @@ function routeCall(given, earlier) {
 }
 
 /** Call methods as `call` does, but return errors of methods in their places. */
-export async function callEach(...calls) {
+export function callEach(...calls) {
+  return callEachUntil(undefined, ...calls);
+}
+
+/** Call methods as `callEach` does, and abort the request at a signal. Only for methods that change nothing. */
+export async function callEachUntil(cancellation, ...calls) {
   const routes = [];
   for (const [, given] of calls) routes.push(routeCall(given, routes));
   for (const { account, foreignBlobs } of routes) for (const id of foreignBlobs) await copyBlob(id, account);
@@ -261,7 +269,7 @@ export async function callEach(...calls) {
     method: "POST",
     headers: { "Content-Type": "application/json" },
     body: JSON.stringify({ using: [...using], methodCalls }),
-  });
+  }, cancellation);
   const told = await answer.json();
   if (!answer.ok) throw new MethodError(told.type ?? "serverFail", told.detail);
   latestState = told.sessionState;

@@ -1,6 +1,6 @@
 // Lists of conversations: those of a mailbox, and what a search finds. Only what is looked at is loaded.
 
-import { accountOf, call, callEach, from, MethodError } from "../jmap/connection.js";
+import { accountOf, call, callEach, callEachUntil, from, MethodError } from "../jmap/connection.js";
 import { changed, state } from "../store.js";
 import { forgetOldEmails, learnEmails, learnThreads, LIST_PROPERTIES, MEMBER_PROPERTIES } from "./emails.js";
 import { makeSort, showsConversations, storeConversations, storeOrder } from "./list-options.js";
@@ -22,6 +22,7 @@ const CHANGES_MAX = 1_000; // changes of a list beyond which it is loaded anew
  * @property {string} queryState
  * @property {Set<number>} loading the pages that are on their way
  * @property {Map<string, {subject: string | null, preview: string | null}>} snippets what a search found, by Emails
+ * @property {AbortController} [requests] aborts the requests of a search when another list replaces it
  * @property {string} error the type of the error if it could not be loaded
  */
 
@@ -48,11 +49,13 @@ export function openList(filter, { isRefined = false } = {}) {
     lists.set(key, list);
     return;
   }
+  abortSearch();
   const isKnown = list?.queryState;
   const before = isRefined && state.list ? state.list.ids.slice(0, PAGE) : [];
   const empty = { total: null, queryState: "", loading: new Set(), error: "", snippets: new Map() };
   const sort = makeSort(state.mailboxes.get(mainConditions({ filter }).inMailbox));
   list ??= { filter, sort, collapseThreads: showsConversations(), ids: [], before, ...empty };
+  if (isRefined) list.requests = new AbortController();
   lists.set(key, list);
   if (lists.size > KEPT) lists.delete(lists.keys().next().value);
   state.list = list;
@@ -62,8 +65,19 @@ export function openList(filter, { isRefined = false } = {}) {
   else loadRange(list, 0, 1);
 }
 
+/** Abort the requests of the open search, so that the server stops working on them. */
+function abortSearch() {
+  const { list } = state;
+  if (!list?.requests) return;
+  list.requests.abort();
+  list.requests = undefined;
+  // It may lack rows or marks, so it is asked for again the next time.
+  lists.delete(JSON.stringify(list.filter));
+}
+
 /** Show no list, while another page is open. */
 export function closeList() {
+  abortSearch();
   state.list = null;
   state.selected.clear();
 }
@@ -75,7 +89,7 @@ export function forgetLists(account = "") {
   const open = state.list;
   if (!open || !isMeant(open)) return;
   state.list = null;
-  openList(open.filter);
+  openList(open.filter, { isRefined: Boolean(open.requests) });
 }
 
 /** Sort all lists in one of `ORDERS`. */
@@ -153,7 +167,8 @@ export function loadRange(list, first, end) {
 async function loadPage(list, page) {
   list.loading.add(page);
   try {
-    const [query, ...shown] = await callEach(
+    const [query, ...shown] = await callEachUntil(
+      list.requests?.signal,
       ["Email/query", { ...queryArguments(list), position: page * PAGE, limit: PAGE }],
       ...showCalls(list, 0, "/ids"),
     );

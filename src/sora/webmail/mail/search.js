@@ -1,7 +1,8 @@
 // What is searched: words, and filters such as `from:bob`, as they stand in the search field.
 
-import { toMoment } from "../times.js";
-import { findRole, listAllMailboxes, mailboxName, mailboxPath } from "./mailboxes.js";
+import { findRole, isOfOthers, listAllMailboxes, mailboxName, mailboxPath } from "./mailboxes.js";
+import { readAge, readPeriod } from "./search-dates.js";
+import { readClauses } from "./search-terms.js";
 
 /**
  * @typedef {object} Search Empty values filter nothing.
@@ -20,21 +21,87 @@ import { findRole, listAllMailboxes, mailboxName, mailboxPath } from "./mailboxe
 const FILTERS = ["from", "to", "subject", "in", "since", "until", "has", "is"];
 /** The filters that can be there several times. */
 const REPEATED = ["has", "is"];
-const FILTER = new RegExp(`(^|\\s)(${FILTERS.join("|")}):("[^"]*"?|\\S*)`, "gi");
-const TERM = /(-?)(?:(from|to|cc|bcc|subject|before|after):)?("[^"]*"?|\S+)/gi;
-const DAY = /^\d{4}-\d\d-\d\d$/;
+const EVERYWHERE = ["anywhere", "all"];
+const NOTHING = { hasKeyword: "$seen", notKeyword: "$seen" };
+const SIZE = /^(\d{1,10}(?:[.,]\d\d?)?) ?([kmg]?)(?:i?b)?$/i;
+const STATES = new Map([
+  ["unread", { notKeyword: "$seen" }],
+  ["read", { hasKeyword: "$seen" }],
+  ...["starred", "flagged"].map((name) => [name, { hasKeyword: "$flagged" }]),
+  ...["unstarred", "unflagged"].map((name) => [name, { notKeyword: "$flagged" }]),
+  ...["answered", "replied"].map((name) => [name, { hasKeyword: "$answered" }]),
+  ["unanswered", { notKeyword: "$answered" }],
+  ["draft", { hasKeyword: "$draft" }],
+]);
 
-/** Return what a text in the search field means. @param {string} query @returns {Search} */
+/** Return a reader for a condition on text. Names in quotation marks may stand in any order. */
+function readText(key, { hasPhrases = true } = {}) {
+  return ({ value, isPhrase }) => ({ [key]: isPhrase && hasPhrases ? `"${value.replaceAll("\\", "\\\\")}"` : value });
+}
+
+/** Return a reader for a condition on the time of arrival. `edges` says for `after` and `before` where they lie. */
+function readDays(edges, read = readPeriod) {
+  return ({ value }) => {
+    const period = read(value);
+    if (typeof period === "string") return period;
+    const write = (edge) => period[edge].toISOString().replace(/\.\d+Z$/, "Z");
+    return Object.fromEntries(Object.entries(edges).map(([key, edge]) => [key, write(edge)]));
+  };
+}
+
+function readSize(key) {
+  return ({ value }) => {
+    const [, number, unit] = SIZE.exec(value) ?? [];
+    if (!number) return "size";
+    return { [key]: Math.round(Number(number.replace(",", ".")) * 1024 ** ["", "k", "m", "g"].indexOf(unit.toLowerCase())) };
+  };
+}
+
+function readMailbox({ value }) {
+  const mailbox = findMailbox(value);
+  return mailbox ? { inMailbox: mailbox.id } : EVERYWHERE.includes(value.toLowerCase()) ? {} : "no-mailbox";
+}
+
+/** By the name of a filter: what returns the condition of Email/query for a term, or the name of its problem. */
+const READERS = new Map(
+  Object.entries({
+    "": readText("text"),
+    ...Object.fromEntries(["from", "to", "cc", "bcc"].map((name) => [name, readText(name, { hasPhrases: false })])),
+    subject: readText("subject"),
+    body: readText("body"),
+    filename: readText("attachmentName"),
+    in: readMailbox,
+    is: ({ value }) => STATES.get(value.toLowerCase()) ?? "unknown",
+    has: ({ value }) => (/^attachments?$/i.test(value) ? { hasAttachment: true } : "unknown"),
+    larger: readSize("minSize"),
+    smaller: readSize("maxSize"),
+    after: readDays({ after: "start" }),
+    since: readDays({ after: "start" }),
+    before: readDays({ before: "start" }),
+    until: readDays({ before: "end" }),
+    on: readDays({ after: "start", before: "end" }),
+    newer_than: readDays({ after: "start" }, readAge),
+    older_than: readDays({ before: "start" }, readAge),
+  }),
+);
+
+function listClauses(query) {
+  return readClauses(query, (name) => READERS.has(name));
+}
+
+/** Return the values of the form's fields for a text in the search field. @param {string} query @returns {Search} */
 export function parseSearch(query) {
   const found = Object.fromEntries(FILTERS.map((name) => [name, ""]));
-  const text = query.replace(FILTER, (whole, before, name, value) => {
-    const key = name.toLowerCase();
-    const given = value.replaceAll('"', "");
-    if (found[key] && ["from", "to", "subject"].includes(key)) return whole;
-    found[key] = REPEATED.includes(key) && found[key] ? `${found[key]} ${given}` : given;
-    return before;
-  });
-  return /** @type {Search} */ ({ ...found, text: text.replace(/\s+/g, " ").trim() });
+  const others = [];
+  for (const clause of listClauses(query)) {
+    const [{ name, value, isExcluded }] = clause;
+    const hasField = clause.length === 1 && !isExcluded && FILTERS.includes(name) && (!found[name] || REPEATED.includes(name));
+    if (hasField) found[name] = `${found[name]} ${value}`.trim();
+    else others.push(clause.map((term) => term.typed).join(" OR "));
+    // A field of the form keeps the space that was just typed into it.
+    if (hasField && !REPEATED.includes(name) && / "$/.test(clause[0].typed)) found[name] += " ";
+  }
+  return /** @type {Search} */ ({ ...found, text: others.join(" ") });
 }
 
 /** Return the text that means a search. @param {Search} search */
@@ -52,44 +119,63 @@ export function findMailbox(name) {
   const wanted = name.toLowerCase();
   const all = listAllMailboxes();
   const names = (mailbox) => [mailboxPath(mailbox), mailboxName(mailbox), mailbox.role ?? ""].map((one) => one.toLowerCase());
-  return all.find((one) => names(one).includes(wanted)) ?? all.find((one) => names(one).some((it) => it.startsWith(wanted)));
+  const named = all.find((one) => names(one).includes(wanted)) ?? (wanted === "spam" ? findRole("junk") : undefined);
+  if (named || EVERYWHERE.includes(wanted)) return named;
+  return all.find((one) => names(one).some((it) => it.startsWith(wanted)));
 }
 
-/** Return the plain words in the text of a search, its further senders, and the conditions for its other terms. */
-function readTerms(text) {
-  const [words, senders, conditions] = [[], [], []];
-  for (const [whole, minus, name, value] of text.matchAll(TERM)) {
-    const key = name?.toLowerCase() ?? "text";
-    const isDay = key === "before" || key === "after";
-    const condition = { [key]: isDay && DAY.test(value) ? toMoment(value) : value };
-    if ((!minus && !name) || (isDay && !DAY.test(value))) words.push(whole);
-    else if (minus) conditions.push({ operator: "NOT", conditions: [condition] });
-    else (key === "from" ? senders : conditions).push(condition);
+/** Return the condition for a term, or the name of its problem. `isAlone`: it has no alternatives. */
+function readTerm(term, isAlone) {
+  const { name, value, isPhrase, isExcluded } = term;
+  if (name === "operator" || !/[^\s'"‘’\p{Cf}]/u.test(value)) return "incomplete";
+  // Parentheses do not group terms.
+  if (!isPhrase && /^[({][^)}]*$|^[({]-?[a-z_]+:/i.test(value)) return "unknown";
+  const condition = READERS.get(name)?.(term) ?? "unknown";
+  if (typeof condition === "string") return condition;
+  if (condition.inMailbox && isOfOthers({ id: condition.inMailbox }) && (isExcluded || !isAlone)) return "shared-alone";
+  return isExcluded ? { operator: "NOT", conditions: [condition] } : condition;
+}
+
+/**
+ * Return the filter of Email/query for a text in the search field, and the terms that were not understood. With any of
+ * these, the filter finds nothing. Unless a mailbox is named, trash and spam are left out.
+ * @returns {{filter: object, problems: {kind: string, term: import("./search-terms.js").Term}[]}}
+ */
+export function readSearch(query) {
+  const [main, conditions, senders, problems] = [{}, [], [], []];
+  let namesMailbox = false;
+  for (const clause of listClauses(query)) {
+    const read = clause.map((term) => readTerm(term, clause.length === 1));
+    read.forEach((kind, at) => typeof kind === "string" && problems.push({ kind, term: clause[at] }));
+    namesMailbox ||= clause.some(({ name, isExcluded }) => name === "in" && !isExcluded);
+    const [condition] = read;
+    if (read.length > 1) conditions.push({ operator: "OR", conditions: read });
+    else if (condition.text) main.text = main.text ? `${main.text} ${condition.text}` : condition.text;
+    else if (condition.from) senders.push(condition);
+    else if (condition.inMailbox && !main.inMailbox) main.inMailbox = condition.inMailbox;
+    else conditions.push(condition);
   }
-  return { words, senders, conditions };
+  // A request covers one account.
+  const places = listClauses(query).flat().filter(({ name, value }) => name === "in" && value && findMailbox(value));
+  const shared = places.find(({ value }) => isOfOthers(findMailbox(value)));
+  if (shared && places.length > 1 && !problems.length) problems.push({ kind: "shared-alone", term: shared });
+  if (problems.length) return { filter: NOTHING, problems };
+  // A message has one sender, so several of them are alternatives.
+  if (senders.length) conditions.push({ operator: "OR", conditions: senders });
+  const away = ["trash", "junk"].map((role) => findRole(role)?.id).filter(Boolean);
+  if (!namesMailbox && away.length) main.inMailboxOtherThan = away;
+  return { filter: conditions.length ? { operator: "AND", conditions: [main, ...conditions] } : main, problems };
 }
 
-/** Return the filter of Email/query for a text in the search field. Without a mailbox, trash and spam are left out. */
+/** Return the filter of `readSearch`. */
 export function makeFilter(query) {
-  const search = parseSearch(query);
-  const { words, senders, conditions } = readTerms(search.text);
-  const filter = words.length ? { text: words.join(" ") } : {};
-  for (const name of ["to", "subject"]) if (search[name]) filter[name] = search[name];
-  // A message has one sender, so several of them are alternatives.
-  if (senders.length) conditions.push({ operator: "OR", conditions: [{ from: search.from }, ...senders] });
-  else if (search.from) filter.from = search.from;
-  if (DAY.test(search.since)) filter.after = toMoment(search.since);
-  if (DAY.test(search.until)) filter.before = toMoment(search.until, 1);
-  if (search.has.includes("attachment")) filter.hasAttachment = true;
-  if (search.is.includes("unread")) filter.notKeyword = "$seen";
-  if (search.is.includes("starred")) filter.hasKeyword = "$flagged";
-  const mailbox = search.in && findMailbox(search.in);
-  const away = ["trash", "junk"].map((role) => findRole(role)?.id).filter(Boolean);
-  if (mailbox) filter.inMailbox = mailbox.id;
-  // Nothing is in a mailbox that does not exist.
-  else if (search.in) Object.assign(filter, { hasKeyword: "$seen", notKeyword: "$seen" });
-  else if (away.length) filter.inMailboxOtherThan = away;
-  return conditions.length ? { operator: "AND", conditions: [filter, ...conditions] } : filter;
+  return readSearch(query).filter;
+}
+
+/** Whether a filter looks for words that the server can mark. */
+export function hasWords(filter) {
+  if (filter.operator) return filter.operator !== "NOT" && filter.conditions.some(hasWords);
+  return Boolean(filter.text || filter.subject || filter.body);
 }
 
 /** Return the conditions of a list's filter that have no operator: its mailbox and its words. */

@@ -1,19 +1,18 @@
 // What a search has found in subjects and texts (RFC 8621 5).
 
-import { call } from "../jmap/connection.js";
+import { callEachUntil } from "../jmap/connection.js";
 import { changed } from "../store.js";
-import { mainConditions } from "./search.js";
+import { hasWords } from "./search.js";
 
 const MARKED = /<mark>(.*?)<\/mark>/gs;
 const CHARACTERS = { "&amp;": "&", "&lt;": "<", "&gt;": ">" };
 
 /** Read what was found in some of the Emails of a list. Nothing waits for it: the server has to read whole messages. */
 export async function loadSnippets(list, emailIds) {
-  const { text, subject } = mainConditions(list);
-  if (!emailIds.length || !(text || subject)) return;
+  if (!emailIds.length || !hasWords(list.filter)) return;
   try {
-    const [answer] = await call(["SearchSnippet/get", { filter: list.filter, emailIds }]);
-    for (const one of answer.list) list.snippets.set(one.emailId, one);
+    const [answer] = await callEachUntil(list.requests?.signal, ["SearchSnippet/get", { filter: list.filter, emailIds }]);
+    for (const one of answer.list ?? []) list.snippets.set(one.emailId, one);
     changed();
   } catch {
     // The list is complete without them.

@@ -3,6 +3,7 @@
 import { html, live, nothing, ref, repeat } from "../templates.js";
 import { joinNames, shortPreview, summarize } from "../mail/conversations.js";
 import { findRow, loadRange, retryList } from "../mail/lists.js";
+import { mailboxLabel, mailboxName } from "../mail/mailboxes.js";
 import { selectUpTo, toggleSelected } from "../mail/selection.js";
 import { splitSnippet } from "../mail/snippets.js";
 import { address } from "../routes.js";
@@ -70,6 +71,13 @@ function marked(snippet) {
   return splitSnippet(snippet).map((text, at) => (at % 2 ? html`<mark>${text}</mark>` : text));
 }
 
+/** Return the names of the folders in which a search has found an Email. */
+function folders(email) {
+  const mailboxes = Object.keys(email.mailboxIds).map((id) => state.mailboxes.get(id)).filter(Boolean);
+  const list = (name) => mailboxes.map(name).join(", ");
+  return html`<span class="found-in" dir="auto" title=${list(mailboxLabel)}>${list(mailboxName)}</span>`;
+}
+
 /** The position of the row that the Tab key leads to; the arrow keys lead to the others. */
 let stop = 0;
 
@@ -130,6 +138,7 @@ function row(email, position, isStop) {
       </span>
       <span class="line">
         <span class="subject" dir="auto">${marked(found?.subject) ?? (email.subject || t("no-subject"))}</span>
+        ${page === "search" ? folders(email) : nothing}
         ${told.hasDraft ? html`<span class="draft">${t("list.draft")}</span>` : nothing}
         ${told.isAnswered ? mark("reply", "list.answered") : nothing}
         ${email.hasAttachment ? mark("attachment", "list.attachment") : nothing}

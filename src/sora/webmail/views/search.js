@@ -2,7 +2,7 @@
 
 import { html, live, nothing } from "../templates.js";
 import { isOfOthers, listAllMailboxes, mailboxLabel, mailboxPath, openMailbox } from "../mail/mailboxes.js";
-import { findMailbox, parseSearch, writeSearch } from "../mail/search.js";
+import { mainConditions, parseSearch, readSearch, writeSearch } from "../mail/search.js";
 import { go, onRoute } from "../routes.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -86,12 +86,22 @@ function filters() {
   </details>`;
 }
 
+/** Return why a search finds nothing, or that it leaves out the folders of others. */
+function remark(query) {
+  const [problem] = readSearch(query).problems;
+  if (problem) {
+    const { typed: term, value: name } = problem.term;
+    return html`<p class="remark complaint" role="alert">${t(`search.${problem.kind}`, { term, name })}</p>`;
+  }
+  const leavesOut = !mainConditions(state.list).inMailbox && listAllMailboxes().some(isOfOthers);
+  return leavesOut ? html`<p class="remark">${t("search.without-shared")}</p>` : nothing;
+}
+
 export function searchForm() {
   const submit = (event) => {
     event.preventDefault();
     search();
   };
-  const name = state.route.page === "search" && parseSearch(state.route.query).in;
   return html`<form role="search" @submit=${submit}>
     <label>
       ${icon("search")}<span class="spoken">${t("search.title")}</span>
@@ -100,5 +110,5 @@ export function searchForm() {
     </label>
     ${filters()}
   </form>
-  ${name && !findMailbox(name) ? html`<p class="complaint" role="alert">${t("search.no-mailbox", { name })}</p>` : nothing}`;
+  ${state.route.page === "search" ? remark(state.route.query) : nothing}`;
 }

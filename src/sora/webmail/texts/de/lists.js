@@ -41,6 +41,13 @@ export default {
 
   "search.filters": "Filter für die Suche",
   "search.no-mailbox": "Es gibt keinen Ordner „{name}“.",
+  "search.unknown": "„{term}“ ist unbekannt. In Anführungszeichen wird es als Text gesucht. Filter: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "„{term}“ ist unvollständig.",
+  "search.date": "„{term}“ enthält kein gültiges Datum. Beispiel: 31.01.2027.",
+  "search.ambiguous": "In „{term}“ könnten Tag und Monat vertauscht sein. Eindeutig ist 31.01.2027.",
+  "search.size": "„{term}“ enthält keine gültige Größe. Beispiele: 500K, 2M.",
+  "search.shared-alone": "Der geteilte Ordner „{name}“ lässt sich nur allein durchsuchen.",
+  "search.without-shared": "Geteilte Ordner werden nur durchsucht, wenn einer in den Filtern gewählt ist.",
   "search.mailbox": "In",
   "search.everywhere": "Überall außer Spam und Papierkorb",
   "search.since": "Erster Tag",

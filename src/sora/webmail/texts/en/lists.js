@@ -41,6 +41,13 @@ export default {
 
   "search.filters": "Filters for the search",
   "search.no-mailbox": "There is no folder “{name}”.",
+  "search.unknown": "“{term}” is not understood. Put it in quotation marks to search for it as text. Filters: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "“{term}” is incomplete.",
+  "search.date": "“{term}” has no valid date. Write it like 2027-01-31.",
+  "search.ambiguous": "In “{term}”, day and month could be swapped. Write the date like 2027-01-31.",
+  "search.size": "“{term}” has no valid size. Write it like 500K or 2M.",
+  "search.shared-alone": "The shared folder “{name}” can only be searched by itself.",
+  "search.without-shared": "Shared folders are not included. To search one, choose it in the filters.",
   "search.mailbox": "In",
   "search.everywhere": "All except spam and trash",
   "search.since": "First day",

@@ -41,6 +41,13 @@ export default {
 
   "search.filters": "Filtros de búsqueda",
   "search.no-mailbox": "No existe la carpeta «{name}».",
+  "search.unknown": "No se entiende «{term}». Entre comillas se busca como texto. Filtros: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "«{term}» está incompleto.",
+  "search.date": "«{term}» no tiene una fecha válida. Ejemplo: 2027-01-31.",
+  "search.ambiguous": "En «{term}» se pueden confundir el día y el mes. Ejemplo sin ambigüedad: 2027-01-31.",
+  "search.size": "«{term}» no tiene un tamaño válido. Ejemplos: 500K, 2M.",
+  "search.shared-alone": "La carpeta compartida «{name}» solo admite búsquedas por separado.",
+  "search.without-shared": "Las carpetas compartidas no se incluyen, salvo que se elija una en los filtros.",
   "search.mailbox": "En",
   "search.everywhere": "Todo salvo spam y papelera",
   "search.since": "Primer día",

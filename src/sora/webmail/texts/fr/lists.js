@@ -41,6 +41,13 @@ export default {
 
   "search.filters": "Filtres de recherche",
   "search.no-mailbox": "Le dossier « {name} » n’existe pas.",
+  "search.unknown": "« {term} » n’est pas compris. Entre guillemets, il est recherché comme texte. Filtres : from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "« {term} » est incomplet.",
+  "search.date": "« {term} » ne contient pas de date valide. Exemple : 2027-01-31.",
+  "search.ambiguous": "Dans « {term} », le jour et le mois peuvent être confondus. Écrivez la date comme 2027-01-31.",
+  "search.size": "« {term} » ne contient pas de taille valide. Exemples : 500K, 2M.",
+  "search.shared-alone": "Le dossier partagé « {name} » ne peut être parcouru que seul.",
+  "search.without-shared": "Les dossiers partagés ne sont pas inclus. Pour en parcourir un, choisissez-le dans les filtres.",
   "search.mailbox": "Dans",
   "search.everywhere": "Tout sauf spam et corbeille",
   "search.since": "Premier jour",

@@ -41,6 +41,13 @@ export default {
 
   "search.filters": "Filtri di ricerca",
   "search.no-mailbox": "La cartella «{name}» non esiste.",
+  "search.unknown": "«{term}» non è riconosciuto. Tra virgolette viene cercato come testo. Filtri: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "«{term}» è incompleto.",
+  "search.date": "«{term}» non contiene una data valida. Esempio: 2027-01-31.",
+  "search.ambiguous": "In «{term}» giorno e mese possono essere confusi. Esempio non ambiguo: 2027-01-31.",
+  "search.size": "«{term}» non contiene una dimensione valida. Esempi: 500K, 2M.",
+  "search.shared-alone": "Nella cartella condivisa «{name}» si può cercare solo separatamente.",
+  "search.without-shared": "Le cartelle condivise non sono incluse, a meno di sceglierne una nei filtri.",
   "search.mailbox": "In",
   "search.everywhere": "Tutto tranne spam e cestino",
   "search.since": "Primo giorno",

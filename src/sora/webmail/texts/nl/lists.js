@@ -35,6 +35,13 @@ export default {
 
   "search.filters": "Zoekfilters",
   "search.no-mailbox": "Er is geen map ‘{name}’.",
+  "search.unknown": "‘{term}’ wordt niet begrepen. Tussen aanhalingstekens wordt het als tekst gezocht. Filters: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "‘{term}’ is onvolledig.",
+  "search.date": "‘{term}’ bevat geen geldige datum. Voorbeeld: 2027-01-31.",
+  "search.ambiguous": "In ‘{term}’ kunnen dag en maand verwisseld zijn. Schrijf de datum als 2027-01-31.",
+  "search.size": "‘{term}’ bevat geen geldige grootte. Voorbeelden: 500K, 2M.",
+  "search.shared-alone": "De gedeelde map ‘{name}’ kan alleen apart worden doorzocht.",
+  "search.without-shared": "Gedeelde mappen worden niet doorzocht, tenzij er een in de filters is gekozen.",
   "search.mailbox": "In",
   "search.everywhere": "Alles behalve spam en prullenbak",
   "search.since": "Eerste dag",

@@ -50,6 +50,13 @@ export default {
 
   "search.filters": "Filtry wyszukiwania",
   "search.no-mailbox": "Nie ma folderu „{name}”.",
+  "search.unknown": "Nie rozpoznano „{term}”. W cudzysłowie zostanie wyszukane jako tekst. Filtry: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "Wyrażenie „{term}” jest niepełne.",
+  "search.date": "„{term}” nie zawiera prawidłowej daty. Przykład: 2027-01-31.",
+  "search.ambiguous": "W „{term}” można pomylić dzień z miesiącem. Wpisz datę jak 2027-01-31.",
+  "search.size": "„{term}” nie zawiera prawidłowego rozmiaru. Przykłady: 500K, 2M.",
+  "search.shared-alone": "Udostępniony folder „{name}” można przeszukiwać tylko osobno.",
+  "search.without-shared": "Udostępnione foldery są pomijane. Aby przeszukać taki folder, wybierz go w filtrach.",
   "search.mailbox": "Folder",
   "search.everywhere": "Wszystkie oprócz spamu i kosza",
   "search.since": "Pierwszy dzień",

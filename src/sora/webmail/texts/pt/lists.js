@@ -35,6 +35,13 @@ export default {
 
   "search.filters": "Filtros de pesquisa",
   "search.no-mailbox": "A pasta “{name}” não existe.",
+  "search.unknown": "“{term}” não foi entendido. Entre aspas, é pesquisado como texto. Filtros: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.incomplete": "“{term}” está incompleto.",
+  "search.date": "“{term}” não tem uma data válida. Exemplo: 2027-01-31.",
+  "search.ambiguous": "Em “{term}”, dia e mês podem ser confundidos. Escreva a data como 2027-01-31.",
+  "search.size": "“{term}” não tem um tamanho válido. Exemplos: 500K, 2M.",
+  "search.shared-alone": "A pasta compartilhada “{name}” só pode ser pesquisada sozinha.",
+  "search.without-shared": "As pastas compartilhadas não são incluídas. Para pesquisar uma, escolha-a nos filtros.",
   "search.mailbox": "Em",
   "search.everywhere": "Tudo exceto spam e lixo",
   "search.since": "Primeiro dia",
