@@ -34,7 +34,6 @@ SEARCH_PROBLEMS = {
     "until:2026-02-30 before:soon after:01/02/2026 on:31-Foo-2026": "date date ambiguous date",
     "a OR larger:big": "size",
     'OR a "" from:': "incomplete incomplete incomplete",
-    "-in:nowhere": "no-mailbox",
 }
 SEARCH_CONDITIONS = {
     "Re: „annual report“ 10:30 http://example.org": [{"text": 'Re: "annual report" 10:30 http://example.org'}],

@@ -39,13 +39,14 @@ export function readClauses(query, isFilter) {
   let [isAlternative, isNegated] = [false, false];
   for (const [at, term] of terms.entries()) {
     const next = terms[at + 1];
+    const isBetweenTerms = at > 0 && next && (!isOperator(next) || next.typed === "NOT");
     if (!isOperator(term)) {
       const read = isNegated ? { ...term, typed: `NOT ${term.typed}`, isExcluded: !term.isExcluded } : term;
       if (isAlternative) clauses.at(-1).push(read);
       else clauses.push([read]);
       [isAlternative, isNegated] = [false, false];
     } else if (term.typed === "NOT" && next && !isOperator(next)) isNegated = true;
-    else if (term.typed !== "NOT" && at && next && (!isOperator(next) || next.typed === "NOT")) isAlternative = term.typed !== "AND";
+    else if (term.typed !== "NOT" && isBetweenTerms) isAlternative = term.typed !== "AND";
     else clauses.push([{ ...term, name: "operator" }]);
   }
   return clauses;
