@@ -29,6 +29,7 @@ from bench.workloads.table import WORKLOADS
 _QUICK_SIZES = BenchmarkSizes(
     big_mailbox=2_000,
     bulk_mailbox=500,
+    searched_account=5_000,
     select_again_mailbox=20_000,
     large_mailbox=20_000,
     idle_sessions=1_000,
@@ -49,6 +50,7 @@ def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser.add_argument("--rounds", type=int, help="rounds of each workload (default: 5, with --quick 1)")
     parser.add_argument("--quick", action="store_true", help="use small mailboxes and short rounds")
     parser.add_argument("--messages", type=int, help="messages in the big mailbox (default: 10000, with --quick 2000)")
+    parser.add_argument("--searched", type=int, help="messages in the searched account (default: 50000)")
     parser.add_argument("--seconds", type=float, help="duration of each measurement (default: 3, with --quick 1.5)")
     parser.add_argument(
         "--sync-ms", type=float, default=0.0, metavar="MS", help="let each sync of all servers take at least so long"
@@ -90,6 +92,7 @@ def _make_sizes(options: argparse.Namespace) -> BenchmarkSizes:
     if options.messages is not None:
         smallest, largest = _BIG_MAILBOX_LIMITS
         sizes = attrs.evolve(sizes, big_mailbox=max(smallest, min(options.messages, largest)))
+    sizes = attrs.evolve(sizes, searched_account=options.searched or sizes.searched_account)
     return attrs.evolve(sizes, seconds=options.seconds or sizes.seconds)
 
 

@@ -36,6 +36,8 @@ class Step:
     """What must follow `final_prefix`. Another status means that the server refused the request."""
     pause: float = 0.0
     """Seconds to wait before the request is sent. Octets that arrive in this time are ignored."""
+    http_content: bytes = b""
+    """If given, the answer is one of HTTP with a short JSON object, which must contain these octets."""
 
 
 ClientScript = Sequence[Step]
@@ -317,6 +319,13 @@ class LoadDriver:
 
 def _find_final_line(connection: ScriptedConnection, step: Step, chunk: memoryview) -> bytes | None:
     """Add received octets to the answer; return the answer from its last line on, or None if it is incomplete."""
+    if step.http_content:
+        connection.answer += chunk
+        if not connection.answer.rstrip(b"0\r\n").endswith(b"}"):
+            return None
+        if step.http_content not in connection.answer:
+            raise ClientScriptFailed(f"{step.request[:80]!r} was answered with {connection.answer[-200:]!r}")
+        return b""
     if step.line_count:
         connection.answer += chunk
         if connection.answer.count(b"\n") < step.line_count:

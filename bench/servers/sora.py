@@ -1,14 +1,25 @@
 """sora with its embedded PostgreSQL and a directory for bodies."""
 
+import base64
 import contextlib
+import json
 import shutil
 import subprocess
 import sys
 import time
+import urllib.request
 from pathlib import Path
 
 from bench.machine import measure_disk_usage
-from bench.servers.server import HOST, USER_COUNT, Server, ServerUnavailable, find_free_ports, make_certificate
+from bench.servers.server import (
+    HOST,
+    PASSWORD,
+    USER_COUNT,
+    Server,
+    ServerUnavailable,
+    find_free_ports,
+    make_certificate,
+)
 from bench.servers.sora_database import SoraDatabase
 
 _SETTLE_TIMEOUT = 600.0
@@ -37,6 +48,8 @@ tls = true
 addr = "{host}:{lmtp}"
 [servers.pop3]
 addr = "{host}:{pop3}"
+[servers.http_user_api]
+addr = "{host}:{jmap}"
 [servers.metrics]
 addr = "{host}:{metrics}"
 """
@@ -48,6 +61,7 @@ class SoraServer(Server):
     name = "sora"
     process_groups = {"postgres": "postgres"}
     default_group = "python"
+    jmap_path = "/jmap/api"
     quiet_seconds = 1.75  # more than the uploader's wake_interval
 
     def __init__(self, directory: Path, settings: str = "", workers: int | None = None) -> None:
@@ -55,7 +69,7 @@ class SoraServer(Server):
         super().__init__(directory)
         self._settings = settings
         self._original_workers = self._workers = workers
-        (self._metrics_port,) = find_free_ports(1)
+        self._metrics_port, self.jmap_port = find_free_ports(2)
 
     @property
     def metrics_url(self) -> str:
@@ -75,6 +89,13 @@ class SoraServer(Server):
     @property
     def _configuration_file(self) -> Path:
         return self.directory / "sora.toml"
+
+    def find_jmap_account(self, address: str) -> str:
+        """Return the id of a user's account in JMAP."""
+        credentials = base64.b64encode(f"{address}:{PASSWORD}".encode()).decode()
+        url, headers = f"http://{HOST}:{self.jmap_port}/.well-known/jmap", {"Authorization": f"Basic {credentials}"}
+        with urllib.request.urlopen(urllib.request.Request(url, headers=headers), timeout=60) as answer:
+            return str(json.load(answer)["primaryAccounts"]["urn:ietf:params:jmap:mail"])
 
     def set_up(self) -> None:
         """Start the server with an empty state directory and create its users."""
@@ -98,6 +119,7 @@ class SoraServer(Server):
             imaps=self.imaps_port,
             lmtp=self.lmtp_port,
             pop3=self.pop3_port,
+            jmap=self.jmap_port,
             metrics=self._metrics_port,
         )
         self._configuration_file.write_text(text + self._settings, "utf-8")

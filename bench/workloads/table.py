@@ -7,6 +7,7 @@ import attrs
 
 from bench.measurement import Measurement
 from bench.servers.server import RestartCaches
+from bench.workloads.account_search import KINDS, search_account
 from bench.workloads.changes import append, copy_all, expunge_all, move_all, store_all, store_single_flags
 from bench.workloads.deliveries import LARGE, SMALL, deliver, deliver_filtered, deliver_to_many
 from bench.workloads.fetches import fetch_mailbox, fetch_new_mailbox, select_again, select_mailbox
@@ -97,6 +98,12 @@ WORKLOADS: dict[str, Workload] = {
     "envelopes-restart": Workload("message", partial(_fetch_envelopes, restart=RestartCaches.PAGE_CACHE)),
     "flags-cold": Workload("message", partial(_fetch_flags, restart=RestartCaches.NONE)),
     "envelopes-cold": Workload("message", partial(_fetch_envelopes, restart=RestartCaches.NONE)),
+    **{
+        f"find-{kind}": Workload(
+            "search", partial(search_account, kind=kind), round_count_max=1, only_by_name=True, uses_text_index=True
+        )
+        for kind in KINDS
+    },
     **{
         f"large-{name}": Workload(
             "message", partial(run_on_large_mailbox, name=name), round_count_max=3, only_by_name=True

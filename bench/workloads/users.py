@@ -12,5 +12,6 @@ NOTIFIED_USER = 60
 PING_USER = 61
 """Sends NOOPs while a command on the large mailbox runs."""
 STORED_SIZE_USER = 62
+SEARCHED_ACCOUNT_USER = 64
 FIRST_IDLE_USER = 1001
 """The first of the users with idle sessions, who are created for that workload."""

@@ -4,10 +4,8 @@ from datetime import UTC, date, datetime, timedelta
 from typing import Any
 
 from sora.core import criteria as keys
-from sora.core.flags import DELETED, SEEN, FlagChangeMode
-from sora.core.ids import MailboxId
+from sora.core.ids import MailboxId, Uid
 from sora.core.ordering import SortKey
-from sora.core.uidset import STAR, UidSet
 from sora.storage.interfaces.model import FetchWant
 from sora.storage.interfaces.search_columns import (
     ABSENT,
@@ -114,50 +112,16 @@ class OrderContract(StoreContract):
 
     # ------------------------------------------------------------ several mailboxes
 
-    async def search_mailboxes(
-        self, *steps: keys.Step, among: list[MailboxId] | None = None
-    ) -> dict[MailboxId, list[int]]:
+    async def search_mailboxes(self, *steps: keys.Step) -> dict[MailboxId, list[int]]:
         """Search INBOX and Work."""
-        mailboxes = [self.inbox, self.work] if among is None else among
-        found = await self.store.messages.search_many(mailboxes, keys.SearchCriteria(steps))
-        for one in found.values():
-            self.assertEqual(list(one.undecided), [])
-        return {mailbox: list(one.uids) for mailbox, one in found.items()}
-
-    async def test_search_of_several_mailboxes_returns_matches_per_mailbox(self) -> None:
-        await self.fill(2)
-        await self.fill(3, self.work, flags=SEEN)
-        self.assertEqual(await self.search_mailboxes(keys.FlagCriterion(SEEN)), {self.work: [1, 2, 3]})
-        self.assertEqual(await self.search_mailboxes(keys.AllMessages()), {self.inbox: [1, 2], self.work: [1, 2, 3]})
-        self.assertEqual(await self.search_mailboxes(keys.TextCriterion(keys.SearchField.SUBJECT, "nowhere")), {})
-        self.assertEqual(
-            await self.search_mailboxes(keys.AllMessages(), among=[self.work, MailboxId(9999)]), {self.work: [1, 2, 3]}
-        )
-        self.assertEqual(await self.search_mailboxes(keys.AllMessages(), among=[]), {})
-
-    async def test_search_of_several_mailboxes_applies_sequence_numbers_to_each_mailbox_separately(self) -> None:
-        await self.fill(3)
-        await self.change([1], FlagChangeMode.ADD, DELETED)
-        await self.store.messages.expunge(self.inbox, None, self.actor)
-        await self.fill(3, self.work)
-        numbers, uids = (lambda *r: keys.NumberCriterion(UidSet(r))), (lambda *r: keys.UidCriterion(UidSet(r)))
-        for step, expected in (
-            (numbers((1, 1)), {self.inbox: [2], self.work: [1]}),
-            (numbers((STAR, STAR)), {self.inbox: [3], self.work: [3]}),
-            (numbers((3, 9)), {self.work: [3]}),
-            (numbers((9, STAR)), {self.inbox: [3], self.work: [3]}),
-            (numbers((2, STAR)), {self.inbox: [3], self.work: [2, 3]}),
-            (uids((STAR, STAR), (1, 1)), {self.inbox: [3], self.work: [1, 3]}),
-            (uids((2, STAR)), {self.inbox: [2, 3], self.work: [2, 3]}),
-            (uids((700, STAR)), {self.inbox: [3], self.work: [3]}),
-            (uids((1, 1)), {self.work: [1]}),
-            (uids(), {}),
-        ):
-            self.assertEqual(await self.search_mailboxes(step), expected, str(step))
-        self.assertEqual(
-            await self.search_mailboxes(numbers((1, STAR)), keys.NotOperator(), uids((1, 2)), keys.OrOperator(2)),
-            {self.inbox: [2], self.work: [1, 2]},
-        )
+        matches = {}
+        for mailbox in (self.inbox, self.work):
+            found = await self.store.messages.search(
+                mailbox, keys.SearchCriteria(steps), recent_from=Uid(1), uid_max=99
+            )
+            self.assertEqual(list(found.undecided), [])
+            matches[mailbox] = list(found.uids)
+        return {mailbox: uids for mailbox, uids in matches.items() if uids}
 
     async def test_database_search_can_match_by_timestamp_and_by_object_id(self) -> None:
         await self.insert_numbered(1)

@@ -375,16 +375,6 @@ class SeenContract(StoreContract):
                 )
                 self.assertEqual(list(found.uids), expected)
 
-    async def test_search_of_several_mailboxes_uses_private_seen_flags_only_in_the_shared_ones(self) -> None:
-        own, _ = await self.read_bobs_mailbox("INBOX")
-        await self.fill(2, self.work, flags=SEEN)
-        await self.fill(2, own, flags=SEEN)
-        await self.store_as_reader([2])
-        seen = keys.SearchCriteria((keys.FlagCriterion(SEEN, True),))
-        for criteria, expected in ((seen, {own: [1, 2], self.work: [2]}), (UNSEEN, {self.work: [1]})):
-            found = await self.store.messages.search_many([own, self.work], criteria, reader=self.bob)
-            self.assertEqual({box: list(one.uids) for box, one in found.items()}, expected)
-
     async def test_unseen_count_of_a_shared_mailbox_uses_the_users_own_seen_flags(self) -> None:
         await self.fill(3, self.work, flags=SEEN)
         await self.store_as_reader([3])

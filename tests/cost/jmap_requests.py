@@ -79,8 +79,7 @@ class CostlyAccount(JmapTestCase):
         self.values = self._make_values(email, boxes)
         self.emails()
         # Searching the store in memory stands for work of the database.
-        for name in ("search", "search_many"):
-            self.patch(self.store.messages, name, partial(self._exclude_time, getattr(self.store.messages, name)))
+        self.patch(self.store.messages, "search", partial(self._exclude_time, self.store.messages.search))
         self.make_responder()
 
     def _make_values(self, email: dict[str, str], boxes: list[str]) -> dict[str, list[Any]]:

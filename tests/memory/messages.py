@@ -35,7 +35,7 @@ from sora.storage.interfaces.threads import ThreadRows
 from tests.memory.flags import change_flags, copy_seen_flag
 from tests.memory.ordering import make_thread_rows, read_column, sort_messages
 from tests.memory.quota import check_room
-from tests.memory.search import search, search_mailbox
+from tests.memory.search import search
 from tests.memory.state import (
     Departure,
     MemoryState,
@@ -354,14 +354,6 @@ class MemoryMessages:
         candidates = stored.messages.values() if among is None else stored.find_messages(among)
         messages = [stored.show_to_reader(message, reader) for message in candidates if message.uid <= uid_max]
         return search(criteria, messages, recent_from=recent_from, uid_max=uid_max)
-
-    @returns_fired_deferred
-    def search_many(
-        self, mailboxes: Sequence[MailboxId], criteria: SearchCriteria, *, reader: AccountId | None = None
-    ) -> dict[MailboxId, SearchResult]:
-        stored_mailboxes = {id: self._state.mailboxes[id] for id in mailboxes if id in self._state.mailboxes}
-        results = {id: search_mailbox(criteria, stored, reader) for id, stored in stored_mailboxes.items()}
-        return {id: result for id, result in results.items() if result.uids or result.undecided}
 
     @returns_fired_deferred
     def read_search_column(

@@ -6,11 +6,10 @@ from collections.abc import Sequence
 import attrs
 
 from sora.core import criteria as keys
-from sora.core.ids import AccountId
 from sora.core.uidset import UidSet
 from sora.storage.interfaces.evaluate import MessageFacts, evaluate_criteria
 from sora.storage.interfaces.model import SearchResult
-from tests.memory.state import StoredMailbox, StoredMessage
+from tests.memory.state import StoredMessage
 
 
 def search(
@@ -26,30 +25,6 @@ def search(
         elif result:
             uids.append(message.uid)
     return SearchResult(uids, undecided)
-
-
-def search_mailbox(criteria: keys.SearchCriteria, mailbox: StoredMailbox, reader: AccountId | None) -> SearchResult:
-    """Search a mailbox that no session has selected. Message numbers and `*` refer to its present messages."""
-    whose = None if reader == mailbox.account else reader
-    known = [mailbox.show_to_reader(message, whose) for message in mailbox.messages.values()]
-    messages = sorted(known, key=lambda message: message.uid)
-    uids = [message.uid for message in messages]
-    steps = tuple(
-        keys.UidCriterion(
-            UidSet(
-                tuple(
-                    (uids[low - 1], uids[min(high, len(uids)) - 1])
-                    for low, high in step.numbers.resolve(len(uids))
-                    if low <= len(uids)
-                )
-            )
-        )
-        if isinstance(step, keys.NumberCriterion)
-        else step
-        for step in criteria.steps
-    )
-    uid_max = uids[-1] if uids else 0
-    return search(keys.SearchCriteria(steps), messages, recent_from=mailbox.recent_from, uid_max=uid_max)
 
 
 def _resolve_uids(step: keys.Step, uid_max: int) -> keys.Step:

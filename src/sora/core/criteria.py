@@ -2,14 +2,16 @@
 
 RFC 3501 6.4.4, RFC 5032, RFC 6203, RFC 8474, RFC 8514. The IMAP parser builds the program, and the stores evaluate it.
 `AndOperator`, `OrOperator` and `NotOperator` apply to the results of the steps before them. Texts are already decoded
-and folded (`core.text.fold_text`).
+and folded (`core.text`).
 """
 
 from datetime import UTC, date, datetime, timedelta
 from enum import Enum
+from typing import TypeGuard
 
 import attrs
 
+from sora.core.text import fold_for_reader, list_stored_forms
 from sora.core.uidset import UidSet
 from sora.core.value import value
 
@@ -24,7 +26,9 @@ class SearchField(Enum):
     SUBJECT = "subject"
     BODY = "body"
     TEXT = "text"
-    """The whole header and the whole body."""
+    """The whole header and the whole body; for a reader, all the other fields."""
+    FILE_NAMES = "FILES"
+    """The names of attachments. They are stored like a header field, whose names never have capitals."""
 
     @property
     def header(self) -> str | None:
@@ -99,6 +103,23 @@ class TextCriterion:
     needle: str
     fuzzy: bool = False
     """Whether the words may occur anywhere in the field, in any order (RFC 6203); see `loosen_criteria`."""
+    as_read: bool = False
+    """Whether the field is compared as a reader sees it (`fold_for_reader`) instead of exactly."""
+
+    @property
+    def shown_fields(self) -> tuple[SearchField, ...]:
+        """The fields that a reader's search looks at."""
+        return SHOWN_FIELDS if self.field is SearchField.TEXT else (self.field,)
+
+
+SHOWN_FIELDS = tuple(field for field in SearchField if field is not SearchField.TEXT)
+
+
+def make_reader_criterion(field: SearchField, text: str) -> TextCriterion:
+    """Return the criterion that a reader sees a text in a field."""
+    needle = fold_for_reader(text)
+    # Some texts have only invisible characters. They must not match every message.
+    return TextCriterion(field, needle, as_read=True) if needle else TextCriterion(field, text.replace("\0", ""))
 
 
 @value
@@ -230,17 +251,35 @@ class SearchCriteria:
 
 
 def loosen_criteria(criteria: SearchCriteria) -> SearchCriteria:
-    """Replace each fuzzy criterion by one exact criterion for each of its words, all of which must match."""
+    """Replace each fuzzy criterion by one for each of its words as a reader sees them, all of which must match.
+
+    An exact text with accents is also searched for in the form that older descriptions have.
+    """
     steps: list[Step] = []
     for step in criteria.steps:
-        if isinstance(step, TextCriterion | HeaderCriterion) and step.fuzzy:
-            words = step.needle.split() or [""]
-            steps.extend(attrs.evolve(step, needle=word, fuzzy=False) for word in words)
-            if len(words) > 1:
-                steps.append(AndOperator(len(words)))
-        else:
+        if not isinstance(step, TextCriterion | HeaderCriterion) or is_reader_step(step):
             steps.append(step)
+        elif step.fuzzy:
+            words = step.needle.replace(" \u0301", "'").split() or [""]
+            steps.extend(_match_as_read(step, word) for word in words)
+            steps.extend([AndOperator(len(words))] * (len(words) > 1))
+        else:
+            forms = list_stored_forms(step.needle)
+            steps.extend(attrs.evolve(step, needle=form) for form in forms)
+            steps.extend([OrOperator(len(forms))] * (len(forms) > 1))
     return SearchCriteria(tuple(steps))
+
+
+def is_reader_step(step: Step) -> TypeGuard[TextCriterion]:
+    """Return whether a step compares a text as a reader sees it."""
+    return isinstance(step, TextCriterion) and step.as_read
+
+
+def _match_as_read(step: TextCriterion | HeaderCriterion, text: str) -> Step:
+    if isinstance(step, TextCriterion):
+        return make_reader_criterion(step.field, text)
+    field = next((field for field in SearchField if field.header == step.name), None)
+    return HeaderCriterion(step.name, text) if field is None else make_reader_criterion(field, text)
 
 
 def make_step_fuzzy(step: Step) -> Step:
@@ -253,10 +292,10 @@ def make_step_fuzzy(step: Step) -> Step:
 
 
 def make_exact(criteria: SearchCriteria) -> SearchCriteria:
-    """Return the criteria without FUZZY."""
+    """Return the criteria with each fuzzy text as a phrase."""
     return SearchCriteria(
         tuple(
-            attrs.evolve(step, fuzzy=False)
+            _match_as_read(step, step.needle)
             if isinstance(step, TextCriterion | HeaderCriterion) and step.fuzzy
             else step
             for step in criteria.steps

@@ -1,24 +1,91 @@
-"""Folds text for comparison, both when text is stored for search and when it is searched for."""
+"""The two foldings of text for comparison: that of IMAP, which is also stored, and that of a reader."""
 
 import re
 import unicodedata
+from functools import lru_cache
 from typing import Final
 
+UNSEEN_LINE: Final = "\n\x1f"
+"""Begins a line of a stored text that no reader sees, such as the targets of links. Only IMAP searches it."""
+
 _SPACES: Final = re.compile(r"\t[ \t]*+| [ \t]++")
+_UNSEEN_LINES: Final = re.compile(UNSEEN_LINE + r"[^\n]*+")
+_QUOTE_MARKS: Final = re.compile(r"\n>[> ]*+")
+UNSPACED: Final = "[\u0e00-\u0eff\u3001-\u30ff\u3400-\u9fff]"
+"""Matches a character of scripts without spaces, whose lines may end within a word: Thai, Lao, Chinese, Japanese."""
+_SPACE_IN_WORD: Final = re.compile(f" (?<={UNSPACED} )(?={UNSPACED})")
+_ACCENTS: Final = re.compile(
+    "[\u0300-\u036f\u0591-\u05c7\u0610-\u061a\u064b-\u065f\u0670\u093c\u1ab0-\u1aff\u1dc0-\u1dff\u20d0-\u20ff"
+    "\ufe00-\ufe0f\ufe20-\ufe2f]"
+)
+"""The blocks of marks that writers may leave out. Vowel signs of Indic scripts and voicing marks of kana count."""
+_PLAIN: Final = {
+    **dict(zip("łøđðħŧəɛɔ", "loddhteeo", strict=True)),
+    **{"æ": "ae", "œ": "oe", "þ": "th", "\u0640": ""},
+    **dict(zip("\u0649\u06cc\u06a9\u0629\u0671", "\u064a\u064a\u0643\u0647\u0627", strict=True)),
+    **dict.fromkeys("\u2018\u2019\u201a\u201b\u2039\u203a\u02bb\u02bc\u2032\u05f3", "'"),
+    **dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\u05f4", '"'),
+    **dict.fromkeys("\u2010\u2012\u2013\u2014\u2015\u2212\u05be", "-"),
+}
+_REPLACED_MAX: Final = 20
+"""For more different characters, one translation of a text is faster than a replacement for each."""
 
 
 def fold_text(text: str) -> str:
-    """Return `text` for comparison: case-folded, in NFKC letters, composed (NFC), without NUL.
+    """Return `text` as IMAP compares it and as it is stored: case-folded, decomposed (NFKD), without NUL.
 
-    Texts that are equal under i;unicode-casemap are also equal here (RFC 5051, RFC 5255 4.2).
-
-    Search compares substrings of folded text, so both sides must be folded by this function.
+    This is i;unicode-casemap (RFC 5051) in small letters, except that "ß" also equals "ss".
     """
     if text.isascii():
         text = text.lower()
         return text.replace("\0", "") if "\0" in text else text
-    compatible = unicodedata.normalize("NFKC", text)
-    return unicodedata.normalize("NFC", compatible.casefold()).replace("\0", "")
+    folded = unicodedata.normalize("NFKD", text).casefold()
+    return unicodedata.normalize("NFKD", folded).replace("\u0131", "i").replace("\0", "")
+
+
+def list_stored_forms(folded: str) -> list[str]:
+    """Return a folded text, and its composed form if that differs: descriptions before version 3 have that form."""
+    return list(dict.fromkeys((folded, unicodedata.normalize("NFC", folded))))
+
+
+def fold_for_reader(text: str) -> str:
+    """Return `text` as JMAP, the user API and FUZZY compare it: folded letters, with one space between words.
+
+    A stored text yields the same as the text that it was made from.
+    """
+    words = " ".join(fold_letters(text).split())
+    return words if words.isascii() else _SPACE_IN_WORD.sub("", words)
+
+
+def fold_letters(text: str) -> str:
+    """Return `text` without case, accents and invisible characters, with plain quotation marks, dashes and digits."""
+    text = fold_text(text)
+    if text.isascii():
+        return text
+    # The short i of Cyrillic is a letter of its own. An acute accent without a letter is typed for an apostrophe.
+    text = text.replace("\u0438\u0306", "\u0439").replace(" \u0301", "'")
+    changes = {letter: plain for letter in set(text) if (plain := _make_plain(letter)) != letter}
+    if len(changes) > _REPLACED_MAX:
+        text = text.translate(str.maketrans(changes))
+    else:
+        for letter, plain in changes.items():
+            text = text.replace(letter, plain)
+    return unicodedata.normalize("NFC", text)
+
+
+@lru_cache(maxsize=16_384)
+def _make_plain(letter: str) -> str:
+    category = unicodedata.category(letter)
+    if category == "Cf" or (category == "Mn" and _ACCENTS.match(letter)):
+        return ""
+    return str(unicodedata.decimal(letter)) if category == "Nd" else _PLAIN.get(letter, letter)
+
+
+def remove_unread(text: str) -> str:
+    """Return the text of a body without its unseen lines, and without the marks before quoted lines."""
+    if UNSEEN_LINE in text:
+        text = _UNSEEN_LINES.sub("", text)
+    return _QUOTE_MARKS.sub("\n", text) if "\n>" in text else text
 
 
 def squeeze_spaces(text: str) -> str:

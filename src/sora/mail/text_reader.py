@@ -49,6 +49,7 @@ T = TypeVar("T")
 
 _PACKS_AT_ONCE: Final = 4
 """Packs that one request reads at the same time. Each takes up to 5 MB of memory."""
+_STORED_AT_ONCE: Final = 64
 _PARSED_AT_ONCE: Final = 256
 _PARSED_OCTETS_MAX: Final = 4_194_304
 """Octets of bodies that are read together; a larger body is read alone."""
@@ -74,8 +75,8 @@ class TextReader:
         self._texts = texts
         self._objects = objects
         self._bodies = bodies
-        self._cache = cache
-        self._run_in_thread = run_in_thread
+        self.cache = cache
+        self.run_in_thread = run_in_thread
         self.run_parsing = run_parsing
         """Parses bodies. A server replaces it once its parsing processes exist."""
         self._headers: BoundedCache[str, bytes] = BoundedCache(_HEADERS_IN_MEMORY, len)
@@ -94,6 +95,7 @@ class TextReader:
         sections: Collection[TextSection],
         *functions: Callable[[TextTable, int], T],
         deadline: float = math.inf,
+        with_stored: bool = False,
     ) -> MappedTexts[T]:
         mapped: MappedTexts[T] = MappedTexts([{} for _ in functions])
         unpacked: list[tuple[int, int]] = []
@@ -107,7 +109,7 @@ class TextReader:
             slices = _map_in_slices(table, messages, functions, mapped.values)
             async with turn:
                 while time.monotonic() < deadline:
-                    if not await self._run_in_thread(next, slices, False):
+                    if not await self.run_in_thread(next, slices, False):
                         return
             raise LimitReached("the search takes too long")
 
@@ -123,13 +125,15 @@ class TextReader:
                     return unreachable.extend(messages)
             return unpacked.extend(messages)
 
-        await aio.run_for_each(await self._texts.locate_texts(mailbox, uids), map_group, concurrency=_PACKS_AT_ONCE)
+        groups = await self._texts.locate_texts(mailbox, uids)
+        await aio.run_for_each(groups, map_group, concurrency=_PACKS_AT_ONCE)
+        async for texts in self._read_stored_texts(mailbox, uids if with_stored else (), groups):
+            await map_rows(TextTable.from_texts(texts), [(uid, uid) for uid in texts])
         # If another node has packed recent mail, this node still has its single texts.
         async for messages, refs in self._find_body_portions(unreachable if self.has_cache else ()):
-            if texts := await self._run_in_thread(self._read_single_texts, refs):
+            if texts := await self.run_in_thread(self._read_single_texts, refs):
                 await map_rows(TextTable.from_texts(texts), messages)
-        if all(uid in mapped.values[0] for uid, _ in unreachable):
-            mapped.error = None
+        mapped.error = None if all(uid in mapped.values[0] for uid, _ in unreachable) else mapped.error
         async for messages, refs in self._find_body_portions(unpacked):
             texts, errors = await self.read_unpacked(refs, keep=len(unpacked) <= _PARSED_AT_ONCE)
             # Waiting does not help a lost or damaged body, so callers go on without its texts.
@@ -139,6 +143,14 @@ class TextReader:
             await self._request_checks({damaged[body] for body in texts if body in damaged})
             await map_rows(TextTable.from_texts(texts), messages)
         return mapped
+
+    async def _read_stored_texts(
+        self, mailbox: MailboxId, uids: Sequence[int], groups: Sequence[TextGroup]
+    ) -> AsyncIterator[dict[int, BodyTexts]]:
+        """Yield the texts in the database by UID, in portions. The messages of the `groups` have none there."""
+        stored = sorted(set(uids).difference(*[group.uids for group in groups]))
+        for start in range(0, len(stored), _STORED_AT_ONCE):
+            yield await self._texts.read_message_texts(mailbox, stored[start : start + _STORED_AT_ONCE])
 
     async def _request_checks(self, keys: Collection[str]) -> None:
         for key in keys:
@@ -165,7 +177,7 @@ class TextReader:
         for section in sections:
             data = self._headers.get(pack.key) if section is TextSection.HEADERS else None
             if data is None:
-                data = await self._run_in_thread(self._read_cached_section, pack.locate_section(section)[2])
+                data = await self.run_in_thread(self._read_cached_section, pack.locate_section(section)[2])
             if data is None:
                 if request.error is not None:
                     raise ObjectStoreUnavailable("the object store does not answer")
@@ -175,13 +187,37 @@ class TextReader:
             loaded[section] = data
         return TextTable(loaded)
 
+    async def read_sections(
+        self, pack: TextPackObject, sections: Collection[TextSection], *, downloads: bool
+    ) -> TextTable:
+        """Return sections of a pack, from the caches if possible. Raises `Corrupt`, `ObjectStoreUnavailable`."""
+        error = None if downloads else ObjectStoreUnavailable("the object store does not answer")
+        return await self._read_table(pack, sections, MappedTexts([], error))
+
+    async def read_frames(self, pack: TextPackObject) -> bytes:
+        """Return both sections of a pack, compressed. Raises `Corrupt`, `ObjectStoreUnavailable`."""
+        frames = []
+        for section in TextSection:
+            digest = pack.locate_section(section)[2]
+            if (frame := await self.run_in_thread(self._read_cached_frame, digest)) is None:
+                await self._download_section(pack, section, keep=True)
+                frame = await self.run_in_thread(self._read_cached_frame, digest)
+            if frame is None:
+                raise Corrupt(f"the local cache does not keep the text pack {pack.key}")
+            frames.append(frame)
+        return b"".join(frames)
+
     async def read_pack(self, pack: TextPackObject) -> TextTable:
         """Return a whole pack from the object store. Raises `Corrupt` if it is missing or cannot be opened."""
         return TextTable({section: await self._download_section(pack, section, keep=False) for section in TextSection})
 
+    def _read_cached_frame(self, digest: bytes) -> bytes | None:
+        frame = self.cache and self.cache.read(digest.hex())
+        return frame if frame and blake3(frame).digest() == digest else None
+
     def _read_cached_section(self, digest: bytes) -> bytes | None:
-        frame = self._cache and self._cache.read(digest.hex())
-        return decompress_section(frame) if frame and blake3(frame).digest() == digest else None
+        frame = self._read_cached_frame(digest)
+        return frame and decompress_section(frame)
 
     async def _download_section(self, pack: TextPackObject, section: TextSection, *, keep: bool) -> bytes:
         start, length, digest = pack.locate_section(section)
@@ -194,11 +230,11 @@ class TextReader:
         def open_frame() -> bytes:
             if frame is None or blake3(frame).digest() != digest:
                 raise Corrupt(f"the text pack {pack.key} is {'missing' if frame is None else 'damaged'}")
-            if keep and self._cache is not None:
-                self._cache.write(digest.hex(), frame)
+            if keep and self.cache is not None:
+                self.cache.write(digest.hex(), frame)
             return decompress_section(frame)
 
-        data: bytes = await self._run_in_thread(open_frame)
+        data: bytes = await self.run_in_thread(open_frame)
         return data
 
     async def encode_pack(self, key: str, texts: Mapping[int, BodyTexts]) -> tuple[TextPackObject, bytes]:
@@ -207,35 +243,35 @@ class TextReader:
         def encode() -> tuple[TextPackObject, bytes]:
             frames = [compress_section(section, texts) for section in TextSection]
             digests = [blake3(frame).digest() for frame in frames]
-            if self._cache is not None:
+            if self.cache is not None:
                 for digest, frame in zip(digests, frames, strict=True):
-                    self._cache.write(digest.hex(), frame)
+                    self.cache.write(digest.hex(), frame)
             data = b"".join(frames)
             return TextPackObject(key, len(frames[0]), len(data), *digests), data
 
-        encoded: tuple[TextPackObject, bytes] = await self._run_in_thread(encode)
+        encoded: tuple[TextPackObject, bytes] = await self.run_in_thread(encode)
         return encoded
 
     async def forget(self, pack: TextPackObject | None, refs: Sequence[BodyRef] = ()) -> None:
         """Delete a former object of a pack, and the single texts of bodies, from the local cache."""
         names = [_name_single_texts(ref) for ref in refs]
         if pack is not None:
-            names += [pack.headers_hash.hex(), pack.bodies_hash.hex()]
-        if (cache := self._cache) is not None:
-            await self._run_in_thread(lambda: list(map(cache.delete, names)))
+            names += [pack.headers_hash.hex(), pack.bodies_hash.hex(), pack.index_name]
+        if (cache := self.cache) is not None:
+            await self.run_in_thread(lambda: list(map(cache.delete, names)))
 
     def purge(self) -> None:
         """Empty the caches; the files are deleted in the background."""
         self._headers.drop_where(lambda _: True)
-        if self._cache is not None:
-            aio.start(self._run_in_thread(self._cache.trim, 0))
+        if self.cache is not None:
+            aio.start(self.run_in_thread(self.cache.trim, 0))
 
     # ------------------------------------------------------------ bodies that are in no pack
 
     @property
     def has_cache(self) -> bool:
         """Whether texts are cached on the local disk."""
-        return self._cache is not None
+        return self.cache is not None
 
     async def read_unpacked(
         self, refs: Sequence[BodyRef], *, keep: bool
@@ -244,7 +280,7 @@ class TextReader:
 
         `keep`: put the parsed texts into the cache.
         """
-        texts: dict[int, BodyTexts] = await self._run_in_thread(self._read_single_texts, refs)
+        texts: dict[int, BodyTexts] = await self.run_in_thread(self._read_single_texts, refs)
         errors: dict[BodyId, Exception] = {}
         missing = [ref for ref in refs if ref.id not in texts]
         for portion in split_sizes([ref.size for ref in missing], _PARSED_OCTETS_MAX):
@@ -259,7 +295,7 @@ class TextReader:
                 except Exception as error:  # noqa: BLE001 - a fault of the parser with one body must not stop the others
                     errors[id] = error
         if keep and missing:
-            await self._run_in_thread(self._write_single_texts, [ref for ref in missing if ref.id in texts], texts)
+            await self.run_in_thread(self._write_single_texts, [ref for ref in missing if ref.id in texts], texts)
         return texts, errors
 
     async def parse_texts(self, body: BodyId, raw: bytes) -> BodyTexts:
@@ -278,7 +314,7 @@ class TextReader:
     def _read_single_texts(self, refs: Sequence[BodyRef]) -> dict[int, BodyTexts]:
         texts: dict[int, BodyTexts] = {}
         for ref in refs:
-            if self._cache is not None and (data := self._cache.read(_name_single_texts(ref))):
+            if self.cache is not None and (data := self.cache.read(_name_single_texts(ref))):
                 end = 4 + int.from_bytes(data[:4], "little")
                 with contextlib.suppress(Corrupt):
                     sections = decompress_section(data[4:end]), decompress_section(data[end:])
@@ -286,10 +322,10 @@ class TextReader:
         return texts
 
     def _write_single_texts(self, refs: Sequence[BodyRef], texts: Mapping[int, BodyTexts]) -> None:
-        if self._cache is not None:
+        if self.cache is not None:
             for ref in refs:
                 headers, bodies = (compress_section(section, {0: texts[ref.id]}) for section in TextSection)
-                self._cache.write(_name_single_texts(ref), len(headers).to_bytes(4, "little") + headers + bodies)
+                self.cache.write(_name_single_texts(ref), len(headers).to_bytes(4, "little") + headers + bodies)
 
 
 def _map_in_slices(

@@ -136,13 +136,18 @@ _SAME: Final = {
 }
 
 
-def decode_octets(data: bytes, name: str) -> str:
-    """Return octets as text; `name` is Python's name of the charset. Invalid octets are replaced."""
+def decode_octets(data: bytes, name: str, *, is_strict: bool = False) -> str:
+    """Return octets as text; `name` is Python's name of the charset. Invalid octets are replaced.
+
+    With `is_strict` they raise `UnicodeError`.
+    """
     if name in ("utf-16", "utf-32") and data[:2] not in (b"\xff\xfe", b"\xfe\xff", b"\0\0"):
         # Without a byte order mark, the zeros of Latin letters, spaces and line ends show the byte order.
         begin = data[:_GUESSED]
         name += "-be" if begin[::2].count(0) > begin[1::2].count(0) else "-le"
     text = data.decode(name, _ERRORS.get(name, "replace")).removeprefix("\ufeff")
+    if is_strict and "\ufffd" in text:
+        data.decode(name)
     return text.translate(_SAME[name]) if name in _SAME else text
 
 

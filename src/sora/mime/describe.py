@@ -8,9 +8,10 @@ from typing import Any, Final
 import attrs
 
 from sora.core.compiled import try_compiled
+from sora.core.criteria import SearchField
 from sora.core.limits import ENVELOPE_FIELD_MAX, HEADER_SCAN_MAX, HEADER_STORED_MAX, MIME_PARTS_MAX
 from sora.core.text import fold_text, squeeze_spaces
-from sora.mime import decode, headers, structure, text
+from sora.mime import decode, headers, parameters, structure, text
 from sora.mime.addresses import Address, AddressList
 from sora.mime.dates import parse_date
 from sora.mime.description import BodyDescription
@@ -45,6 +46,7 @@ def read_message(raw: bytes, fold: Callable[[str], str], unescape: Callable[[str
     envelope = structure.write_envelope(header_lines, lists)
     otherwise = None if raw[: root.body_start].isascii() else text.find_charset(parsed, 0)
     fields, header_text = make_header_texts(header_lines, lists, otherwise)
+    add_file_names(fields, parsed)
     first = dict(reversed(header_lines)).get
     own, answers, references = [
         parse_message_ids(first(name)) for name in (b"message-id", b"in-reply-to", b"references")
@@ -98,6 +100,20 @@ def make_header_texts(
         if unwritten := addresses.find_unwritten():
             add_value(key, ", ".join([_write_address(address, otherwise) for address in unwritten]))
     return {name: "\n".join(texts) for name, texts in values.items()}, "\n".join(lines)
+
+
+def add_file_names(fields: dict[str, str], parsed: ParsedMessage) -> None:
+    """Add the folded names of a message's files to the texts of its fields, if it has any."""
+    names = []
+    for part in parsed.parts:
+        for params, key in ((part.disposition_params, b"filename"), (part.params, b"name")):
+            if value := parameters.find_parameter(params, key):
+                _, charset = parameters.find_encoded_parameters(params).get(key, (b"", b""))
+                name = decode.decode_text(value, charset) if charset else decode.decode_words(value)
+                names.append(squeeze_spaces(fold_text(name)))
+                break
+    if names:
+        fields[SearchField.FILE_NAMES.value] = "\n".join(names)
 
 
 def _write_address(address: Address, otherwise: bytes | None) -> str:

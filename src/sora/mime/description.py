@@ -7,7 +7,7 @@ import attrs
 
 from sora.core.ids import ThreadId
 
-VERSION: Final = 2
+VERSION: Final = 3
 """Increased with each change of `mime` that changes descriptions; `jobs/describe` then renews those of stored mail.
 """
 NO_THREAD: Final = ThreadId(0)
@@ -39,7 +39,9 @@ class BodyDescription:
     references: tuple[str, ...]
     """The valid message ids of References or, without any, the first of In-Reply-To (RFC 5256)."""
     fields: dict[str, str]
-    """By lower-cased field name: the decoded and folded text for search; several fields are joined by a line feed."""
+    """By lower-cased field name: the decoded and folded text for search; several fields are joined by a line feed.
+
+    The names of files are there too, as `SearchField.FILE_NAMES`."""
     header_text: str
     """The decoded and folded text of the header and of the headers of body parts, for TEXT."""
     preview: str

@@ -6,6 +6,7 @@ from typing import Final
 
 from sora.core.compiled import prefer_compiled
 from sora.core.limits import MIME_HEADERS_MAX, PREVIEW_MAX, TEXT_MAX
+from sora.core.text import UNSEEN_LINE
 from sora.mime import decode, parameters
 from sora.mime.parse import MimePart, ParsedMessage
 
@@ -29,11 +30,15 @@ _QUOTING_TAG: Final = re.compile(
 restarts at each following angle bracket would take quadratic time."""
 _LINE_END: Final = re.compile(r"<(?:br|hr|/(?:p|div|li|tr|h[1-6]|blockquote|pre))(?:\s[^<>]*+)?/?>", re.I)
 _LINK: Final = re.compile(r"""href\s*+=\s*+["']?\s*+([^\s"'>]++)""")
-_PICTURE: Final = re.compile(r'alt\s*+=\s*+"([^"]++)"')
-_PICTURE_OTHERWISE: Final = re.compile(r"alt\s*+=\s*+'([^']++)'")
+_DESCRIPTIONS: Final = tuple(
+    re.compile(rf"{name}\s*+=\s*+{quote}([^{quote}]++){quote}") for quote in "\"'" for name in ("alt", "title")
+)
+_TITLE: Final = re.compile(r"<title(?: [^<>]*+)?>([^<]*+)(?=</title)", re.I | re.ASCII)
 _BROKEN_ENTITY: Final = re.compile(r"&#0*\d{8,};?")
 _CHARSET: Final = re.compile(rb"""<meta\s[^>]{0,300}?charset\s*+=\s*+["']?([\w.:-]{1,40})""", re.I)
 _CHARSET_WITHIN: Final = 4_096
+_SHOWN_NAMES: Final = frozenset((b"from", b"to", b"cc", b"subject", b"date", b""))
+"""The fields of a contained message that its reader sees."""
 _LOOKED_AT: Final = 10
 _UNSEEN: Final = "\xad\u034f\u061c\u200b\u200c\u200d\u200e\u200f\u2060\ufeff"
 """Invisible characters with which newsletters fill up a preview."""
@@ -42,17 +47,21 @@ _UNSEEN: Final = "\xad\u034f\u061c\u200b\u200c\u200d\u200e\u200f\u2060\ufeff"
 def html_to_text(markup: str) -> tuple[str, str]:
     """Return the visible text of a page, and further text for search: targets of links and descriptions of pictures.
 
-    Tags, scripts, styles and comments are removed; tags become spaces, except inline tags. The second text is
-    lower-cased.
+    Tags, scripts, styles, comments and the title are removed; tags become spaces, except inline tags. The second text
+    has a line with the descriptions, and an `UNSEEN_LINE` with the title and the targets.
     """
     markup = _remove_hidden(markup)
-    seen = remove_tags(markup)
+    unseen = []
+    if (title := _TITLE.search(markup)) is not None:
+        unseen.append(title[1])
+        markup = markup[: title.start(1)] + markup[title.end(1) :]
     lowered = markup.lower()
-    attribute_texts = _LINK.findall(lowered) + _PICTURE.findall(lowered)
-    if "='" in lowered:
-        attribute_texts += _PICTURE_OTHERWISE.findall(lowered)
-    beside = join_words(unescape(" ".join(dict.fromkeys(attribute_texts)))) if attribute_texts else ""
-    return join_words(unescape(seen)), beside
+    unseen += _LINK.findall(lowered)
+    patterns = _DESCRIPTIONS if "='" in lowered else _DESCRIPTIONS[:2]
+    described = [value for pattern in patterns for value in pattern.findall(lowered)]
+    descriptions, targets = (join_words(unescape(" ".join(dict.fromkeys(texts)))) for texts in (described, unseen))
+    beside = (descriptions and f"\n{descriptions}") + (targets and UNSEEN_LINE + targets)
+    return join_words(unescape(remove_tags(markup))), beside[1:]
 
 
 def html_to_lines(markup: str) -> str:
@@ -204,7 +213,7 @@ def _write_header_lines(parsed: ParsedMessage, index: int) -> list[str]:
     otherwise = None if all(value.isascii() for _, value in fields) else find_charset(parsed, index)
     decoded_values = [decode.decode_words(value, otherwise=otherwise) for _, value in fields]
     return [
-        f"{name.decode('latin-1')}: {value}" if name else value
+        ("" if name in _SHOWN_NAMES else UNSEEN_LINE[1:]) + (f"{name.decode('latin-1')}: {value}" if name else value)
         for (name, _), value in zip(fields, decoded_values, strict=True)
     ]
 

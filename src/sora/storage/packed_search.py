@@ -1,10 +1,11 @@
-"""Evaluates the text criteria of a search for messages whose texts are not in the database."""
+"""Evaluates the text criteria of a search for messages whose texts are not in the database, and those of readers."""
 
 from collections.abc import AsyncIterator, Callable, Sequence
 from typing import Final
 
 from sora.core import criteria as keys
 from sora.core.ids import MailboxId
+from sora.core.text import fold_for_reader, fold_letters, remove_unread
 from sora.core.uidset import find_runs
 from sora.core.value import value
 from sora.storage.interfaces.texts import TextSource
@@ -40,7 +41,47 @@ def list_searched_columns(step: TextStep) -> tuple[str, ...]:
     return ("body_text", "header_text") if is_text else ("body_text",)
 
 
+def read_shown_text(table: TextTable, row: int, field: keys.SearchField) -> str:
+    """Return the stored text of a field without what no reader sees; it is not yet folded for a reader."""
+    if field.header is None:
+        return remove_unread(table.get_value(row, "body_text").decode("utf-8", "replace"))
+    return (table.find_field(row, field.header.encode()) or b"").decode("utf-8", "replace")
+
+
+def make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], bool]:
+    """Return a function that tells whether a reader sees the text of a criterion in a row."""
+    needle, fields = step.needle, step.shown_fields
+    # The spaces of a text, which are costly to fold, do not matter for a single word in ASCII.
+    is_word = needle.isascii() and " " not in needle
+    fold = fold_letters if is_word else fold_for_reader
+    octets = needle.encode() if is_word else b""
+
+    def test(table: TextTable, row: int) -> bool:
+        for group, column in ((header_fields, "fields"), (body_fields, "body_text")):
+            if group and (octets in (stored := table.get_value(row, column)) or not stored.isascii()):
+                for field in group:
+                    if needle in fold(read_shown_text(table, row, field)):
+                        return True
+        return False
+
+    header_fields = [field for field in fields if field.header]
+    body_fields = [field for field in fields if not field.header]
+    return test
+
+
+def list_sections(steps: Sequence[TextStep]) -> list[TextSection]:
+    """Return the sections of packs that criteria search."""
+    columns = {
+        column
+        for step in steps
+        for column in (("fields",) if find_field_name(step) is not None else list_searched_columns(step))
+    }
+    return [section for section in TextSection if columns & set(section.value)] or [TextSection.HEADERS]
+
+
 def _make_test(step: TextStep) -> Callable[[TextTable, int], bool]:
+    if keys.is_reader_step(step):
+        return make_reader_test(step)
     needle, name = encode_text(step.needle), find_field_name(step)
     if name is not None:
         field = encode_text(name)
@@ -56,16 +97,13 @@ async def search_packed_texts(
     """Yield the matches of ascending UIDs in portions. Raises `LimitReached` at the `deadline` (monotonic)."""
     steps = list(dict.fromkeys(step for step in criteria.steps if isinstance(step, TextStep)))
     tests = [TextTable.is_complete, *map(_make_test, steps)]
-    columns = {
-        column
-        for step in steps
-        for column in (("fields",) if find_field_name(step) is not None else list_searched_columns(step))
-    }
-    sections = [section for section in TextSection if columns & set(section.value)] or [TextSection.HEADERS]
+    sections = list_sections(steps)
+    with_stored = any(map(keys.is_reader_step, steps))
     size = max(_TESTS_AT_ONCE // len(tests), 1)
     for start in range(0, len(uids), size):
         portion = uids[start : start + size]
-        results = (await source.map_texts(mailbox, portion, sections, *tests, deadline=deadline)).values
+        mapped = await source.map_texts(mailbox, portion, sections, *tests, deadline=deadline, with_stored=with_stored)
+        results = mapped.values
         read = [uid for uid in portion if uid in results[0]]
         complete, *matching = (find_runs([uid for uid in read if verdicts[uid]]) for verdicts in results)
         unread = [uid for uid in portion if uid not in results[0]]

@@ -257,6 +257,3 @@ class LoadTests(PackJobCase):
         self.patch(limits, "PACKED_SEARCH_TIME_MAX", -1.0)
         with self.assertRaises(LimitReached):
             await self.search_word("secret")
-        with self.assertRaises(LimitReached):
-            step = keys.TextCriterion(keys.SearchField.BODY, "secret")
-            await self.store.messages.search_many([self.inbox], keys.SearchCriteria((step,)))

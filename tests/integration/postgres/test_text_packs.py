@@ -169,8 +169,7 @@ class TextPackCase(PostgresStoreSetup, unittest.TestCase):
         for name in ("x-tag", "subject", "x-empty"):
             answers[name] = await messages.read_search_column(mailbox, name, after=0, uid_max=99, limit=99)
         for steps in SEARCHES:
-            many = (await messages.search_many([mailbox], keys.SearchCriteria(steps))).values()
-            answers[steps] = await self.search(mailbox, *steps), [(list(r.uids), list(r.undecided)) for r in many]
+            answers[steps] = await self.search(mailbox, *steps)
         return answers
 
     async def assert_same_answers(self, expected: dict[Any, Any]) -> None:
@@ -183,7 +182,7 @@ class AnswerTests(TextPackCase):
         await self.add(self.work, MAIL, packed=False)
         await self.add(self.inbox, MAIL, packed=True)
         expected = await self.read_everything(self.work)
-        self.assertEqual(expected[SEARCHES[0]][0], ([1, 5], [6]))
+        self.assertEqual(expected[SEARCHES[0]], ([1, 5], [6]))
         self.assertEqual(self.sql("SELECT count(*) FROM body_texts"), [(len(MAIL),)])
         await self.assert_same_answers(expected)
         await self.settle()

@@ -20,4 +20,4 @@ class DescriptionVersionTests(SynchronousTestCase):
         for raw in (*ENCODED_TYPES, *corpus(300)):
             found = make_description(raw)
             digest.update(found.envelope + found.structure)
-        self.assertEqual((VERSION, digest.hexdigest()[:16]), (2, "2dd2d955419c80e4"))
+        self.assertEqual((VERSION, digest.hexdigest()[:16]), (3, "2dd2d955419c80e4"))

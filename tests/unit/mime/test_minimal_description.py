@@ -32,7 +32,7 @@ class OutlineTests(unittest.SynchronousTestCase):
             b'("application" "octet-stream" NIL NIL NIL "7bit" %d)' % len(BODY),
             "as long as all of it",
         )
-        self.assertTrue(found.body_text.startswith("--b\r\n\r\ngr\u00fcsse"))
+        self.assertTrue(found.body_text.startswith("--b\r\n\r\ngru\u0308sse"))
         self.assertLessEqual(len(found.body_text), TEXT_READ_MAX)
         self.assertTrue(found.text_complete, "no search parses it again")
 

@@ -52,6 +52,7 @@ from sora.mail.message_changer import MessageChanger
 from sora.mail.message_reader import MessageReader
 from sora.mail.part_reader import PartReader
 from sora.mail.quota import QuotaUseCases
+from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
@@ -133,6 +134,9 @@ class MailListeners(ProxyListeners):
             store.messages,
             storage.bodies,
             IndexedTextSearch(store.text_indexes),
+            packs=PackedTextSearch(
+                store.texts, storage.texts, background=parsing_pool.run_by_size, sleep=partial(aio.sleep, reactor)
+            ),
             background=parsing_pool.run_by_size,
             shared_cache=search_cache,
         )

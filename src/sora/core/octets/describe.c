@@ -62,6 +62,23 @@ static int add_value(PyObject *fields, Span name, const Buffer *text, size_t fro
     return is_added;
 }
 
+/* Adds the names of files to the dictionary of fields. The end of `text` is only borrowed. */
+static int add_file_names(PyObject *fields, const Message *message, PyObject *fold, Buffer *text)
+{
+    size_t from = get_position(text);
+    for (const Part *part = message->parts; part < message->parts + message->part_count; part++) {
+        Span name = find_value(part->disposition_parameters.list, part->disposition_parameters.count, "filename");
+        if (name.at == name.end)
+            name = find_value(part->parameters.list, part->parameters.count, "name");
+        if (name.at == name.end)
+            continue;
+        if (!write_searched_value(name, fold, text) || !add_value(fields, make_span("FILES"), text, from))
+            return 0;
+        text->to = text->begin + from;
+    }
+    return 1;
+}
+
 /* Writes all fields, one a line, and then the headers of the parts. Returns the values by name. */
 static PyObject *write_header_text(const Message *message, PyObject *fold, Buffer *text)
 {
@@ -77,7 +94,7 @@ static PyObject *write_header_text(const Message *message, PyObject *fold, Buffe
     }
     Span of_parts = {message->headers.begin + message->header_size, message->headers.to};
     write_text(text, of_parts.at == of_parts.end ? "" : "\n");
-    if (fields != NULL && !write_searched_value(of_parts, fold, text))
+    if (fields != NULL && !(write_searched_value(of_parts, fold, text) && add_file_names(fields, message, fold, text)))
         Py_CLEAR(fields);
     return fields;
 }

@@ -241,6 +241,23 @@ char *copy_without_hidden(Span markup, char *to)
     return move_octets(kept, markup.end, to);
 }
 
+Span find_title(Span markup)
+{
+    for (const char *at = markup.at; (at = find_octet((Span){at, markup.end}, '<')) != NULL;) {
+        if (!has_name(++at, markup.end, make_span("title")))
+            continue;
+        const char *stop = at + strlen("title");
+        if (stop < markup.end && *stop == ' ')
+            stop = find_bracket(stop, markup.end);
+        if (stop == markup.end || *stop != '>')
+            continue;
+        const char *end = find_octet((Span){stop + 1, markup.end}, '<');
+        if (end != NULL && end + 1 < markup.end && end[1] == '/' && has_name(end + 2, markup.end, make_span("title")))
+            return (Span){stop + 1, end};
+    }
+    return (Span){NULL, NULL};
+}
+
 /* ------------------------------------------------------------ values of attributes */
 
 /* Returns the value that begins after the equals sign of an attribute; it has no `at` if there is none. */

@@ -220,6 +220,9 @@ char *copy_words(Span text, char *to);
 /* Writes a space for each script, style and comment. */
 char *copy_without_hidden(Span markup, char *to);
 
+/* Returns the text of the first title, which has no `at` if there is none. */
+Span find_title(Span markup);
+
 /* Writes a space for each tag, and nothing for inline tags. */
 char *copy_visible_text(Span markup, char *to);
 

@@ -119,24 +119,35 @@ static int clean_text(Buffer *text, size_t from, PyObject *unescape)
     return 1;
 }
 
-/* Writes the targets of links and the descriptions of pictures, after a line feed. */
-static int write_unseen_text(Span page, PyObject *unescape, Buffer *text)
+/* Writes the keys of a dictionary, if they have any text, after the beginning of a line. */
+static int write_line(const char *beginning, PyObject *found, PyObject *unescape, Buffer *text)
 {
-    size_t from = get_position(text);
-    PyObject *found = PyDict_New(), *space = PyUnicode_FromString(" "), *joined = NULL;
-    int is_read = found != NULL && space != NULL && collect_values(page, "href", '\0', found) &&
-                  collect_values(page, "alt", '"', found) &&
-                  (find_text(page, "='") == NULL || collect_values(page, "alt", '\'', found));
-    if (is_read && PyDict_Size(found) > 0) {
-        write_text(text, "\n");
-        joined = PyUnicode_Join(space, found);
-        is_read = joined != NULL && write_object(text, joined) && clean_text(text, from + 1, unescape);
-        if (is_read && get_position(text) == from + 1)
-            text->to--;
-    }
-    Py_XDECREF(found);
+    if (PyDict_Size(found) == 0)
+        return 1;
+    size_t from = get_position(text) + strlen(beginning);
+    write_text(text, beginning);
+    PyObject *space = PyUnicode_FromString(" "), *joined = space == NULL ? NULL : PyUnicode_Join(space, found);
+    int is_read = joined != NULL && write_object(text, joined) && clean_text(text, from, unescape);
+    if (is_read && get_position(text) == from)
+        text->to -= strlen(beginning);
     Py_XDECREF(space);
     Py_XDECREF(joined);
+    return is_read;
+}
+
+/* Writes a line with the descriptions of pictures and links, and an unseen one with the title and links' targets. */
+static int write_unseen_text(Span page, PyObject *title, PyObject *unescape, Buffer *text)
+{
+    PyObject *described = PyDict_New(), *unseen = PyDict_New();
+    int is_read = described != NULL && unseen != NULL &&
+                  (title == NULL || PyDict_SetItem(unseen, title, Py_None) == 0) &&
+                  collect_values(page, "href", '\0', unseen) && collect_values(page, "alt", '"', described) &&
+                  collect_values(page, "title", '"', described) &&
+                  (find_text(page, "='") == NULL ||
+                   (collect_values(page, "alt", '\'', described) && collect_values(page, "title", '\'', described))) &&
+                  write_line("\n", described, unescape, text) && write_line("\n\x1f", unseen, unescape, text);
+    Py_XDECREF(described);
+    Py_XDECREF(unseen);
     return is_read;
 }
 
@@ -148,16 +159,23 @@ static int write_page(const Part *part, PyObject *unescape, Buffer *page, Buffer
     if (!decode_part(part, page))
         return 0;
     page->to = copy_without_hidden((Span){page->begin, page->to}, page->begin);
+    Span named = find_title((Span){page->begin, page->to});
+    PyObject *title = NULL;
+    if (named.at != NULL) {
+        if ((title = make_string(named)) == NULL)
+            return 0;
+        memmove(page->begin + (named.at - page->begin), named.end, (size_t)(page->to - named.end));
+        page->to -= get_size(named);
+    }
     Span markup = {page->begin, page->to};
     char *to = reserve(text, get_size(markup));
-    if (to == NULL)
-        return 0;
-    text->to = copy_visible_text(markup, to);
-    if (!clean_text(text, from, unescape))
-        return 0;
-    if (preview != NULL && (*preview = make_preview(text, from)) == NULL)
-        return 0;
-    return write_unseen_text(markup, unescape, text);
+    if (to != NULL)
+        text->to = copy_visible_text(markup, to);
+    int is_read = to != NULL && clean_text(text, from, unescape) &&
+                  (preview == NULL || (*preview = make_preview(text, from)) != NULL) &&
+                  write_unseen_text(markup, title, unescape, text);
+    Py_XDECREF(title);
+    return is_read;
 }
 
 /* Writes text with each paragraph on one line (RFC 3676 4). */

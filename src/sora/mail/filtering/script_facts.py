@@ -6,7 +6,7 @@ from typing import Final
 
 from blake3 import blake3
 
-from sora.core.criteria import HeaderCriterion, SearchCriteria
+from sora.core.criteria import HeaderCriterion, SearchCriteria, loosen_criteria
 from sora.core.errors import NoSuchMailbox, NotPermitted
 from sora.core.ids import AccountId, MailboxId, Uid
 from sora.core.text import fold_text
@@ -133,7 +133,7 @@ class ScriptFacts:
         sent = next((row for row in listing.mailboxes if row.special_use == "\\Sent"), None)
         if sent is None:
             return None
-        criteria = SearchCriteria((HeaderCriterion("to", fold_text(value)),))
+        criteria = loosen_criteria(SearchCriteria((HeaderCriterion("to", fold_text(value)),)))
         result = await self._messages.search(sent.id, criteria, recent_from=Uid(0), uid_max=ALL_UIDS)
         return value if result.uids else None
 

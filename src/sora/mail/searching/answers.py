@@ -13,12 +13,23 @@ from sora.core import criteria as keys
 from sora.core.bounded_cache import BoundedCache
 from sora.core.ids import MailboxId
 from sora.core.value import value
+from sora.mail.searching.in_view import make_mask
 from sora.mail.searching.shared_search_cache import SHARED_FROM, MailboxEdition, SharedSearchCache
 
 CACHED_MESSAGES_MAX: Final = 2_000_000
 """Messages in cached results, with one octet each, and four more if the mailbox has changed since."""
 _LASTING_STEPS: Final = keys.TextCriterion | keys.HeaderCriterion | keys.DateCriterion | keys.SizeCriterion
 """Criteria about unchanging content. Ages are excluded, since they are relative to the time of the search."""
+_OPERATORS: Final = keys.AndOperator | keys.OrOperator | keys.NotOperator
+SearchQuestion = keys.Step | keys.SearchCriteria
+"""One criterion, or a whole search."""
+
+
+def is_lasting(question: SearchQuestion) -> bool:
+    """Return whether the result for a message never changes."""
+    if isinstance(question, keys.SearchCriteria):
+        return all(isinstance(step, _LASTING_STEPS | _OPERATORS) for step in question.steps)
+    return isinstance(question, _LASTING_STEPS)
 
 
 @value
@@ -35,7 +46,7 @@ class SearchAnswerCache:
 
     def __init__(self, shared_cache: SharedSearchCache) -> None:
         self._shared_cache = shared_cache
-        self._answers = BoundedCache[tuple[MailboxEdition, keys.Step], _SearchAnswer](
+        self._answers = BoundedCache[tuple[MailboxEdition, SearchQuestion], _SearchAnswer](
             CACHED_MESSAGES_MAX, lambda answer: len(answer.uids)
         )
         self.forget_count = 0
@@ -46,18 +57,23 @@ class SearchAnswerCache:
         self.forget_count += 1
         self._answers.drop_where(lambda key: mailbox in (None, key[0].mailbox))
 
-    def is_complete(self, edition: MailboxEdition, step: keys.Step, view_uids: "array[int]") -> bool:
+    def is_complete(self, edition: MailboxEdition, step: SearchQuestion, view_uids: "array[int]") -> bool:
         """Return whether the result for exactly these messages is cached here or by another process."""
         answer = self._answers.get((edition, step)) or self._take_from_shared_cache(edition, step, view_uids)
         return answer is not None and (answer.uids is view_uids or answer.uids == view_uids)
 
-    def get_masks(self, edition: MailboxEdition, step: keys.Step, view_uids: "array[int]") -> tuple[int, int] | None:
+    def get_masks(
+        self, edition: MailboxEdition, step: SearchQuestion, view_uids: "array[int]"
+    ) -> tuple[int, int] | None:
         """Return which of the messages match, and which may match because they were not checked yet."""
         answer = self._answers.get((edition, step))
         if answer is None:
             return None
         if answer.uids is view_uids or answer.uids == view_uids:
             return answer.yes, answer.yes
+        count = len(answer.uids)
+        if view_uids[:count] == answer.uids:
+            return answer.yes, answer.yes | int.from_bytes(b"\1" * (len(view_uids) - count), "little") << 8 * count
         matching_uids = set(compress(answer.uids, answer.yes.to_bytes(len(answer.uids), "little")))
         others = set(answer.uids) - matching_uids
         yes, may = bytes([uid in matching_uids for uid in view_uids]), bytes([uid not in others for uid in view_uids])
@@ -66,7 +82,7 @@ class SearchAnswerCache:
     def store_search_result(
         self,
         edition: MailboxEdition,
-        step: keys.Step,
+        step: SearchQuestion,
         view_uids: "array[int]",
         found: Iterable[int],
         *,
@@ -79,11 +95,11 @@ class SearchAnswerCache:
         if (yes ^ may).bit_count() != checked_count:
             return
         if matching_uids := set(found):
-            yes |= int.from_bytes(bytes([uid in matching_uids for uid in view_uids]), "little")
+            yes |= make_mask(view_uids, matching_uids)
         self.store_answer(edition, step, view_uids, yes, checked_count=checked_count)
 
     def store_answer(
-        self, edition: MailboxEdition, step: keys.Step, view_uids: "array[int]", yes: int, *, checked_count: int
+        self, edition: MailboxEdition, step: SearchQuestion, view_uids: "array[int]", yes: int, *, checked_count: int
     ) -> None:
         """Cache a complete result, and share it with other processes if many messages were checked."""
         if not _is_cacheable(step, view_uids):
@@ -94,10 +110,10 @@ class SearchAnswerCache:
             self._shared_cache.put(self._shared_cache.make_key(edition, step), content)
 
     def _take_from_shared_cache(
-        self, edition: MailboxEdition, step: keys.Step, view_uids: "array[int]"
+        self, edition: MailboxEdition, step: SearchQuestion, view_uids: "array[int]"
     ) -> _SearchAnswer | None:
         """Return the result that another process has found, if any."""
-        if not isinstance(step, _LASTING_STEPS):
+        if not is_lasting(step):
             return None
         data = self._shared_cache.get(self._shared_cache.make_key(edition, step))
         if data is None:
@@ -109,5 +125,5 @@ class SearchAnswerCache:
         return answer
 
 
-def _is_cacheable(step: keys.Step, view_uids: "array[int]") -> bool:
-    return isinstance(step, _LASTING_STEPS) and len(view_uids) <= CACHED_MESSAGES_MAX
+def _is_cacheable(step: SearchQuestion, view_uids: "array[int]") -> bool:
+    return is_lasting(step) and len(view_uids) <= CACHED_MESSAGES_MAX

@@ -62,7 +62,7 @@ MatchMasks = tuple[int, int]
 def find_column_name(step: keys.Step) -> ColumnName | None:
     """Return the column that a criterion needs; None if it needs no column."""
     match step:
-        case keys.TextCriterion(field, _):
+        case keys.TextCriterion(field, as_read=False):
             return field.header
         case keys.HeaderCriterion(name, _) if name not in TRACE_FIELDS:
             return name

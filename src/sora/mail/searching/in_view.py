@@ -6,7 +6,7 @@ thousand messages takes only a few operations.
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from itertools import compress
 
 from sora.core import criteria as keys
@@ -51,6 +51,29 @@ def find_deciding_step(criteria: keys.SearchCriteria) -> keys.Step | None:
     return steps[positions[0]]
 
 
+def make_mask(uids: "array[int]", chosen: Collection[int]) -> int:
+    """Return an octet for each of the ascending UIDs: 1 for the chosen ones."""
+    if 10 * len(chosen) > len(uids):
+        members = chosen if isinstance(chosen, set) else set(chosen)
+        return int.from_bytes(bytes(map(members.__contains__, uids)), "little")
+    mask = bytearray(len(uids))
+    for uid in chosen:
+        if (index := bisect_left(uids, uid)) < len(uids) and uids[index] == uid:
+            mask[index] = 1
+    return int.from_bytes(mask, "little")
+
+
+def select_masked(uids: "array[int]", mask: int) -> list[int]:
+    """Return the UIDs whose octet in a mask is 1."""
+    octets = mask.to_bytes(len(uids), "little")
+    if 10 * mask.bit_count() > len(uids):
+        return list(compress(uids, octets))
+    selected, at = [], -1
+    while (at := octets.find(1, at + 1)) >= 0:
+        selected.append(uids[at])
+    return selected
+
+
 def search_view(criteria: keys.SearchCriteria, messages: AnnouncedMessages) -> list[int]:
     """Return the UIDs that match, ascending. Raises `ValueError` unless `is_answerable`."""
     return match_messages(criteria, messages, _refuse_step)[0]
@@ -64,6 +87,12 @@ def match_messages(
     criteria: keys.SearchCriteria, messages: AnnouncedMessages, decide: StepDecider
 ) -> tuple[list[int], list[int]]:
     """Return the UIDs that match and those that may match, ascending."""
+    yes, maybe = compute_masks(criteria, messages, decide)
+    return select_masked(messages.uids, yes), select_masked(messages.uids, maybe ^ yes)
+
+
+def compute_masks(criteria: keys.SearchCriteria, messages: AnnouncedMessages, decide: StepDecider) -> tuple[int, int]:
+    """Return the messages that match, and those together with the ones that may match."""
     count = len(messages.uids)
     everything = int.from_bytes(b"\1" * count, "little")
     stack: list[tuple[int, int]] = []
@@ -93,11 +122,7 @@ def match_messages(
                 yes, maybe = decide(step)
         stack.append((yes, maybe))
     ((yes, maybe),) = stack
-    undecided = maybe ^ yes
-    return (
-        list(compress(messages.uids, yes.to_bytes(count, "little"))),
-        list(compress(messages.uids, undecided.to_bytes(count, "little"))) if undecided else [],
-    )
+    return yes, maybe
 
 
 def _match_step(step: keys.Step, messages: AnnouncedMessages) -> tuple[int, bool]:

@@ -4,8 +4,10 @@ If such a message cannot be read now, the search fails, because an incomplete re
 """
 
 from array import array
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import closing, suppress
 from datetime import UTC, date, datetime
+from functools import partial
 from typing import Final
 
 import attrs
@@ -22,28 +24,30 @@ from sora.core.criteria import (
     TextCriterion,
     UidCriterion,
     combine_criteria,
+    is_reader_step,
     loosen_criteria,
     make_exact,
     replace_ages,
 )
-from sora.core.errors import BodyUnavailable, TooCostly
+from sora.core.errors import BodyUnavailable, NoSuchMailbox, TooCostly
 from sora.core.ids import AccountId, MailboxId, Uid
 from sora.core.mailbox.view import AnnouncedMessages, SessionView
 from sora.core.text import fold_text, squeeze_spaces
 from sora.core.uidset import UidSet
 from sora.core.value import value
-from sora.mail.mailbox_state_cache import OpenMailbox
+from sora.mail.mailbox_state_cache import MailboxStateCache, OpenMailbox
 from sora.mail.message_reader import MessageReader, ReadMessage
 from sora.mail.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching import in_view
-from sora.mail.searching.answers import SearchAnswerCache
-from sora.mail.searching.columns import SearchColumnCache, find_column_name
-from sora.mail.searching.indexed import IndexedTextSearch, PossibleMatches
+from sora.mail.searching.answers import SearchAnswerCache, SearchQuestion, is_lasting
+from sora.mail.searching.columns import MatchMasks, SearchColumnCache, find_column_name
+from sora.mail.searching.in_packs import PackedTextSearch, StepMatches
+from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition, SharedSearchCache
 from sora.mime import headers, text
 from sora.mime.addresses import AddressList
 from sora.mime.dates import parse_date
-from sora.mime.describe import make_header_texts
+from sora.mime.describe import add_file_names, make_header_texts
 from sora.mime.parse import parse_message
 from sora.mime.structure import write_envelope
 from sora.storage.interfaces.evaluate import MessageFacts, evaluate_criteria
@@ -75,6 +79,7 @@ class _ViewResult:
     """The messages that were searched."""
     undecided_count: int
     """How many messages were undecided before the text index was asked."""
+    has_asked_packs: bool = False
 
 
 class Searcher:
@@ -92,6 +97,7 @@ class Searcher:
         background: BackgroundRunner = run_at_once,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
         shared_cache: SharedSearchCache | None = None,
+        packs: PackedTextSearch | None = None,
     ) -> None:
         """`shared_cache` has the results of other processes."""
         self._messages = messages
@@ -104,37 +110,64 @@ class Searcher:
         self._answers = SearchAnswerCache(self._shared_cache)
         self._columns = SearchColumnCache(messages)
         self._texts = texts
+        self._packs = packs
 
     def forget(self, mailbox: MailboxId | None) -> None:
         """Drop all caches for a mailbox, or for all, after its messages were described again."""
         self.forget_count += 1
         self._answers.forget(mailbox)
         self._columns.forget(mailbox)
+        if self._packs is not None:
+            self._packs.forget(mailbox)
 
-    async def search(self, mailbox: OpenMailbox, view: SessionView, criteria: SearchCriteria) -> list[int]:
-        """Return the UIDs of matching messages that the client knows, ascending.
+    async def search_by_name(
+        self,
+        states: MailboxStateCache,
+        account: AccountId,
+        name: str,
+        criteria: SearchCriteria,
+        *,
+        among: Sequence[int] | None = None,
+    ) -> list[int]:
+        """Open a mailbox and `search` it. One that was deleted meanwhile has no matches."""
+        with suppress(NoSuchMailbox), closing(await states.open(account, name, claim_recent=False)) as opened:
+            view = SessionView(opened.version, recent_from=opened.recent_from)
+            return await self.search(opened, view, criteria, among=among)
+        return []
+
+    async def search(
+        self, mailbox: OpenMailbox, view: SessionView, criteria: SearchCriteria, *, among: Sequence[int] | None = None
+    ) -> list[int]:
+        """Return the UIDs of matching messages that the client knows, ascending; only those `among` some, if given.
 
         Raises `BodyUnavailable` if a message that must be searched cannot be read now.
         """
         resolved = loosen_criteria(replace_ages(resolve_numbers(criteria, view), self._now()))
-        if in_view.is_answerable(resolved):
+        if among is None and in_view.is_answerable(resolved):
             return in_view.search_view(resolved, view.make_columns(mailbox.version))
         if not view.count:
             return []
         forget_count = self._answers.forget_count
         edition = self._shared_cache.find_edition(mailbox.row)
-        view_result = await self._narrow_candidates(edition, mailbox, view, resolved)
+        question = _find_question(resolved)
+        if isinstance(question, SearchCriteria):
+            # This takes the answer of another process, if there is one.
+            self._answers.is_complete(edition, question, view.uids)
+        view_result = await self._narrow_candidates(edition, mailbox, view, resolved, among)
         uids, undecided = view_result.uids, view_result.undecided
         if undecided and not view_result.complete:
             results = await self._search_store(mailbox, view, resolved, undecided)
             uids = _merge_uids(uids, view.select_announced([uid for part in results for uid in part.uids]))
             undecided = [uid for part in results for uid in part.undecided]
+            if among is not None:
+                wanted = set(among)
+                uids, undecided = (list(filter(wanted.__contains__, some)) for some in (uids, undecided))
         if undecided:
             uids = _merge_uids(uids, await self._search_bodies(mailbox, view, resolved, undecided))
-        step = None if view_result.complete else in_view.find_deciding_step(resolved)
-        if step is not None and forget_count == self._answers.forget_count:
+        is_new = view_result.undecided_count and (not view_result.complete or view_result.has_asked_packs)
+        if is_new and among is None and question is not None and forget_count == self._answers.forget_count:
             self._answers.store_search_result(
-                edition, step, view_result.searched, uids, checked_count=view_result.undecided_count
+                edition, question, view_result.searched, uids, checked_count=view_result.undecided_count
             )
         return uids
 
@@ -162,9 +195,14 @@ class Searcher:
         )
 
     async def _narrow_candidates(
-        self, edition: MailboxEdition, mailbox: OpenMailbox, view: SessionView, criteria: SearchCriteria
+        self,
+        edition: MailboxEdition,
+        mailbox: OpenMailbox,
+        view: SessionView,
+        criteria: SearchCriteria,
+        among: Sequence[int] | None,
     ) -> "_ViewResult":
-        """Return what the view, the caches and the text index know of the result."""
+        """Return what the view, the caches, the text packs and the text index know of the result."""
         steps = [
             step
             for step in in_view.list_other_steps(criteria)
@@ -172,23 +210,35 @@ class Searcher:
         ]
         if columns := [step for step in steps if find_column_name(step) is not None]:
             await self._columns.load_columns(edition, columns, view.uids)
-        view_result = self._search_memory(edition, criteria, view.make_columns(mailbox.version), {})
+        known: dict[Step, Callable[[array[int]], MatchMasks]] = {}
+
+        def search_memory() -> _ViewResult:
+            return self._search_memory(edition, criteria, view.make_columns(mailbox.version), known, among)
+
+        first = view_result = search_memory()
+        as_read = list(dict.fromkeys(filter(is_reader_step, steps)))
+        has_asked_packs = False
+        if self._packs is not None and as_read and first.undecided:
+            searched, matches = await self._packs.match_steps(edition, as_read, first.undecided)
+            known.update({step: partial(_make_packed_masks, searched, found) for step, found in matches.items()})
+            view_result, has_asked_packs = search_memory(), True
         if not view_result.complete and view_result.undecided_count > _FEW:
-            by_text = await self._texts.find_possible(edition.mailbox, steps, view.count)
-            if by_text:
-                narrowed = self._search_memory(edition, criteria, view.make_columns(mailbox.version), by_text)
-                # Messages that the index excluded count as searched.
-                view_result = attrs.evolve(
-                    narrowed, searched=view_result.searched, undecided_count=view_result.undecided_count
-                )
-        return view_result
+            indexed = [step for step in steps if not is_reader_step(step)]
+            if by_text := await self._texts.find_possible(edition.mailbox, indexed, view.count):
+                known.update({step: possible.get_masks for step, possible in by_text.items()})
+                view_result = search_memory()
+        # Messages that an index decided count as searched.
+        return attrs.evolve(
+            view_result, searched=first.searched, undecided_count=first.undecided_count, has_asked_packs=has_asked_packs
+        )
 
     def _search_memory(
         self,
         edition: MailboxEdition,
         criteria: SearchCriteria,
         messages: AnnouncedMessages,
-        by_text: dict[Step, PossibleMatches],
+        known: Mapping[Step, Callable[["array[int]"], MatchMasks]],
+        among: Sequence[int] | None,
     ) -> "_ViewResult":
         by_column = self._columns.make_step_decider(edition, messages.uids)
         complete = True
@@ -206,11 +256,18 @@ class Searcher:
                 return decided
             complete = False
             yes, may = answered or (0, int.from_bytes(b"\1" * len(messages.uids), "little"))
-            if step in by_text:
-                may &= yes | by_text[step].get_masks(messages.uids)[1]
+            if step in known:
+                more_yes, more_may = known[step](messages.uids)
+                return yes | more_yes, yes | more_yes | may & more_may
             return yes, may
 
-        uids, undecided = in_view.match_messages(criteria, messages, decide)
+        yes, may = in_view.compute_masks(criteria, messages, decide)
+        if (earlier := self._answers.get_masks(edition, criteria, messages.uids)) is not None:
+            yes, may = yes | earlier[0], yes | earlier[0] | may & earlier[1]
+        if among is not None:
+            wanted = in_view.make_mask(messages.uids, among)
+            yes, may = yes & wanted, may & wanted
+        uids, undecided = (in_view.select_masked(messages.uids, mask) for mask in (yes, may ^ yes))
         return _ViewResult(uids, undecided, complete, messages.uids, len(undecided))
 
     async def compute_scores(
@@ -233,18 +290,6 @@ class Searcher:
         """Return those of the UIDs that match."""
         among = SearchCriteria((UidCriterion(UidSet(tuple((uid, uid) for uid in uids))),))
         return set(await self.search(mailbox, view, combine_criteria(among, criteria)))
-
-    async def search_many(
-        self, mailboxes: Sequence[MailboxId], criteria: SearchCriteria, *, reader: AccountId | None = None
-    ) -> dict[MailboxId, SearchResult]:
-        """Search mailboxes that are not selected, in one query; mailboxes without a match are absent.
-
-        `reader`: whose \\Seen flags apply in mailboxes of others. Undecided messages need `search` with the mailbox
-        open.
-        """
-        return await self._messages.search_many(
-            mailboxes, loosen_criteria(replace_ages(criteria, self._now())), reader=reader
-        )
 
     async def _search_bodies(
         self, mailbox: OpenMailbox, view: SessionView, criteria: SearchCriteria, undecided: list[int]
@@ -293,6 +338,17 @@ class Searcher:
             thread_id=row.thread,
             trace=row.trace or b"",
         )
+
+
+def _find_question(criteria: SearchCriteria) -> SearchQuestion | None:
+    """Return what the result of a search is the lasting answer to: its only such criterion, or all of them."""
+    return in_view.find_deciding_step(criteria) or (criteria if is_lasting(criteria) else None)
+
+
+def _make_packed_masks(searched: set[int], found: StepMatches, uids: "array[int]") -> MatchMasks:
+    unsearched = int.from_bytes(b"\1" * len(uids), "little") ^ in_view.make_mask(uids, searched)
+    yes = in_view.make_mask(uids, found.matching)
+    return yes, yes | unsearched | in_view.make_mask(uids, found.undecided)
 
 
 def matches_whole_text(data: bytes, criteria: SearchCriteria, facts: MessageFacts) -> bool | None:
@@ -369,6 +425,7 @@ def decode_whole_text(raw: bytes) -> WholeText:
     lists: dict[bytes, AddressList] = {}
     write_envelope(header_lines, lists)
     fields, header_text = make_header_texts(header_lines, lists, text.find_charset(parsed, 0))
+    add_file_names(fields, parsed)
     # Decoding yields at most a few characters for each octet.
     body_text, _, _ = text.extract_texts(raw, parsed, text_max=4 * size + 1)
     of_parts, _ = text.extract_part_headers(raw, parsed, octets_max=size)

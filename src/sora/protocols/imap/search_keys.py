@@ -26,33 +26,12 @@ from sora.core.criteria import (
 )
 from sora.core.errors import CharsetUnknown, LimitReached
 from sora.core.text import fold_text, squeeze_spaces
+from sora.mime import decode
 from sora.protocols.imap import responses
 from sora.protocols.imap.tokens import MODSEQ_MAX, ArgumentCursor, ImapSyntaxError
 
-_CODECS: Final[dict[bytes, str]] = {
-    b"US-ASCII": "utf-8",
-    b"ASCII": "utf-8",
-    b"UTF-8": "utf-8",
-    b"UTF8": "utf-8",
-    b"UTF-16": "utf-16",
-    b"UTF-16BE": "utf-16-be",
-    b"UTF-16LE": "utf-16-le",
-    b"KOI8-R": "koi8-r",
-    b"KOI8-U": "koi8-u",
-    b"BIG5": "big5",
-    b"GB2312": "gb2312",
-    b"GBK": "gbk",
-    b"GB18030": "gb18030",
-    b"EUC-JP": "euc-jp",
-    b"EUC-KR": "euc-kr",
-    b"SHIFT_JIS": "shift-jis",
-    b"ISO-2022-JP": "iso2022-jp",
-    b"ISO-2022-KR": "iso2022-kr",
-    b"TIS-620": "tis-620",
-    **{b"ISO-8859-%d" % part: f"iso8859-{part}" for part in range(1, 17) if part != 12},
-    **{b"WINDOWS-%d" % page: f"cp{page}" for page in (874, *range(1250, 1259))},
-}
-"""US-ASCII is decoded as UTF-8, because clients announce the one and send the other."""
+_ASCII_LABELS: Final = (b"US-ASCII", b"ASCII")
+"""These are decoded as UTF-8, because clients announce the one and send the other."""
 
 KNOWN_CHARSETS: Final = (b"US-ASCII", b"UTF-8")
 """The charsets that BADCHARSET recommends; others are supported, too."""
@@ -69,7 +48,7 @@ _CONSTANT_KEYS: Final[dict[bytes, tuple[Step, ...]]] = {
         for bit, name in flags.NAMES.items()
     },
 }
-_TEXT_KEYS: Final = {field.name.encode(): field for field in SearchField}
+_TEXT_KEYS: Final = {field.name.encode(): field for field in SearchField if field is not SearchField.FILE_NAMES}
 _BODY_FIELDS: Final = frozenset((SearchField.BODY, SearchField.TEXT))
 """Fields in which white space is compared exactly; in header fields a run of it counts as one space."""
 _DATE_KEYS: Final = {
@@ -208,7 +187,7 @@ class _CriteriaBuilder:
         if len(data) > limits.IMAP_SEARCH_TEXT_MAX:
             raise LimitReached(f"a text of more than {limits.IMAP_SEARCH_TEXT_MAX} octets to search for")
         try:
-            return fold_text(data.decode(self.codec))
+            return fold_text(decode.decode_octets(data, self.codec, is_strict=True))
         except (UnicodeDecodeError, UnicodeError):
             raise ImapSyntaxError("the text to search for is not in the charset") from None
 
@@ -267,7 +246,7 @@ _KEY_READERS: Final[dict[bytes, Callable[[_CriteriaBuilder], Step]]] = {
 
 def find_codec(charset: bytes) -> str:
     """Return Python's name of a charset. Raises `CharsetUnknown`."""
-    codec = _CODECS.get(charset.upper())
+    codec = "utf-8" if charset.upper() in _ASCII_LABELS else decode.find_codec(charset)
     if codec is None:
         raise CharsetUnknown("the charset of the search is not known")
     return codec

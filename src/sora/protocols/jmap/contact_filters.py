@@ -7,7 +7,7 @@ from typing import Any, Final
 import attrs
 
 from sora.core.limits import CONTACT_SEARCH_WORDS_MAX, CONTACT_SEARCHED_MAX
-from sora.core.text import fold_text
+from sora.core.text import fold_letters
 from sora.protocols.jmap.arguments import read_id, read_moment, read_string
 from sora.protocols.jmap.email_filters import split_words
 
@@ -69,7 +69,7 @@ class SearchedCard:
         if name not in self._folded:
             text = " ".join(_TEXTS[name](self.properties))[:CONTACT_SEARCHED_MAX]
             # Folding can turn one character into eighteen.
-            self._folded[name] = fold_text(text)[:CONTACT_SEARCHED_MAX]
+            self._folded[name] = fold_letters(text)[:CONTACT_SEARCHED_MAX]
         return self._folded[name]
 
 
@@ -82,7 +82,7 @@ class CardConditionReader:
     def read_condition(self, name: str, value: Any) -> Callable[[SearchedCard], bool]:
         """Return a function that tests cards. Raises `KeyError`, `ValueError`."""
         if name in _TEXTS:
-            words = [fold_text(word) for word in split_words(read_string(value))]
+            words = [fold_letters(word) for word in split_words(read_string(value))]
             self.word_count += len(words)
             if self.word_count > CONTACT_SEARCH_WORDS_MAX:
                 raise ValueError(f"the filter has more than {CONTACT_SEARCH_WORDS_MAX} words")

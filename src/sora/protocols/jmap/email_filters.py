@@ -9,11 +9,10 @@ import attrs
 from sora.core.criteria import (
     AndOperator,
     HeaderCriterion,
-    OrOperator,
     SearchCriteria,
     SearchField,
     Step,
-    TextCriterion,
+    make_reader_criterion,
 )
 from sora.core.limits import IMAP_SEARCH_TEXT_MAX, JMAP_OBJECTS_MAX
 from sora.core.text import fold_text, squeeze_spaces
@@ -23,11 +22,11 @@ from sora.protocols.jmap.object_ids import ObjectKind, parse_id
 
 SORT_PROPERTIES: Final = ("receivedAt", "size", "from", "to", "subject", "sentAt")
 KEYWORD_SORT_PROPERTIES: Final = ("hasKeyword", "allInThreadHaveKeyword", "someInThreadHaveKeyword")
-_WORD: Final = re.compile(r""""((?:[^"\\]++|\\.)*+)"|'((?:[^'\\]++|\\.)*+)'|(\S++)""", re.S)
+_WORD: Final = re.compile(r""""((?:[^"\\]++|\\.)*+)(?:"|\Z)|'((?:[^'\\]++|\\.)*+)'|(\S++)""", re.S)
 _ESCAPED: Final = re.compile(r"\\(.)", re.S)
 _HEADER_NAME: Final = re.compile(r"[!-9;-~]{1,200}\Z", re.ASCII)
 _WORDS_MAX: Final = 50
-_SHOWN_FIELDS: Final = (SearchField.SUBJECT, SearchField.FROM, SearchField.TO, SearchField.CC, SearchField.BCC)
+_QUOTATION_MARKS: Final = str.maketrans(dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\uff02", '"'))
 
 
 @attrs.frozen
@@ -98,26 +97,10 @@ def _read_other_mailboxes(value: Any) -> InMailboxes:
 
 def _read_text(field: SearchField) -> Callable[[Any], ContainsText]:
     def read_words(value: Any) -> ContainsText:
-        steps: list[Step] = [TextCriterion(field, _compare(word, field)) for word in split_words(read_string(value))]
+        steps: list[Step] = [make_reader_criterion(field, word) for word in split_words(read_string(value))]
         return ContainsText(SearchCriteria((*steps, AndOperator(len(steps)))))
 
     return read_words
-
-
-def _compare(word: str, field: SearchField) -> str:
-    return fold_text(word) if field in (SearchField.TEXT, SearchField.BODY) else squeeze_spaces(fold_text(word))
-
-
-def limit_to_shown_fields(criteria: SearchCriteria) -> SearchCriteria:
-    """Let the words of `text` match only what a reader sees. IMAP's TEXT also finds field names and trace fields."""
-    steps: list[Step] = []
-    for step in criteria.steps:
-        if isinstance(step, TextCriterion) and step.field is SearchField.TEXT:
-            steps += [TextCriterion(field, squeeze_spaces(step.needle)) for field in _SHOWN_FIELDS]
-            steps += (TextCriterion(SearchField.BODY, step.needle), OrOperator(len(_SHOWN_FIELDS) + 1))
-        else:
-            steps.append(step)
-    return SearchCriteria(tuple(steps))
 
 
 def _read_header(value: Any) -> ContainsText:
@@ -140,12 +123,13 @@ def _check_length(text: str) -> str:
 def split_words(text: str) -> list[str]:
     """Return the words and quoted phrases that all have to be found (RFC 8621 4.4.1).
 
-    An asterisk at the end of a word stands for any letters, which a search for substrings finds anyway.
+    An asterisk at the end of a word stands for any letters, which a search for substrings finds anyway. A phrase
+    may have the quotation marks of any language, and lack the closing one.
     """
     words = []
-    for double, single, plain in _WORD.findall(_check_length(text)):
+    for double, single, plain in _WORD.findall(_check_length(text).translate(_QUOTATION_MARKS)):
         word = plain.rstrip("*") if plain else _ESCAPED.sub(r"\1", double or single)
-        if word:
+        if word.strip():
             words.append(word)
     if len(words) > _WORDS_MAX:
         raise ValueError(f"has more than {_WORDS_MAX} words")
@@ -172,6 +156,7 @@ _CONDITIONS: Final[dict[str, Callable[[Any], Any]]] = {
     "bcc": _read_text(SearchField.BCC),
     "subject": _read_text(SearchField.SUBJECT),
     "body": _read_text(SearchField.BODY),
+    "attachmentName": _read_text(SearchField.FILE_NAMES),
     "header": _read_header,
 }
 

@@ -4,13 +4,13 @@ import re
 from bisect import bisect_left, bisect_right
 from collections.abc import Iterable
 from html import escape
-from itertools import accumulate
+from itertools import accumulate, islice
 from typing import Final
 
 import attrs
 
 from sora.core.criteria import HeaderCriterion, SearchField, TextCriterion
-from sora.core.text import fold_text
+from sora.core.text import UNSPACED, fold_for_reader, fold_letters, remove_unread
 from sora.mime.parse import parse_message
 from sora.mime.text import is_text, read_part_text
 from sora.protocols.jmap.email_filters import ContainsText
@@ -27,6 +27,7 @@ _BEFORE: Final = 40
 _NEAR: Final = 150
 """Characters after the first match in which a preview shows further ones."""
 _PIECE: Final = re.compile(r".{1,199}(?: |\Z)|.{200}", re.S)
+_BETWEEN_UNSPACED: Final = re.compile(f"(?<={UNSPACED})(?={UNSPACED})")
 _CUT: Final = "…"
 _STEP: Final = 5
 """Characters by which a preview is shortened until it fits."""
@@ -75,10 +76,7 @@ def _find_matches(text: str, terms: Iterable[str]) -> list[tuple[int, int]]:
     """Return where folded texts occur in a text that is not folded, as ranges in ascending order."""
     # Folding can change the length of a text, so each piece is folded by itself to find the way back.
     pieces = [text] if text.isascii() else _PIECE.findall(text)
-    folded = list(map(fold_text, pieces))
-    if "  " in "".join(folded):
-        pieces = _PIECE.findall(_hide_spaces_before_accents(text))
-        folded = list(map(fold_text, pieces))
+    folded = list(map(fold_letters, pieces))
     starts = list(accumulate(map(len, pieces), initial=0))
     folded_starts = list(accumulate(map(len, folded), initial=0))
 
@@ -88,12 +86,7 @@ def _find_matches(text: str, terms: Iterable[str]) -> list[tuple[int, int]]:
 
     folded_text, spans = "".join(folded), list[tuple[int, int]]()
     for word in _choose_longest(terms):
-        at = folded_text.find(word)
-        for _ in range(_MATCHES_MAX):
-            if at < 0:
-                break
-            spans.append((at, at + len(word)))
-            at = folded_text.find(word, at + len(word))
+        spans += [match.span() for match in islice(_compile_term(word).finditer(folded_text), _MATCHES_MAX)]
     joined: list[tuple[int, int]] = []
     for start, end in sorted(spans):
         if joined and start <= joined[-1][1]:
@@ -102,15 +95,10 @@ def _find_matches(text: str, terms: Iterable[str]) -> list[tuple[int, int]]:
     return [(find_place(start, is_end=False), find_place(end, is_end=True)) for start, end in joined]
 
 
-def _hide_spaces_before_accents(text: str) -> str:
-    """Replace a space by NUL, which folding removes, if an accent follows that folds to a space and a mark.
-
-    Search terms have no two spaces in a row.
-    """
-    for character in set(text) - {" "}:
-        if fold_text(character).startswith(" "):
-            text = text.replace(f" {character}", f"\0{character}")
-    return text
+def _compile_term(term: str) -> re.Pattern[str]:
+    """Return the pattern of a term in a text with folded letters, whose spaces are not yet folded."""
+    words = fold_for_reader(term).split() or [term]
+    return re.compile(" ++".join(_BETWEEN_UNSPACED.sub(" *+", re.escape(word)) for word in words))
 
 
 def _unfold_offset(piece: str, offset: int, *, is_end: bool) -> int:
@@ -119,7 +107,7 @@ def _unfold_offset(piece: str, offset: int, *, is_end: bool) -> int:
         return offset
 
     def measure(length: int) -> int:
-        return len(fold_text(piece[:length]))
+        return len(fold_letters(piece[:length]))
 
     index = bisect_right(range(len(piece) + 1), offset, key=measure) - 1
     return index + (is_end and measure(index) < offset)
@@ -143,7 +131,7 @@ def show_subject(subject: bytes, terms: frozenset[str]) -> str | None:
 
 def mark_preview(text: str, terms: Iterable[str]) -> str | None:
     """Return the part of a text where most of the search terms are, as HTML; None if there is no match."""
-    text = _squeeze(text)
+    text = _squeeze(remove_unread(text))
     matches = _find_matches(text, terms)
     if not matches:
         return None
@@ -151,7 +139,7 @@ def mark_preview(text: str, terms: Iterable[str]) -> str | None:
 
     def count_near(index: int) -> int:
         near = matches[index : bisect_left(starts, starts[index] + _NEAR)]
-        return len({fold_text(text[start:end]) for start, end in near})
+        return len({fold_letters(text[start:end]) for start, end in near})
 
     best = max(range(min(len(matches), _TEXTS_MAX)), key=count_near)
     start = max(0, starts[best] - _BEFORE)

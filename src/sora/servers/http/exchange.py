@@ -1,9 +1,39 @@
 """An HTTP request and its answer, independent of Twisted."""
 
-from collections.abc import AsyncGenerator, Callable, Mapping, Sequence
-from typing import Protocol
+from collections.abc import AsyncGenerator, Callable, Coroutine, Mapping, Sequence
+from typing import Any, Protocol, TypeVar
 
 import attrs
+from twisted.internet.defer import CancelledError, Deferred
+
+from sora import aio
+
+T = TypeVar("T")
+
+
+class ClientPresence:
+    """Stops work that serves only the answer, such as a search, when the client of a request has gone."""
+
+    def __init__(self) -> None:
+        self._has_gone = False
+        self._running: set[Deferred[Any]] = set()
+
+    def leave(self) -> None:
+        """Record that the connection was closed."""
+        self._has_gone = True
+        for running in list(self._running):
+            running.cancel()
+
+    async def run_while_present(self, work: Coroutine[Any, Any, T]) -> T:
+        """Return the result of some work. Raises `CancelledError` if the client has gone or goes meanwhile."""
+        if self._has_gone:
+            work.close()
+            raise CancelledError
+        self._running.add(running := aio.start(work))
+        try:
+            return await running
+        finally:
+            self._running.discard(running)
 
 
 @attrs.frozen
@@ -22,6 +52,7 @@ class HttpRequestData:
     """Octets of the body that were received. A body that is too large for every operation is not kept."""
     secure: bool = False
     """Whether the connection uses TLS."""
+    client: ClientPresence = attrs.field(factory=ClientPresence, eq=False)
 
 
 class UpgradedConnection(Protocol):

@@ -18,7 +18,7 @@ from sora.aio import Reactor
 from sora.core.limits import SLOW_READER_TIME_MAX, UPLOAD_PER_MINUTE_MIN
 from sora.net.listeners import find_peer_ip
 from sora.servers.http.connection_limits import CountedHttpChannel, HangUpProtocol, HttpConnectionLimits
-from sora.servers.http.exchange import HttpAnswer, HttpRequestData
+from sora.servers.http.exchange import ClientPresence, HttpAnswer, HttpRequestData
 from sora.servers.http.memory import UNCOUNTED_MAX, HttpMemoryCounter
 from sora.servers.http.operation_runner import NO_ROOM_ANSWER
 
@@ -147,6 +147,8 @@ class _ApiRequest(http.Request):
     send at a minimum rate.
     """
 
+    presence: ClientPresence | None = None
+
     def __init__(self, channel: Any, *_: object) -> None:
         super().__init__(channel)
         self._factory: ApiFactory = channel.factory
@@ -254,6 +256,8 @@ class _ApiRequest(http.Request):
         self.release()
         super().connectionLost(reason)  # type: ignore[no-untyped-call]
         self.end_stream()
+        if self.presence is not None:
+            self.presence.leave()
 
     def end_stream(self) -> None:
         """End an answer that is sent in pieces, and close the connection after it."""
@@ -462,6 +466,7 @@ class ApiFactory(http.HTTPFactory):
     def answer_request(self, request: _ApiRequest, body: bytes, size: int, *, full: bool) -> None:
         """Run the handler for a request and send its answer; `full`: there was no memory for the body."""
         request_data = self.make_request_data(request, body, size)
+        request.presence = request_data.client
         self._requests_in_work.add(request)
         answer = succeed(NO_ROOM_ANSWER) if full else aio.start(self.request_handler.answer(request_data))
         answer.addCallback(self._send_answer, request).addErrback(self._finish_broken_request, request)

@@ -5,14 +5,13 @@ server; each is replaced by its search keys in parentheses, and may name other f
 """
 
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from typing import Final, TypeVar
 
 import attrs
 
 from sora.core.criteria import AllMessages, NumberCriterion, SavedFilterCriterion, SearchCriteria, Step, make_step_fuzzy
-from sora.core.errors import LimitReached, SoraError
-from sora.core.ids import MailboxId
+from sora.core.errors import LimitReached, NoSuchMailbox, SoraError
 from sora.core.limits import IMAP_SEARCH_KEYS_MAX
 from sora.core.mailbox.names import INBOX, SEPARATOR
 from sora.core.mailbox.view import ExpungePolicy, SessionView
@@ -36,7 +35,7 @@ from sora.servers.imap import search_contexts
 from sora.servers.imap.command_row import CommandDone, CommandRefused
 from sora.servers.imap.session import ImapSession
 from sora.storage.interfaces.annotations import AnnotationDepth
-from sora.storage.interfaces.model import MailboxListing, MailboxRow, SearchResult
+from sora.storage.interfaces.model import MailboxListing, MailboxRow
 
 S = TypeVar("S", commands.SearchCommand, commands.SortCommand, commands.MultiSearchCommand)
 C = TypeVar("C", commands.SearchCommand, commands.SortCommand, commands.ThreadCommand, commands.MultiSearchCommand)
@@ -376,7 +375,11 @@ async def handle_esearch(session: ImapSession, command: commands.MultiSearchComm
             rows = [row for row in find_source_mailboxes(listing, command.sources) if "r" in row.rights]
         if selected is not None and (wants_selected or any(row.id == selected_id for row in rows)):
             await _search_selected(session, command)
-        await _search_others(session, command, [row for row in rows if row.id != selected_id])
+        for row in rows:
+            if row.id != selected_id:
+                with suppress(NoSuchMailbox):
+                    await _search_opened(session, command, row)
+                await session.wait_until_drained()
     return CommandDone("ESEARCH completed")
 
 
@@ -388,33 +391,8 @@ async def _search_selected(session: ImapSession, command: commands.MultiSearchCo
     await send_esearch(session, single, command.returns, uids, other_mailbox=searched_mailbox)
 
 
-async def _search_others(
-    session: ImapSession, command: commands.MultiSearchCommand, rows: Sequence[MailboxRow]
-) -> None:
-    if not rows:
-        return
-    sharing, searcher = session.services.sharing, session.services.searcher
-    deleted = [row.id for row in rows if sharing.is_deleted(row.name)]
-    mailboxes = [row.id for row in rows if row.id not in deleted]
-    results: dict[MailboxId, SearchResult] = {}
-    if mailboxes:
-        reader = sharing.find_seen_reader(session.signed_in_user.account)
-        results |= await searcher.search_many(mailboxes, command.criteria, reader=reader)
-    if deleted:
-        results |= await searcher.search_many(deleted, command.criteria)
-    for row in rows:
-        result = results.get(row.id)
-        if result is None:
-            continue
-        if result.undecided or command.modseq or SearchReturn.RELEVANCY in command.returns:
-            await _search_opened(session, command, row)
-        else:
-            _send_results(session, command, row, list(result.uids))
-        await session.wait_until_drained()
-
-
 async def _search_opened(session: ImapSession, command: commands.MultiSearchCommand, row: MailboxRow) -> None:
-    """Search a mailbox as if it were selected, when bodies must be read or scores and MODSEQs are requested."""
+    """Search a mailbox as if it were selected."""
     mailbox: OpenMailbox = await session.services.mailbox_states.open(
         session.signed_in_user.account, row.name, claim_recent=False
     )

@@ -29,6 +29,7 @@ from sora.protocols.jmap.limits import JmapLimits
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
 from sora.protocols.jmap.requests import MethodCall
 from sora.protocols.jmap.web_push import ApplicationServerKey, PushDestinations
+from sora.servers.http.exchange import ClientPresence
 from sora.servers.jmap.budget import AccountTurns, RequestBudget
 from sora.servers.jmap.kept_queries import KeptQueries
 from sora.servers.use_cases.caller import SignedInCaller, UserServices
@@ -156,6 +157,7 @@ class JmapContext:
     budget: RequestBudget = attrs.Factory(lambda self: self.services.make_budget(self.user.account), takes_self=True)
     """The remaining budget of the request, in all accounts together."""
     progress: CallProgress = attrs.Factory(CallProgress)
+    client: ClientPresence = attrs.Factory(ClientPresence)
     using: frozenset[str] = frozenset()
     """The capabilities that the request names."""
     capabilities: frozenset[str] = frozenset()

@@ -7,17 +7,15 @@ An order by header fields is kept longer: after a change, only the new Emails ar
 import sys
 from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
 from functools import partial
-from itertools import compress, islice
-from operator import gt, le
+from itertools import chain, compress, islice
+from operator import gt, itemgetter, le
 from typing import Any, Final, overload
 
 import attrs
 
 from sora.core.criteria import SearchCriteria
-from sora.core.errors import NoSuchMailbox
 from sora.core.flags import DELETED, make_flag_table
 from sora.core.ids import MailboxId
-from sora.core.mailbox.view import SessionView
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID, sort_by_arrival
 from sora.mail.emails.mailbox_view import MailboxView
@@ -36,7 +34,6 @@ from sora.protocols.jmap.email_filters import (
     InMailboxes,
     ReceivedSince,
     ThreadHasKeyword,
-    limit_to_shown_fields,
     read_email_condition,
 )
 from sora.protocols.jmap.errors import MethodError
@@ -51,6 +48,7 @@ from sora.protocols.jmap.filters import (
 from sora.protocols.jmap.keywords import SYSTEM_KEYWORDS
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id, write_ids
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
+from sora.servers.jmap.email_text_search import find_text, select_uids
 from sora.servers.jmap.objects import QueryObjects, answer_query, write_state
 from sora.storage.interfaces.model import FetchWant
 
@@ -132,13 +130,17 @@ class _FilterEvaluator:
         everything = await self._collect_visible(self._scope)
         # Backwards, each operator precedes its operands, so that it needs one set however many they are.
         operators = [_OpenOperator(FilterOperator.OR, 1, set())]
-        for step in reversed(self._program):
+        for step in _order_cheap_first(self._program):
             await self._context.budget.spend_work(len(everything) + len(self._view.mailboxes))
             if isinstance(step, Combination):
                 start = set() if step.operator is FilterOperator.OR else everything
                 operators.append(_OpenOperator(step.operator, step.count, start))
             else:
-                operators[-1].add_operand(await self._find_matches(step))
+                # Only the Emails that the enclosing AND or NOT has left can change the result.
+                left = [one.emails for one in operators if one.operator is not FilterOperator.OR]
+                among = min(left, key=len, default=everything)
+                matches = await self._find_matches(step, among if len(among) < len(everything) else None)
+                operators[-1].add_operand(matches)
             while len(operators) > 1 and not operators[-1].missing_count:
                 finished = operators.pop()
                 operators[-1].add_operand(finished.emails)
@@ -167,8 +169,11 @@ class _FilterEvaluator:
         """Return the Emails that have a message which is not hidden, and lacks certain flags."""
         return await self._collect(lambda box: box.select_visible(box.columns.emails, lacking=lacking), boxes)
 
-    async def _find_matches(self, condition: Any) -> set[int]:
-        """Return the Emails that meet a condition, perhaps with some from mailboxes that are not searched."""
+    async def _find_matches(self, condition: Any, among: set[int] | None) -> set[int]:
+        """Return the Emails that meet a condition, perhaps with some from mailboxes that are not searched.
+
+        Emails that are not `among` those given may be left out.
+        """
         match condition:
             case InMailboxes(mailboxes, is_within):
                 boxes = [box for id, box in self._view.mailboxes.items() if (id in mailboxes) is is_within]
@@ -183,9 +188,9 @@ class _FilterEvaluator:
             case ThreadHasKeyword(keyword, scope):
                 return await self.find_thread_keyword(keyword, scope)
             case HasAttachment(is_wanted):
-                return await self._find_attachments(is_wanted)
+                return await self._find_attachments(is_wanted, among)
             case ContainsText(criteria):
-                return await self._find_text(limit_to_shown_fields(criteria))
+                return await self._find_text(criteria, among)
         raise MethodError("unsupportedFilter")
 
     async def _compare(self, column: str, bound: float, *, is_least: bool) -> set[int]:
@@ -246,10 +251,10 @@ class _FilterEvaluator:
         threads.pop(MISSING_ID, None)
         return threads
 
-    async def _find_attachments(self, is_wanted: bool) -> set[int]:
+    async def _find_attachments(self, is_wanted: bool, among: set[int] | None) -> set[int]:
         email_ids: set[int] = set()
         async for box in self.scan(self._scope, _STORED_STEPS):
-            uids = list(box.select_visible(box.version.uids))
+            uids = await select_uids(self._context, box, among)
             reader = self._context.services.reader
             async for page in reader.read_columns(box.row.id, uids, FetchWant.STRUCTURE, page=_PAGE):
                 for uid, structure in zip(page.uids, page.structures, strict=True):
@@ -258,38 +263,25 @@ class _FilterEvaluator:
                         email_ids.add(box.columns.emails[box.version.index(uid)])
         return email_ids
 
-    async def _find_text(self, criteria: SearchCriteria) -> set[int]:
-        services = self._context.services
-        boxes = {box.row.id: box async for box in self.scan(self._scope, _STORED_STEPS + len(criteria.steps))}
-        uids_of: dict[MailboxId, Sequence[int]] = {}
-        undecided = list(boxes)
-        if len(boxes) > 1:
-            answer = await services.searcher.search_many(list(boxes), criteria)
-            uids_of = {id: result.uids for id, result in answer.items()}
-            undecided = [id for id, result in answer.items() if result.undecided]
-        for id in undecided:
-            uids_of[id] = await self._search_mailbox(boxes[id], criteria)
+    async def _find_text(self, criteria: SearchCriteria, among: set[int] | None) -> set[int]:
         email_ids: set[int] = set()
-        async for id, uids in self._context.budget.iterate(uids_of.items()):
-            box = boxes[id]
-            async for batch in self._context.budget.iterate_batches(uids):
-                rows = [row for uid in batch if (row := box.version.index(uid)) >= 0]
-                email_ids.update(box.columns.emails[row] for row in rows if not box.version.flags[row] & DELETED)
+        async for box in self.scan(self._scope, _STORED_STEPS + len(criteria.steps)):
+            email_ids |= await find_text(self._context, self._view, box, criteria, among)
         return email_ids
 
-    async def _search_mailbox(self, box: MailboxView, criteria: SearchCriteria) -> Sequence[int]:
-        services = self._context.services
-        try:
-            opened = await services.mailbox_states.open(
-                self._view.user, self._view.find_path(box.row.id), claim_recent=False
-            )
-        except NoSuchMailbox:
-            return ()
-        try:
-            view = SessionView(opened.version, recent_from=opened.recent_from)
-            return await services.searcher.search(opened, view, criteria)
-        finally:
-            opened.close()
+
+def _order_cheap_first(program: FilterProgram) -> list[Any]:
+    """Return a program backwards, so that each operator precedes its operands, with the costly operands last."""
+    stack: list[tuple[int, list[Any]]] = []
+    for step in program:
+        if isinstance(step, Combination):
+            operands = sorted([stack.pop() for _ in range(step.count)], key=itemgetter(0))
+            cost = max([cost for cost, _ in operands], default=0)
+            stack.append((cost, [step, *chain.from_iterable(steps for _, steps in operands)]))
+        else:
+            # Texts have an index and cached answers; the structures of messages have neither.
+            stack.append((isinstance(step, ContainsText) + 2 * isinstance(step, HasAttachment), [step]))
+    return stack.pop()[1]
 
 
 def _find_scope(view: AccountView, program: FilterProgram) -> list[MailboxView]:

@@ -11,7 +11,7 @@ import attrs
 
 from sora.core.mailbox.names import INBOX, SEPARATOR
 from sora.core.rights import format_rights
-from sora.core.text import fold_text
+from sora.core.text import fold_letters
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import MailboxView
 from sora.protocols.jmap.arguments import argument, read_boolean, read_string
@@ -160,8 +160,8 @@ def _find_sort_key(view: AccountView, box: MailboxView, comparator: SortComparat
 def read_mailbox_condition(name: str, value: Any) -> Callable[[dict[str, Any]], bool]:
     """Return a function that tells whether a mailbox meets a filter's condition. Raises `KeyError`, `ValueError`."""
     if name == "name":
-        needle = fold_text(read_string(value))
-        return lambda shown: needle in fold_text(shown["name"])
+        needle = fold_letters(read_string(value))
+        return lambda shown: needle in fold_letters(shown["name"])
     if name in ("hasAnyRole", "isSubscribed"):
         flag = read_boolean(value)
         property = "role" if name == "hasAnyRole" else name

@@ -7,7 +7,7 @@ from typing import Any, Final
 from sora.core.account_name import normalize_account_name
 from sora.core.errors import AddressInvalid, Temporary
 from sora.core.ids import AccountId
-from sora.core.text import fold_text
+from sora.core.text import fold_letters
 from sora.protocols.jmap.arguments import read_moment, read_string, read_strings, write_moment
 from sora.protocols.jmap.mailbox_rights import show_rights
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
@@ -76,8 +76,8 @@ class Principals(QueriedObjectType):
         search_text = read_string(value)
         if name in ("type", "timeZone"):
             return lambda shown: bool(shown[name] == search_text)
-        texts, folded = _SOUGHT[name], fold_text(search_text)
-        return lambda shown: any(folded in fold_text(shown[text] or "") for text in texts)
+        texts, folded = _SOUGHT[name], fold_letters(search_text)
+        return lambda shown: any(folded in fold_letters(shown[text] or "") for text in texts)
 
 
 def _show_principal(id: str, principal: DomainPrincipal, domain: str, accounts: Mapping[str, JsonObject]) -> JsonObject:

@@ -10,7 +10,7 @@ import attrs
 
 from sora.core.ids import AccountId
 from sora.core.quota import QuotaUsage
-from sora.core.text import fold_text
+from sora.core.text import fold_letters
 from sora.mail.emails.account_view import AccountView
 from sora.mail.quota import QuotaUseCases
 from sora.protocols.jmap.arguments import read_string
@@ -144,8 +144,8 @@ def _read_condition(name: str, value: Any) -> Callable[[dict[str, Any]], bool]:
     """Return a function that tells whether a quota has a filter's property. Raises `KeyError`, `ValueError`."""
     text = read_string(value)
     if name == "name":
-        needle = fold_text(text)
-        return lambda quota: needle in fold_text(quota["name"])
+        needle = fold_letters(text)
+        return lambda quota: needle in fold_letters(quota["name"])
     if name == "type":
         return lambda quota: text in quota["types"]
     if name in ("scope", "resourceType"):

@@ -148,7 +148,7 @@ class JmapResponder:
         user = await self._sign_in(request, ticket)
         if path == WEBSOCKET_PATH:
             return self._open_websocket(request, user, has_ticket=bool(ticket))
-        context = JmapContext(user=user, services=self._services)
+        context = JmapContext(user=user, services=self._services, client=request.client)
         return await self._run_with_limits(context, self._route_request(request, context, path, query))
 
     async def _run_with_limits(self, context: JmapContext, work: Coroutine[Any, Any, T]) -> T:

@@ -7,7 +7,7 @@ from typing import Any
 import attrs
 
 from sora.core.errors import SoraError
-from sora.core.text import fold_text
+from sora.core.text import fold_letters
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_reference, read_string
 from sora.protocols.jmap.errors import SetError, invalid_properties
@@ -72,8 +72,8 @@ class SieveScripts(QueriedObjectType):
     def read_condition(self, name: str, value: Any) -> Callable[[JsonObject], bool]:
         """Return a function that tells whether a script has a filter's property. Raises `KeyError`, `ValueError`."""
         if name == "name":
-            needle = fold_text(read_string(value))
-            return lambda script: needle in fold_text(script["name"])
+            needle = fold_letters(read_string(value))
+            return lambda script: needle in fold_letters(script["name"])
         if name == "isActive":
             is_active = read_boolean(value)
             return lambda script: script["isActive"] is is_active

@@ -24,11 +24,12 @@ from sora.core.criteria import (
     SizeCriterion,
     Step,
     TextCriterion,
+    make_reader_criterion,
 )
 from sora.core.ids import MailboxId
 from sora.core.limits import IMAP_SEARCH_TEXT_MAX
 from sora.core.ordering import SortKey
-from sora.core.text import fold_text, squeeze_spaces
+from sora.core.text import fold_text
 from sora.servers.http.operation import path, query
 from sora.servers.http.value_kinds import BOOLEAN, choice, integer, text
 from sora.servers.use_cases.mailboxes import MAILBOX_HELP
@@ -42,7 +43,6 @@ if TYPE_CHECKING:
 PAGE_SIZE_DEFAULT = 50
 PAGE_SIZE_MAX = 1_000
 OFFSET_MAX = 1_000_000
-_TEXT_FIELDS = (SearchField.TEXT, SearchField.BODY)
 
 
 class Sort(Enum):
@@ -138,22 +138,15 @@ async def list_messages(user: "MailReader", command: FindMessages) -> Messages:
 
 async def search_everywhere(user: "MailReader", command: SearchFields) -> Messages:
     """Search all readable mailboxes, latest first."""
-    from sora.core.mailbox.view import SessionView
-
     services = user.services
     listing = await services.mailboxes.list_mailboxes(user.account)
     names = {row.id: row.name for row in listing.mailboxes if "r" in row.rights}
     criteria = _make_criteria(command) or SearchCriteria((AllMessages(),))
-    results = await services.searcher.search_many(
-        list(names), criteria, reader=services.sharing.find_seen_reader(user.account)
-    )
     total, latest = 0, []
-    for id, result in results.items():
-        uids = list(result.uids)
-        if result.undecided:
-            async with open_mailbox(user, names[id]) as opened:
-                view = SessionView(opened.mailbox.version, recent_from=opened.mailbox.recent_from)
-                uids = await services.searcher.search(opened.mailbox, view, criteria)
+    for id, name in names.items():
+        uids = await services.searcher.search_by_name(services.mailbox_states, user.account, name, criteria)
+        if not uids:
+            continue
         total += len(uids)
         latest += await _find_latest(user, id, uids, command.offset + command.limit)
     latest.sort(reverse=True)
@@ -191,13 +184,10 @@ def _make_criteria(command: SearchFields) -> SearchCriteria | None:
         (SearchField.SUBJECT, command.subject),
         (SearchField.BODY, command.body),
     ):
-        if search_text is not None:
-            needle = fold_text(search_text)
-            steps.append(
-                TextCriterion(
-                    field, needle if field in _TEXT_FIELDS else squeeze_spaces(needle), fuzzy=field is SearchField.TEXT
-                )
-            )
+        if search_text is not None and field is SearchField.TEXT:
+            steps.append(TextCriterion(field, fold_text(search_text), fuzzy=True))
+        elif search_text is not None:
+            steps.append(make_reader_criterion(field, search_text))
     compared: tuple[tuple[Any, Step], ...] = (
         (command.since, DateCriterion(SearchDateKind.INTERNAL, SearchRelation.SINCE, command.since or date.min)),
         (command.before, DateCriterion(SearchDateKind.INTERNAL, SearchRelation.BEFORE, command.before or date.min)),

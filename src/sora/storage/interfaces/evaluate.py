@@ -11,7 +11,7 @@ from typing import Protocol
 import attrs
 
 from sora.core import criteria as keys
-from sora.core.text import fold_text
+from sora.core.text import fold_for_reader, fold_text, remove_unread
 from sora.core.uidset import UidSet
 
 
@@ -159,7 +159,12 @@ def _evaluate_text_step(step: keys.TextCriterion | keys.HeaderCriterion, facts: 
     if text is None:
         return None
     name = step.name if isinstance(step, keys.HeaderCriterion) else step.field.header
-    if name is None:
+    if keys.is_reader_step(step):
+        places = [
+            fold_for_reader(text.fields.get(field.header, "") if field.header else remove_unread(text.body_text))
+            for field in step.shown_fields
+        ]
+    elif name is None:
         places = [text.body_text]
         if isinstance(step, keys.TextCriterion) and step.field is keys.SearchField.TEXT:
             places += [text.header_text, fold_text(_unfold_trace(facts.trace))]

@@ -318,15 +318,6 @@ class MessageStore(Protocol):
         Raises `NoSuchMailbox`, `LimitReached` if the search takes too long.
         """
 
-    def search_many(
-        self, mailboxes: Sequence[MailboxId], criteria: SearchCriteria, *, reader: AccountId | None = None
-    ) -> "Deferred[dict[MailboxId, SearchResult]]":
-        """Search all messages of several mailboxes. `*` and sequence numbers refer to each mailbox.
-
-        A `reader` may own some of the mailboxes, and is then treated as their owner. Deleted mailboxes and those
-        without a match are absent. Raises `LimitReached`.
-        """
-
     def read_search_column(
         self, mailbox: MailboxId, name: ColumnName, *, after: int, uid_max: int, limit: int
     ) -> "Deferred[FieldColumn | NumberValues]":

@@ -52,6 +52,11 @@ class TextPackObject:
     headers_hash: bytes
     bodies_hash: bytes
 
+    @property
+    def index_name(self) -> str:
+        """The name of its word index in the local cache. The number rises if the format or `fold_for_reader` change."""
+        return f"{self.headers_hash.hex()}{self.bodies_hash.hex()}.words1"
+
     def locate_section(self, section: TextSection) -> tuple[int, int, bytes]:
         """Return the position, the length and the BLAKE3 hash of a section."""
         if section is TextSection.HEADERS:
@@ -150,10 +155,11 @@ class TextSource(Protocol):
         sections: Collection[TextSection],
         *functions: Callable[[TextTable, int], T],
         deadline: float = ...,
+        with_stored: bool = ...,
     ) -> "Deferred[MappedTexts[T]]":
         """Call functions, in a thread, with the table and row of each message whose texts are not in the database.
 
-        Raises `LimitReached` when `time.monotonic` passes the `deadline`.
+        `with_stored`: also of those in the database. Raises `LimitReached` when `time.monotonic` passes the `deadline`.
         """
 
 
@@ -162,6 +168,9 @@ class TextStore(Protocol):
 
     def locate_texts(self, mailbox: MailboxId, uids: Sequence[int]) -> "Deferred[list[TextGroup]]":
         """Return the packs of those messages whose texts are not in the database."""
+
+    def read_message_texts(self, mailbox: MailboxId, uids: Sequence[int]) -> "Deferred[dict[int, BodyTexts]]":
+        """Return the texts that the database has of these messages by UID, without their headers."""
 
     def find_bodies(self, ids: Sequence[int]) -> "Deferred[list[BodyRef]]":
         """Return the bodies that still exist."""

@@ -227,7 +227,7 @@ class WholeTextTests(unittest.SynchronousTestCase):
             b"Content-Type: text/plain; charset=iso-8859-1\r\n"
             b"Content-Transfer-Encoding: quoted-printable\r\n\r\nK=F6ln\r\n"
         )
-        self.assertEqual(text.fields["subject"], "grüsse")
+        self.assertEqual(text.fields["subject"], "gru\u0308sse")
         self.assertIn("köln", text.body_text)
         self.assertEqual(text.sent_day, date(2026, 3, 4))
 
@@ -249,7 +249,7 @@ class WholeTextTests(unittest.SynchronousTestCase):
         text = decode_whole_text(
             raw + b"--b\r\nContent-Disposition: attachment; filename*=utf-8''%C3%89t%C3%A9\r\n\r\n"
         )
-        self.assertIn("filename: été", text.header_text)
+        self.assertIn("filename: e\u0301te\u0301", text.header_text)
         self.assertNotIn("été", text.body_text)
 
 

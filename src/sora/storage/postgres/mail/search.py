@@ -22,8 +22,7 @@ from sora.core import criteria as keys
 from sora.core import limits
 from sora.core.errors import Busy, LimitReached, NoSuchMailbox
 from sora.core.flags import SEEN
-from sora.core.ids import UID_MAX, AccountId, MailboxId, Uid
-from sora.core.uidset import STAR, UidSet
+from sora.core.ids import AccountId, MailboxId, Uid
 from sora.storage.interfaces.model import TRACE_FIELDS, SearchResult
 from sora.storage.packed_search import (
     PackedMatches,
@@ -43,17 +42,13 @@ SELECT b.id, found.uids, found.undecided
        SELECT coalesce(string_agg(uid_octets(uid), '') FILTER (WHERE verdict), '') AS uids,
               coalesce(string_agg(uid_octets(uid), '') FILTER (WHERE verdict IS NULL), '') AS undecided
          FROM (SELECT m.uid, {verdict} AS verdict
-                 FROM {messages} AS m{joins}
+                 FROM messages AS m{joins}
                 WHERE m.mailbox_id = b.id{bounds}
                 ORDER BY m.uid OFFSET 0) AS judged
         WHERE verdict IS NOT FALSE) AS found
- WHERE {condition}
+ WHERE b.id = %(mailbox)s
 """
 # OFFSET 0 keeps PostgreSQL from evaluating the criteria twice for messages that match.
-_NUMBERED: Final = """(
-    SELECT *, row_number() OVER (ORDER BY uid) AS number, count(*) OVER () AS last_number, max(uid) OVER () AS last_uid
-      FROM messages WHERE mailbox_id = b.id)"""
-"""Messages with their sequence numbers, and with the values of `*` in their mailbox."""
 _OF_BODY: Final = " JOIN bodies AS y ON y.id = m.body_id"
 _OF_TEXT: Final = """
                  LEFT JOIN LATERAL (SELECT * FROM body_texts AS x WHERE x.body_id = m.body_id OFFSET 0) AS t ON true"""
@@ -69,17 +64,10 @@ _SKIPPED: Final = 3
 class _QueryBuilder:
     """Builds the SQL of search steps and collects their parameters and joins."""
 
-    def __init__(
-        self, recent_from: int | None, uid_max: int | None, reader: AccountId | None, packed: PackedMatches | None
-    ) -> None:
-        """Without `recent_from` and `uid_max`, the search is for mailboxes that no session has selected.
-
-        A `reader` has a private \\Seen in mailboxes of other owners.
-        """
+    def __init__(self, recent_from: int, uid_max: int, reader: AccountId | None, packed: PackedMatches | None) -> None:
+        """A `reader` has a private \\Seen in mailboxes of other owners."""
         self.recent_from = recent_from
         self.uid_max = uid_max
-        self.needs_numbers = False
-        """Whether a step uses sequence numbers or `*`."""
         self.parameters: dict[str, Any] = {} if reader is None else {"reader": reader}
         self.joins: set[str] = set()
         self._reader = reader
@@ -101,10 +89,9 @@ class _QueryBuilder:
             case keys.KeywordCriterion(name, wanted):
                 return self._write_keyword(name, wanted)
             case keys.RecentCriterion(wanted):
-                recent_from = "b.recent_from" if self.recent_from is None else int(self.recent_from)
-                return f"m.uid {'>=' if wanted else '<'} {recent_from}"
-            case keys.UidCriterion() | keys.NumberCriterion():
-                return self._write_set(step)
+                return f"m.uid {'>=' if wanted else '<'} {int(self.recent_from)}"
+            case keys.UidCriterion(uids):
+                return f"m.uid <@ {self._write_multirange(uids.resolve(self.uid_max))}"
             case keys.TextCriterion() | keys.HeaderCriterion():
                 return self._write_text_search(step)
             case keys.SizeCriterion(relation, octets):
@@ -134,19 +121,13 @@ class _QueryBuilder:
         self.joins.add(_OF_READER)
         return f"greatest(m.modseq, own.modseq) >= {int(modseq)}"
 
-    def _write_set(self, step: keys.UidCriterion | keys.NumberCriterion) -> str:
-        if isinstance(step, keys.UidCriterion) and self.uid_max is not None:
-            return f"m.uid <@ {self._write_multirange(step.uids.resolve(self.uid_max))}"
-        if self.uid_max is not None:
-            raise ValueError("numbers are the session's")
-        if isinstance(step, keys.UidCriterion):
-            return self._write_relative_set(step.uids, "m.uid", "m.last_uid")
-        return self._write_relative_set(step.numbers, "m.number", "m.last_number")
-
     def _write_text_search(self, step: TextStep) -> str:
         name = find_field_name(step)
         if name is None and not step.needle:
             return "true"
+        if self._packed is None and keys.is_reader_step(step):
+            # SQL cannot fold for a reader, so these texts are searched like those in packs.
+            return "NULL::boolean"
         if self._packed is None:
             self.joins.add(_OF_TEXT)
             conditions, is_complete = self._write_stored_text(step, name), "coalesce(t.complete, false)"
@@ -160,20 +141,6 @@ class _QueryBuilder:
     @cached_property
     def _complete_uids(self) -> str:
         return self._write_multirange([] if self._packed is None else self._packed.complete)
-
-    def _write_relative_set(self, named: UidSet, column: str, last: str) -> str:
-        """Return the SQL that tests a column against a set, in which `*` is the value of the column `last`."""
-        conditions = []
-        plain = UidSet(tuple(pair for pair in named.ranges if STAR not in pair))
-        if plain.ranges:
-            conditions.append(f"{column} <@ {self._write_multirange(plain.resolve(1))}")
-        if column == "m.number" or len(plain.ranges) < len(named.ranges):
-            self.needs_numbers = True
-        # `n:*` always includes the last message (RFC 3501 6.4.8), so the lowest n covers all such ranges.
-        if open_ones := [max(pair) for pair in named.ranges if STAR in pair]:
-            lowest = min(number or UID_MAX for number in open_ones)
-            conditions.append(f"{column} >= least({lowest}, {last})")
-        return " OR ".join(conditions) or "false"
 
     def _write_multirange(self, pairs: list[tuple[int, int]]) -> str:
         ranges = "{" + ",".join(f"[{low},{high}]" for low, high in pairs) + "}"
@@ -213,6 +180,8 @@ class _QueryBuilder:
 
     def _write_trace(self, step: TextStep, name: str | None) -> list[str]:
         """Return the condition that the trace header matches, if it can."""
+        if keys.is_reader_step(step):
+            return []
         if name is None and "header_text" in list_searched_columns(step):
             # Its octets are read as LATIN1.
             return [self._write_contains(_TRACE, step.needle.encode("utf-8", "replace").decode("latin-1"))]
@@ -257,30 +226,8 @@ def compose_search(
         # An array literal, so that PostgreSQL plans for the actual number of UIDs.
         bounds += f" AND m.uid = ANY ({program.add_parameter(format_integers(among))}::bigint[])"
     joins = "".join(sorted(program.joins))
-    sql = _SEARCH.format(
-        verdict=verdict, messages="messages", joins=joins, bounds=bounds, condition="b.id = %(mailbox)s"
-    )
+    sql = _SEARCH.format(verdict=verdict, joins=joins, bounds=bounds)
     return sql, {**program.parameters, "uid_max": uid_max}
-
-
-def compose_search_many(
-    criteria: keys.SearchCriteria, reader: AccountId | None = None, packed: PackedMatches | None = None
-) -> tuple[str, dict[str, Any]]:
-    """Return the statement for several mailboxes, and all parameters except `mailboxes`."""
-    program = _QueryBuilder(None, None, reader, packed)
-    verdict = _write_criteria(criteria, program)
-    joins = "".join(sorted(program.joins))
-    condition = "b.id = ANY (%(mailboxes)s::bigint[]) AND (found.uids <> '' OR found.undecided <> '')"
-    sql = _SEARCH.format(
-        verdict=verdict,
-        messages=_NUMBERED if program.needs_numbers else "messages",
-        joins=joins,
-        bounds=""
-        if packed is None
-        else f" AND m.uid = ANY ({program.add_parameter(format_integers(packed.uids))}::bigint[])",
-        condition=condition,
-    )
-    return sql, program.parameters
 
 
 def _write_criteria(criteria: keys.SearchCriteria, program: _QueryBuilder) -> str:
@@ -356,20 +303,6 @@ class MessageSearcher(SqlStore):
             time.monotonic() + limits.PACKED_SEARCH_TIME_MAX,
         )
 
-    @returns_deferred
-    async def search_many(
-        self, mailboxes: Sequence[MailboxId], criteria: keys.SearchCriteria, *, reader: AccountId | None = None
-    ) -> dict[MailboxId, SearchResult]:
-        compose = partial(compose_search_many, criteria, reader)
-        statement, parameters = compose()
-        results = {}
-        deadline = time.monotonic() + limits.PACKED_SEARCH_TIME_MAX
-        for row in await self._run_search(statement, {**parameters, "mailboxes": format_integers(mailboxes)}):
-            result = await self._add_packed_results(row[0], criteria, _read_result(row), compose, deadline)
-            if result.uids or result.undecided:
-                results[MailboxId(row[0])] = result
-        return results
-
     async def _add_packed_results(
         self,
         mailbox: MailboxId,
@@ -383,12 +316,11 @@ class MessageSearcher(SqlStore):
         if source is None or not result.undecided:
             return result
         uids, undecided = list(result.uids), []
-        target = {"mailbox": mailbox, "mailboxes": format_integers([mailbox])}
         async for packed in search_packed_texts(source, mailbox, criteria, result.undecided, deadline):
             undecided += packed.unread
             if packed.uids:
                 statement, parameters = compose(packed)
-                for part in map(_read_result, await self._run_search(statement, parameters | target)):
+                for part in map(_read_result, await self._run_search(statement, parameters | {"mailbox": mailbox})):
                     uids += part.uids
                     undecided += part.undecided
         return SearchResult(uids=array("I", sorted(uids)), undecided=array("I", sorted(undecided)))

@@ -99,6 +99,12 @@ SELECT int8send(b.id) || int4send(b.description) || boolsend(t.complete), b.head
  CROSS JOIN LATERAL (SELECT * FROM bodies WHERE id = u.id OFFSET 0) AS b
  CROSS JOIN LATERAL (SELECT * FROM body_texts WHERE body_id = u.id OFFSET 0) AS t
 """)
+_OF_MESSAGES: Final = OctetStatement("""
+SELECT uid_octets(m.uid), boolsend(t.complete), convert_to(t.fields::text, 'UTF8'), convert_to(t.header_text, 'UTF8'),
+       convert_to(t.body_text, 'UTF8')
+  FROM messages AS m CROSS JOIN LATERAL (SELECT * FROM body_texts WHERE body_id = m.body_id OFFSET 0) AS t
+ WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = ANY (%(uids)s::bigint[])
+""")
 _STORED_NUMBERS: Final = Struct(">qi?")
 _POSTPONE: Final = SqlStatement("""
 UPDATE waiting_texts SET has_failed = true, due_at = now() + make_interval(secs => %(seconds)s)
@@ -186,6 +192,16 @@ class PostgresTexts(SqlStore):
             )
             for row in rows
         ]
+
+    @returns_deferred
+    async def read_message_texts(self, mailbox: MailboxId, uids: Sequence[int]) -> dict[int, BodyTexts]:
+        rows = await self._database.fetch(_OF_MESSAGES, {"mailbox": str(mailbox), "uids": format_integers(uids)})
+        return {
+            int.from_bytes(uid, "big"): BodyTexts(
+                None, encode_fields(json.loads(bytes(fields))), bytes(header), bytes(body), any(bytes(is_complete))
+            )
+            for uid, is_complete, fields, header, body in rows
+        }
 
     @returns_deferred
     async def find_bodies(self, ids: Sequence[int]) -> list[BodyRef]:

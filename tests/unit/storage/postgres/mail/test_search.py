@@ -78,5 +78,4 @@ class StatementTests(unittest.SynchronousTestCase):
         columns = SearchColumnReader(away, StoragePolicy(), nothing)
         inbox, everything = MailboxId(1), keys.SearchCriteria((LATE,))
         self.failureResultOf(store.search(inbox, everything, recent_from=Uid(1), uid_max=9), LimitReached)
-        self.failureResultOf(store.search_many([inbox], everything), LimitReached)
         self.failureResultOf(columns.sort_uids(inbox, ((SortKey.SIZE, False),), None, uid_max=9), LimitReached)

@@ -1,0 +1,248 @@
+"""Searches text packs as a reader sees them: by their word indexes, and once for all mailboxes that share a pack.
+
+Indexes and answers are named by the hashes of their pack, so they are never out of date. A pack gets its index in the
+background after its first search on a node.
+"""
+
+import contextlib
+import time
+from array import array
+from collections.abc import Awaitable, Callable, Iterator, Sequence
+from itertools import compress
+from typing import Any, Final
+
+import attrs
+from blake3 import blake3
+
+from sora import aio
+from sora.core import limits
+from sora.core.bounded_cache import BoundedCache
+from sora.core.criteria import TextCriterion
+from sora.core.errors import Corrupt, LimitReached, ObjectStoreUnavailable, SoraError
+from sora.core.ids import MailboxId
+from sora.mail.part_reader import BackgroundRunner
+from sora.mail.searching.shared_search_cache import MailboxEdition
+from sora.mail.text_reader import TextReader
+from sora.storage.disk.text_cache import TextCache
+from sora.storage.interfaces.texts import TextGroup, TextPackObject, TextStore
+from sora.storage.packed_search import list_sections, make_reader_test
+from sora.storage.text_packs import TextTable
+from sora.storage.word_index import WordIndex, build_word_index
+
+_PLACED_MAX: Final = 2_000_000
+"""Messages whose packs are remembered, at 12 octets each."""
+_ANSWERED_MAX: Final = 200_000
+"""Bodies in cached answers. An answer itself counts as `_ANSWER_WEIGHT`."""
+_ANSWER_WEIGHT: Final = 10
+_LOCATED_AT_ONCE: Final = 16_384
+_UNINDEXED_MAX: Final = 10_000
+"""Packs that wait for their index."""
+_INDEX_DELAY: Final = 1.0
+"""Seconds after a search until indexes are built."""
+_SLICE_SECONDS: Final = 0.005
+_DIGEST: Final = 32
+
+
+@attrs.define
+class StepMatches:
+    """What is known about a criterion for the messages, or bodies, that were searched."""
+
+    matching: set[int] = attrs.Factory(set)
+    undecided: set[int] = attrs.Factory(set)
+    """Those that may match."""
+
+
+class PackedTextSearch:
+    """Decides reader's criteria for the messages whose texts are in packs."""
+
+    def __init__(
+        self,
+        texts: TextStore,
+        reader: TextReader,
+        *,
+        background: BackgroundRunner,
+        sleep: Callable[[float], Awaitable[Any]],
+    ) -> None:
+        """`background` builds the indexes."""
+        self._texts = texts
+        self._reader = reader
+        self._background = background
+        self._sleep = sleep
+        self._places = BoundedCache[MailboxEdition, list[TextGroup]](
+            _PLACED_MAX, lambda groups: 1 + sum(len(group.uids) + 50 for group in groups)
+        )
+        self._answers = BoundedCache[tuple[str, TextCriterion], StepMatches](
+            _ANSWERED_MAX, lambda answer: _ANSWER_WEIGHT + len(answer.matching) + len(answer.undecided)
+        )
+        self._unindexed: dict[TextPackObject, None] = {}
+        self._forget_count = 0
+        self._is_indexing = False
+
+    def forget(self, mailbox: MailboxId | None) -> None:
+        """Drop the places of a mailbox's texts, or of all, after texts have changed."""
+        self._forget_count += 1
+        self._places.drop_where(lambda edition: mailbox in (None, edition.mailbox))
+
+    async def match_steps(
+        self, edition: MailboxEdition, steps: Sequence[TextCriterion], uids: Sequence[int]
+    ) -> tuple[set[int], dict[TextCriterion, StepMatches]]:
+        """Return the UIDs whose packs were searched, which may be more than those given, and what they match.
+
+        Messages whose packs cannot be read are left out. Raises `LimitReached`.
+        """
+        deadline = time.monotonic() + limits.PACKED_SEARCH_TIME_MAX
+        groups = await self._locate(edition, uids)
+        packs = {group.pack: group.pack.index_name for group in groups if group.pack is not None}
+        answers = {
+            pack: {step: answer for step in steps if (answer := self._answers.get((name, step))) is not None}
+            for pack, name in packs.items()
+        }
+        if unknown := {pack: found for pack, found in answers.items() if len(found) < len(steps)}:
+            await self._search_packs(edition, unknown, steps, deadline)
+        searched, matches = set[int](), {step: StepMatches() for step in steps}
+        for group in groups:
+            if group.pack is not None and len(found := answers[group.pack]) == len(steps):
+                searched.update(group.uids)
+                for step, answer in found.items():
+                    self._answers.put((packs[group.pack], step), answer)
+                    matches[step].matching.update(_select_uids(group, answer.matching))
+                    matches[step].undecided.update(_select_uids(group, answer.undecided))
+        return searched, matches
+
+    async def _locate(self, edition: MailboxEdition, uids: Sequence[int]) -> list[TextGroup]:
+        """Return the packs of messages. The database is asked only about those that had none before."""
+        forget_count, missing = self._forget_count, set(uids)
+        groups = {group.pack: group for group in self._places.get(edition) or ()}
+        needed = {pack for pack, group in groups.items() if not missing.isdisjoint(group.uids)}
+        missing.difference_update(*[groups[pack].uids for pack in needed])
+        asked = sorted(missing)
+        for start in range(0, len(asked), _LOCATED_AT_ONCE):
+            for group in await self._texts.locate_texts(edition.mailbox, asked[start : start + _LOCATED_AT_ONCE]):
+                if (pack := group.pack) is not None:
+                    known = groups.get(pack) or TextGroup(pack, (), ())
+                    groups[pack] = TextGroup(
+                        pack, array("I", [*known.uids, *group.uids]), array("q", [*known.bodies, *group.bodies])
+                    )
+                    needed.add(pack)
+        if asked and forget_count == self._forget_count:
+            self._places.put(edition, list(groups.values()))
+        return [groups[pack] for pack in needed]
+
+    async def _search_packs(
+        self,
+        edition: MailboxEdition,
+        answers: dict[TextPackObject, dict[TextCriterion, StepMatches]],
+        steps: Sequence[TextCriterion],
+        deadline: float,
+    ) -> None:
+        """Add the answers of packs: from their indexes, and from their texts for phrases or without an index."""
+        candidates: dict[TextPackObject, dict[TextCriterion, set[int]] | None] = {}
+        await self._run_slices(_ask_indexes(self._reader.cache, answers, steps, candidates), deadline)
+        is_reachable = True
+
+        async def read_texts(pack: TextPackObject) -> None:
+            nonlocal is_reachable
+            missing = [step for step in steps if step not in answers[pack]]
+            try:
+                table = await self._reader.read_sections(pack, list_sections(missing), downloads=is_reachable)
+            except Corrupt:
+                # Usually the pack was replaced. The store finds the texts, and reports damage.
+                return self._places.drop(edition)
+            except ObjectStoreUnavailable:
+                is_reachable = False
+                return None
+            await self._run_slices(_scan_texts(table, missing, candidates[pack], answers[pack]), deadline)
+            if candidates[pack] is None:
+                self._request_index(pack)
+            return None
+
+        await aio.run_for_each(list(candidates), read_texts, concurrency=2)
+
+    async def _run_slices(self, work: Iterator[None], deadline: float) -> None:
+        while await self._reader.run_in_thread(_run_slice, work):
+            if time.monotonic() > deadline:
+                raise LimitReached("the search takes too long")
+
+    def _request_index(self, pack: TextPackObject) -> None:
+        if self._reader.cache is not None and len(self._unindexed) < _UNINDEXED_MAX:
+            self._unindexed[pack] = None
+            if not self._is_indexing:
+                self._is_indexing = True
+                aio.start(self._build_indexes(self._reader.cache))
+
+    async def _build_indexes(self, cache: TextCache) -> None:
+        """Build the requested indexes one by one. The next search requests those again that fail."""
+        try:
+            await self._sleep(_INDEX_DELAY)
+            while self._unindexed:
+                pack = next(iter(self._unindexed))
+                with contextlib.suppress(SoraError):
+                    if await self._reader.run_in_thread(_read_index, cache, pack) is None:
+                        frames = await self._reader.read_frames(pack)
+                        index = await self._background(build_word_index, frames, pack.headers_size)
+                        await self._reader.run_in_thread(cache.write, pack.index_name, blake3(index).digest() + index)
+                del self._unindexed[pack]
+        finally:
+            self._unindexed.clear()
+            self._is_indexing = False
+
+
+def _read_index(cache: TextCache | None, pack: TextPackObject) -> WordIndex | None:
+    data = (cache and cache.read(pack.index_name)) or b""
+    return WordIndex(index) if blake3(index := data[_DIGEST:]).digest() == data[:_DIGEST] else None
+
+
+def _select_uids(group: TextGroup, bodies: set[int]) -> Iterator[int]:
+    return compress(group.uids, map(bodies.__contains__, group.bodies) if bodies else ())
+
+
+def _run_slice(work: Iterator[None]) -> bool:
+    """Continue some work for a short time; return whether more may be left."""
+    end = time.monotonic() + _SLICE_SECONDS
+    return any(time.monotonic() > end for _ in work)
+
+
+def _ask_indexes(
+    cache: TextCache | None,
+    answers: dict[TextPackObject, dict[TextCriterion, StepMatches]],
+    steps: Sequence[TextCriterion],
+    candidates: dict[TextPackObject, dict[TextCriterion, set[int]] | None],
+) -> Iterator[None]:
+    """Add what indexes decide to `answers`, and the bodies that may have a phrase to `candidates`; None: no index."""
+    for pack, found in answers.items():
+        yield
+        if (index := _read_index(cache, pack)) is None:
+            candidates[pack] = None
+            continue
+        phrases = {}
+        for step in steps:
+            if step not in found:
+                words = step.needle.split(" ")
+                bodies = index.find_bodies(step.shown_fields, words[0])
+                for word in words[1:]:
+                    yield
+                    bodies = bodies and bodies & index.find_bodies(step.shown_fields, word)
+                if bodies and len(words) > 1:
+                    phrases[step] = bodies
+                else:
+                    found[step] = StepMatches(bodies, set(index.cut_bodies - bodies))
+                yield
+        if phrases:
+            candidates[pack] = phrases
+
+
+def _scan_texts(
+    table: TextTable,
+    steps: Sequence[TextCriterion],
+    candidates: dict[TextCriterion, set[int]] | None,
+    answers: dict[TextCriterion, StepMatches],
+) -> Iterator[None]:
+    """Add the answers of a pack's texts to `answers`; only of the `candidates`, if there are any."""
+    cut = {body for body, row in table.rows.items() if not table.is_complete(row)}
+    for step in steps:
+        test, matching = make_reader_test(step), set()
+        for body in table.rows if candidates is None else candidates[step]:
+            if test(table, table.rows[body]):
+                matching.add(body)
+            yield
+        answers[step] = StepMatches(matching, cut - matching)
