@@ -70,7 +70,9 @@ class MemoryTextIndexes:
         found = []
         for message in messages[:limit]:
             text = message.body.described
-            octets = "\n".join((text.body_text, text.header_text, "")).encode("utf-8", "replace")
+            octets = "\n".join(
+                (text.body_text, text.header_text, *filter(None, [text.fields.get("FILES")]), "")
+            ).encode("utf-8", "replace")
             # The same text that `storage.interfaces.evaluate` searches.
             octets += fold_text(message.trace.decode("utf-8", "replace")).encode("utf-8")
             found.append(IndexedText(message.uid, octets if text.text_complete and len(octets) <= octets_max else None))

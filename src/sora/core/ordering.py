@@ -1,6 +1,5 @@
 """The sort keys of SORT (RFC 5256 3, RFC 5957, RFC 6203 6)."""
 
-import unicodedata
 from enum import Enum
 
 
@@ -25,5 +24,5 @@ Order = tuple[tuple[SortKey, bool], ...]
 
 
 def make_collation_key(text: str) -> bytes:
-    """Return the sort key of folded text; as in i;unicode-casemap, letters count as capitals (RFC 5051)."""
-    return unicodedata.normalize("NFD", text).upper().encode("utf-8", "replace")
+    """Return the sort key of folded text; as in i;unicode-casemap, ASCII letters count as capitals (RFC 5051)."""
+    return text.encode("utf-8", "replace").upper()

@@ -43,6 +43,13 @@ def fold_text(text: str) -> str:
     return unicodedata.normalize("NFKD", folded).replace("\u0131", "i").replace("\0", "")
 
 
+def make_sort_text(folded: str) -> str:
+    """Return a folded text as sort keys store it: with capitals beyond ASCII, whose order RFC 5051 prescribes."""
+    if folded.isascii():
+        return folded
+    return folded.upper().encode("utf-8", "replace").lower().decode()
+
+
 def list_stored_forms(folded: str) -> list[str]:
     """Return a folded text, and its composed form if that differs: descriptions before version 3 have that form."""
     return list(dict.fromkeys((folded, unicodedata.normalize("NFC", folded))))

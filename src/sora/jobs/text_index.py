@@ -1,6 +1,7 @@
 """Builds the text indexes that searches have requested, one segment at a time, and deletes unused ones."""
 
 from array import array
+from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
@@ -9,6 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 from sora.core import limits
 from sora.core.ids import MailboxId
 from sora.core.signatures import build_segment
+from sora.core.text import fold_for_reader, remove_unread
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.part_reader import BackgroundRunner, run_at_once
 from sora.storage.interfaces.text_index import IndexedText, TextIndexStore
@@ -20,6 +22,19 @@ _LEASE: Final = 300.0
 _PAGE: Final = 128
 """Messages that are read together: 1 MB on average, 16 MB at most."""
 _TIDY_INTERVAL: Final = 3_600.0
+
+
+def build_folded_segment(joined: bytes, sizes: Sequence[int | None]) -> bytes:
+    """Return the bits of a segment as `build_segment` does, for the words of both foldings."""
+    texts: list[bytes | None] = []
+    end = 0
+    for size in sizes:
+        start, end = end, end + (size or 0)
+        text = joined[start:end]
+        if not text.isascii():
+            text += b"\n" + fold_for_reader(remove_unread(text.decode("utf-8", "replace"))).encode()
+        texts.append(None if size is None else text)
+    return build_segment(b"".join(filter(None, texts)), [None if text is None else len(text) for text in texts])
 
 
 class TextIndexer(BackgroundWorker):
@@ -62,7 +77,7 @@ class TextIndexer(BackgroundWorker):
         if len(texts) == self._segment:
             joined = b"".join([text.text or b"" for text in texts])
             sizes = [None if text.text is None else len(text.text) for text in texts]
-            bits = await self._background(build_segment, joined, sizes)
+            bits = await self._background(build_folded_segment, joined, sizes)
             # After the lease, the texts may have been described again without this job's knowledge.
             if self._clock.seconds() < began + _LEASE:
                 await self._indexes.add_segment(mailbox, after, array("I", [text.uid for text in texts]), bits)

@@ -10,7 +10,7 @@ import attrs
 from sora.core.compiled import try_compiled
 from sora.core.criteria import SearchField
 from sora.core.limits import ENVELOPE_FIELD_MAX, HEADER_SCAN_MAX, HEADER_STORED_MAX, MIME_PARTS_MAX
-from sora.core.text import fold_text, squeeze_spaces
+from sora.core.text import fold_text, make_sort_text, squeeze_spaces
 from sora.mime import decode, headers, parameters, structure, text
 from sora.mime.addresses import Address, AddressList
 from sora.mime.dates import parse_date
@@ -19,6 +19,8 @@ from sora.mime.headers import Field
 from sora.mime.parse import MimePart, ParsedMessage, parse_message
 from sora.mime.references import extract_base_subject, make_thread_id, parse_message_ids
 from sora.mime.structure import write_body_structures
+
+_SORT_KEYS: Final = ("base_subject", "sort_from", "sort_to", "sort_cc", "display_from", "display_to")
 
 
 def make_description(raw: bytes) -> BodyDescription:
@@ -29,6 +31,9 @@ def make_description(raw: bytes) -> BodyDescription:
     if sent_at is not None:
         description.sent_at, description.sent_day = sent_at.astimezone(UTC), sent_at.date()
     description.base_subject = extract_base_subject(description.subject)
+    for name in _SORT_KEYS:
+        if not (key := getattr(description, name)).isascii():
+            setattr(description, name, make_sort_text(key))
     description.thread = make_thread_id(description.references, description.message_id, raw)
     return description
 

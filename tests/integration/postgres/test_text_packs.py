@@ -48,10 +48,11 @@ MAIL = (
 TEXTS = [
     *(keys.TextCriterion(keys.SearchField.BODY, text) for text in ("soup", "strasse", "%", "latecomer", "lunch", "")),
     *(keys.TextCriterion(keys.SearchField.TEXT, text) for text in ("lunch", "bounce@", "beforeafter", "x-tag: two")),
-    keys.TextCriterion(keys.SearchField.FROM, "jörg"),
-    keys.TextCriterion(keys.SearchField.SUBJECT, "grüsse"),
+    keys.TextCriterion(keys.SearchField.FROM, "jo\u0308rg"),
+    keys.TextCriterion(keys.SearchField.SUBJECT, "gru\u0308sse"),
     *(keys.HeaderCriterion(*pair) for pair in (("x-tag", "two"), ("x-tag", ""), ("x-empty", ""), ("x-ta", ""))),
     *(keys.HeaderCriterion(*pair) for pair in (("delivered-to", "anna"), ("subject:grüsse", ""), ("", ""))),
+    *(keys.make_reader_criterion(keys.SearchField.TEXT, text) for text in ("Jorg", "und strasse", "bounce@", "soup")),
 ]
 SEARCHES = [
     *((step,) for step in TEXTS),

@@ -2,8 +2,74 @@
 
 from twisted.trial import unittest
 
-from sora.core.text import squeeze_spaces
+from sora.core.ordering import make_collation_key
+from sora.core.text import fold_for_reader, fold_text, list_stored_forms, remove_unread, squeeze_spaces
+from sora.mime.describe import make_description
 from tests.cpu_time import read_cpu_time
+
+FOUND_BY_READERS = {
+    "Arabic": [("مُحَمَّد", "محمد"), ("أحمد", "احمد"), ("مـــرحبا", "مرحبا"), ("مدرسة", "مدرسه"), ("٢٠٢٤", "2024")],
+    "Azerbaijani": [("Əliyev", "eliyev")],
+    "Chinese": [("请查收发\r\n票", "发票"), ("ＡＢＣ１２３", "abc123")],
+    "Croatian": [("Đaković", "dakovic")],
+    "Czech": [("Dvořák", "dvorak")],
+    "Danish": [("Søren Kjær", "soren kjaer"), ("Århus", "arhus")],
+    "English": [("O’Brien", "o'brien"), ("annual\r\n  report", "annual report"), ("oﬃce", "office"), ("1–2", "1-2")],
+    "French": [("d’électricité", "d'electricite"), ("ECOLE", "école"), ("cœur", "coeur"), ("d´eau", "d'eau")],
+    "German": [("Müller", "muller"), ("Straße", "STRASSE"), ("Rech\xadnung", "rechnung"), ("„neu“", '"neu"')],
+    "Greek": [("ΤΙΜΟΛΟΓΙΟ", "τιμολόγιο"), ("ΟΔΟΣ", "οδός")],
+    "Hebrew": [("שָׁלוֹם", "שלום"), ("בע״מ", 'בע"מ')],
+    "Hindi": [("ज़रूर", "जरूर"), ("२०", "20")],
+    "Hungarian": [("Győr", "gyor")],
+    "Icelandic": [("Þórður", "thordur")],
+    "Japanese": [("ｶﾞｲﾄﾞ", "ガイド"), ("請求\r\n書", "請求書")],
+    "Korean": [("\u1112\u1161\u11ab\u1100\u1173\u11af", "한글")],
+    "Persian": [("می\u200cخواهم", "میخواهم"), ("علي", "علی"), ("كتاب", "کتاب")],
+    "Polish": [("Łódź", "lodz")],
+    "Romanian": [("Ştefan", "Ștefan")],
+    "Russian": [("Счёт", "счет"), ("МОЙ", "мой")],
+    "Spanish": [("José Muñoz", "jose munoz"), ("17\xa0€", "17 €")],
+    "Thai": [("ใบแจ้ง\r\nหนี้", "ใบแจ้งหนี้")],
+    "Turkish": [("YILMAZ", "Yılmaz"), ("İstanbul", "istanbul"), ("ŞUBESİ", "subesi")],
+    "Vietnamese": [("Nguyễn Đức", "nguyen duc")],
+}
+"""Pairs of what was written and what is typed."""
+
+
+class FoldingTests(unittest.SynchronousTestCase):
+    def test_reader_finds_written_text_by_typed_text_in_every_stored_form(self) -> None:
+        for language, pairs in FOUND_BY_READERS.items():
+            for written, typed in pairs:
+                for stored in (written, *list_stored_forms(fold_text(written))):
+                    self.assertIn(fold_for_reader(typed), fold_for_reader(stored), language)
+
+    def test_reader_tells_different_letters_and_words_apart(self) -> None:
+        for written, typed in (("мой", "мои"), ("がき", "かき"), ("한", "하"), ("कुल", "कल"), ("a b", "ab"), ("ปู่", "ป่")):
+            self.assertNotIn(fold_for_reader(typed), fold_for_reader(written))
+
+    def test_text_with_many_different_accents_is_folded_alike(self) -> None:
+        self.assertEqual(fold_for_reader("a" + "".join(map(chr, range(0x300, 0x340))) + "ł"), "al")
+
+    def test_imap_ignores_case_and_composition_but_not_accents(self) -> None:
+        for written, typed, is_found in (
+            ("Müller", "MU\u0308LLER", True),
+            ("YILMAZ", "Yılmaz", True),
+            ("café", "cafe", True),
+            ("ǅ", "ǆ", True),
+            ("Müller", "muller", False),
+            ("cafe", "café", False),
+            ("O’Brien", "O'Brien", False),
+            ("a\r\nb", "a b", False),
+        ):
+            self.assertIs(fold_text(typed) in fold_text(written), is_found, written)
+
+    def test_sort_keys_have_the_order_of_rfc_5051(self) -> None:
+        ordered = ["Affe", "ärger", "Çağla", "Dach", "ıi", "Öl", "Zebra", "_", "єнот", "Арка", "бук"]
+        keys = [make_collation_key(make_description(f"Subject: {word}\r\n".encode()).base_subject) for word in ordered]
+        self.assertEqual(keys, sorted(keys))
+
+    def test_unseen_lines_and_quote_marks_are_not_read(self) -> None:
+        self.assertEqual(remove_unread("a\n\x1flink\n> > b > c"), "a\nb > c")
 
 
 class SpacedTests(unittest.SynchronousTestCase):

@@ -60,7 +60,7 @@ class AddressSearchTests(unittest.SynchronousTestCase):
             (b'"Joe \\"Q\\" Public" <joe . doe (home) @ example . org>', 'joe "q" public <joe.doe@example.org>'),
             (b"<user-from (comment)@ (comment) domain.org>", "user-from@domain.org"),
             (b"Cleo <cleo@de\r\n partment.example.org>", "cleo <cleo@department.example.org>"),
-            (b"=?utf-8?Q?J=C3=B6rg_<joerg=40example.org>?=", "jörg <joerg@example.org>"),
+            (b"=?utf-8?Q?J=C3=B6rg_<joerg=40example.org>?=", "jo\u0308rg <joerg@example.org>"),
         ):
             described = make_description(b"From: " + value + b"\r\n\r\n")
             self.assertIn(sought, described.fields["from"])

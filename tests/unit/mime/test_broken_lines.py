@@ -68,7 +68,7 @@ class FoldedDescriptionTests(unittest.SynchronousTestCase):
         for index, field in enumerate(fields):
             for value in fold_everywhere(field):
                 raw = message % (*fields[:index], value.replace(b"\n", b"\r\n"), *fields[index + 1 :])
-                self.assertEqual(make_description(raw).body_text, "köln", value)
+                self.assertEqual(make_description(raw).body_text, "ko\u0308ln", value)
 
     def test_imap_envelope_repairs_a_header_that_was_folded_in_the_middle_of_a_word(self) -> None:
         described = make_description(

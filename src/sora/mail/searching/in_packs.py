@@ -88,10 +88,11 @@ class PackedTextSearch:
     ) -> tuple[set[int], dict[TextCriterion, StepMatches]]:
         """Return the UIDs whose packs were searched, which may be more than those given, and what they match.
 
-        Messages whose packs cannot be read are left out. Raises `LimitReached`.
+        Messages that wait for a pack are undecided, and those whose packs cannot be read are left out.
+        Raises `LimitReached`.
         """
         deadline = time.monotonic() + limits.PACKED_SEARCH_TIME_MAX
-        groups = await self._locate(edition, uids)
+        groups, waiting = await self._locate(edition, uids)
         packs = {group.pack: group.pack.index_name for group in groups if group.pack is not None}
         answers = {
             pack: {step: answer for step in steps if (answer := self._answers.get((name, step))) is not None}
@@ -99,7 +100,7 @@ class PackedTextSearch:
         }
         if unknown := {pack: found for pack, found in answers.items() if len(found) < len(steps)}:
             await self._search_packs(edition, unknown, steps, deadline)
-        searched, matches = set[int](), {step: StepMatches() for step in steps}
+        searched, matches = set(waiting), {step: StepMatches(set(), set(waiting)) for step in steps}
         for group in groups:
             if group.pack is not None and len(found := answers[group.pack]) == len(steps):
                 searched.update(group.uids)
@@ -109,16 +110,18 @@ class PackedTextSearch:
                     matches[step].undecided.update(_select_uids(group, answer.undecided))
         return searched, matches
 
-    async def _locate(self, edition: MailboxEdition, uids: Sequence[int]) -> list[TextGroup]:
-        """Return the packs of messages. The database is asked only about those that had none before."""
+    async def _locate(self, edition: MailboxEdition, uids: Sequence[int]) -> tuple[list[TextGroup], list[int]]:
+        """Return the packs of messages, and the UIDs that wait for one. Known packs need no query."""
         forget_count, missing = self._forget_count, set(uids)
         groups = {group.pack: group for group in self._places.get(edition) or ()}
         needed = {pack for pack, group in groups.items() if not missing.isdisjoint(group.uids)}
         missing.difference_update(*[groups[pack].uids for pack in needed])
-        asked = sorted(missing)
+        asked, waiting = sorted(missing), list[int]()
         for start in range(0, len(asked), _LOCATED_AT_ONCE):
             for group in await self._texts.locate_texts(edition.mailbox, asked[start : start + _LOCATED_AT_ONCE]):
-                if (pack := group.pack) is not None:
+                if (pack := group.pack) is None:
+                    waiting += group.uids
+                else:
                     known = groups.get(pack) or TextGroup(pack, (), ())
                     groups[pack] = TextGroup(
                         pack, array("I", [*known.uids, *group.uids]), array("q", [*known.bodies, *group.bodies])
@@ -126,7 +129,7 @@ class PackedTextSearch:
                     needed.add(pack)
         if asked and forget_count == self._forget_count:
             self._places.put(edition, list(groups.values()))
-        return [groups[pack] for pack in needed]
+        return [groups[pack] for pack in needed], waiting
 
     async def _search_packs(
         self,

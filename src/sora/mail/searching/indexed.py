@@ -1,4 +1,4 @@
-"""Uses text indexes to find out which messages may contain the text of a BODY or TEXT search.
+"""Uses text indexes to find out which messages may contain the text of BODY, TEXT or a reader's search.
 
 An index only excludes messages; the remaining ones are searched as usual. A mailbox gets an index when its texts are
 searched for the second time.
@@ -58,7 +58,7 @@ class IndexedTextSearch:
         for step in steps:
             if (
                 isinstance(step, keys.TextCriterion)
-                and step.field in _INDEXED
+                and (step.as_read or step.field in _INDEXED)
                 and len(places) < limits.TEXT_SOUGHT_MAX
                 and (some := signatures.find_needle_places(step.needle))
             ):
@@ -77,7 +77,12 @@ class IndexedTextSearch:
             uids.extend(segment.uids)
         matches_by_step, start = {}, 0
         for step, some in places.items():
-            may = [_match_segment(segment, start, start + len(some)) for segment in segments]
+            may = [
+                _match_segment(segment, start, start + len(some))
+                if segment.has_reader_words or not keys.is_reader_step(step)
+                else b"\1" * len(segment.uids)
+                for segment in segments
+            ]
             matches_by_step[step] = PossibleMatches(uids, b"".join(may))
             start += len(some)
         return matches_by_step

@@ -217,19 +217,20 @@ class Searcher:
 
         first = view_result = search_memory()
         as_read = list(dict.fromkeys(filter(is_reader_step, steps)))
-        has_asked_packs = False
+        searched: set[int] = set()
         if self._packs is not None and as_read and first.undecided:
             searched, matches = await self._packs.match_steps(edition, as_read, first.undecided)
             known.update({step: partial(_make_packed_masks, searched, found) for step, found in matches.items()})
-            view_result, has_asked_packs = search_memory(), True
+            view_result = search_memory()
         if not view_result.complete and view_result.undecided_count > _FEW:
-            indexed = [step for step in steps if not is_reader_step(step)]
+            # With text packs, the index in the database is only for exact criteria.
+            indexed = [step for step in steps if not (searched and is_reader_step(step))]
             if by_text := await self._texts.find_possible(edition.mailbox, indexed, view.count):
                 known.update({step: possible.get_masks for step, possible in by_text.items()})
                 view_result = search_memory()
         # Messages that an index decided count as searched.
         return attrs.evolve(
-            view_result, searched=first.searched, undecided_count=first.undecided_count, has_asked_packs=has_asked_packs
+            view_result, searched=first.searched, undecided_count=first.undecided_count, has_asked_packs=bool(searched)
         )
 
     def _search_memory(

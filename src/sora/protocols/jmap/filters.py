@@ -9,7 +9,7 @@ import attrs
 
 from sora.core.limits import JMAP_FILTER_CONDITIONS_MAX, JMAP_FILTER_DEPTH_MAX, JMAP_FILTER_SIZE_MAX, JMAP_SORT_KEYS_MAX
 from sora.core.ordering import make_collation_key
-from sora.core.text import fold_text
+from sora.core.text import fold_text, make_sort_text
 from sora.protocols.jmap.errors import MethodError, invalid_arguments
 
 _DIGITS: Final = re.compile(r"[0-9]*+")
@@ -27,7 +27,7 @@ COLLATIONS: Final[dict[str, Callable[[str], Any]]] = {
     "i;ascii-numeric": _collate_number,
     "i;ascii-casemap": lambda text: text.encode("utf-8", "replace").upper(),
     # Decomposed, a letter with an accent stands with its plain letter and not behind "z" (RFC 5051 2).
-    _DEFAULT_COLLATION: lambda text: make_collation_key(fold_text(text)),
+    _DEFAULT_COLLATION: lambda text: make_collation_key(make_sort_text(fold_text(text))),
 }
 """Functions that return the sort key of a text, by the names of their collations."""
 

@@ -28,6 +28,7 @@ from sora.mail.recovery import MailRecovery
 from sora.mail.searching.order import MessageOrders
 from sora.mail.searching.searcher import Searcher
 from sora.mail.sharing import MailboxSharing
+from sora.servers.http.exchange import ClientPresence
 from sora.servers.http.memory import SendingMemory
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.api_keys import ApiKeyStore
@@ -151,6 +152,7 @@ class AnonymousCaller:
     token: str = attrs.field(repr=False)
     """The presented token, valid or not; empty without one."""
     services: UserServices
+    presence: ClientPresence = attrs.field(factory=ClientPresence, eq=False)
 
 
 @attrs.frozen(kw_only=True)

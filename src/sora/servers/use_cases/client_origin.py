@@ -42,6 +42,7 @@ def identify_visitor(request: HttpRequestData, services: UserServices, trusted: 
     return AnonymousCaller(
         peer=peer,
         secure=secure,
+        presence=request.client,
         client=request.headers.get("user-agent", ""),
         token=read_bearer_token(request.authorization),
         services=services,

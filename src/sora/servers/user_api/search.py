@@ -11,16 +11,16 @@ OPERATIONS = OperationList()
 @OPERATIONS.add("GET", "/mailboxes/{mailbox}/messages")
 async def list_messages(user: SignedInCaller, command: FindMessages) -> Messages:
     """List the messages, or search them."""
-    return await search.list_messages(user, command)
+    return await user.presence.run_while_present(search.list_messages(user, command))
 
 
 @OPERATIONS.add("GET", "/mailboxes/{mailbox}/search")
 async def search_messages(user: SignedInCaller, command: FindMessages) -> Messages:
     """The same as `GET /mailboxes/{mailbox}/messages`."""
-    return await search.list_messages(user, command)
+    return await user.presence.run_while_present(search.list_messages(user, command))
 
 
 @OPERATIONS.add("GET", "/search")
 async def search_everywhere(user: SignedInCaller, command: SearchFields) -> Messages:
     """Search all readable mailboxes, latest first."""
-    return await search.search_everywhere(user, command)
+    return await user.presence.run_while_present(search.search_everywhere(user, command))

@@ -23,6 +23,8 @@ class SegmentRows:
     uids: "array[int]"
     """typecode `I`"""
     rows: bytes
+    has_reader_words: bool = True
+    """False for segments of older programs, which exclude no message from the search of a reader."""
 
 
 @attrs.frozen
@@ -31,7 +33,7 @@ class IndexedText:
 
     uid: int
     text: bytes | None
-    """Case-folded text of body and header, and the trace header; None if the text is too long or incomplete."""
+    """Folded body, header and file names, and the trace header; None if the text is too long or incomplete."""
 
 
 class TextIndexStore(Protocol):
@@ -60,7 +62,8 @@ class TextIndexStore(Protocol):
         """Add a segment, unless the index was deleted or no longer ends at `after`."""
 
     def delete_unused(self, *, unused: float) -> "Deferred[int]":
-        """Delete indexes that were not used for `unused` seconds, or most of whose messages are expunged.
+        """Delete indexes that were not used for `unused` seconds, most of whose messages are expunged, or that
+        have segments of older programs.
 
         Returns the number of deleted indexes.
         """

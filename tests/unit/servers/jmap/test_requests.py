@@ -80,7 +80,7 @@ class CollationTests(JmapTestCase):
         made = self.method("Mailbox/set", create={f"k{at}": {"name": name} for at, name in enumerate(names)})["created"]
         boxes = {box["id"]: names[int(key[1:])] for key, box in made.items()}
         for collation, expected in (
-            ("i;unicode-casemap", names),
+            ("i;unicode-casemap", ["10 a", "9 b", "f", "G", "_"]),
             ("i;ascii-casemap", ["10 a", "9 b", "f", "G", "_"]),
             ("i;ascii-numeric", ["9 b", "10 a"]),
         ):

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from typing import Final
 
 from sora.aio import returns_deferred
+from sora.core.criteria import SearchField
 from sora.core.errors import Temporary
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.text_index import IndexedText, SegmentRows
@@ -18,8 +19,8 @@ from sora.storage.text_packs import TextSection, TextTable
 
 _ROWS: Final = """
 SELECT s.uids, (SELECT string_agg(substr(s.bits, 1 + (place & s.places - 1) * s.width, s.width), '' ORDER BY n)
-                  FROM unnest(%(places)s::integer[]) WITH ORDINALITY AS u (place, n))
-  FROM (SELECT x.upto, x.uids, x.bits, width, octet_length(x.bits) / width AS places
+                  FROM unnest(%(places)s::integer[]) WITH ORDINALITY AS u (place, n)), boolsend(s.has_reader_words)
+  FROM (SELECT x.upto, x.uids, x.bits, x.has_reader_words, width, octet_length(x.bits) / width AS places
           FROM text_segments AS x, LATERAL (SELECT (octet_length(x.uids) / 4 + 7) / 8) AS w (width)
          WHERE x.mailbox_id = %(mailbox)s::bigint) AS s
  ORDER BY s.upto
@@ -54,7 +55,8 @@ _TEXTS: Final = OctetStatement("""
 SELECT uid_octets(m.uid), m.trace,
        CASE WHEN t.complete AND octet_length(t.body_text) + octet_length(t.header_text) + octet_length(m.trace) + 2
                  <= %(octets_max)s::integer
-            THEN convert_to(t.body_text || E'\\n' || t.header_text || E'\\n', 'UTF8') END
+            THEN convert_to(t.body_text || E'\\n' || t.header_text || E'\\n'
+                            || coalesce((t.fields ->> 'FILES') || E'\\n', ''), 'UTF8') END
   FROM messages AS m LEFT JOIN body_texts AS t ON t.body_id = m.body_id
  WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid > %(after)s::bigint
  ORDER BY m.uid LIMIT %(limit)s::integer
@@ -64,14 +66,15 @@ WITH index AS (
     UPDATE text_indexes SET upto = %(upto)s::bigint, messages = messages + %(count)s::bigint, leased_until = now()
      WHERE mailbox_id = %(mailbox)s::bigint AND upto = %(after)s::bigint RETURNING mailbox_id
 )
-INSERT INTO text_segments (mailbox_id, upto, uids, bits)
-SELECT mailbox_id, %(upto)s::bigint, (%(octets)s::bytea[])[1], (%(octets)s::bytea[])[2] FROM index
+INSERT INTO text_segments (mailbox_id, upto, uids, bits, has_reader_words)
+SELECT mailbox_id, %(upto)s::bigint, (%(octets)s::bytea[])[1], (%(octets)s::bytea[])[2], true FROM index
 """)
 _TIDY: Final = SqlStatement("""
 WITH gone AS (
     DELETE FROM text_indexes AS i USING mailboxes AS b
      WHERE b.id = i.mailbox_id
-       AND (i.used_at < now() - make_interval(secs => %(unused)s) OR i.messages > 2 * b.messages)
+       AND (i.used_at < now() - make_interval(secs => %(unused)s) OR i.messages > 2 * b.messages
+            OR EXISTS (SELECT FROM text_segments AS s WHERE s.mailbox_id = i.mailbox_id AND NOT s.has_reader_words))
     RETURNING i.mailbox_id
 )
 SELECT count(*) FROM gone
@@ -89,7 +92,7 @@ class PostgresTextIndexes(SqlStore):
             "want": "t" if creates_missing else "f",
         }
         rows = await self._database.fetch(_READ, parameters)
-        return [SegmentRows(read_numbers(uids, "I"), bytes(bits or b"")) for uids, bits in rows]
+        return [SegmentRows(read_numbers(uids, "I"), bytes(bits or b""), any(bytes(new))) for uids, bits, new in rows]
 
     @returns_deferred
     async def claim_mailbox(self, *, messages: int, lease: float) -> tuple[MailboxId, int] | None:
@@ -107,6 +110,8 @@ class PostgresTextIndexes(SqlStore):
 
             def join_texts(table: TextTable, row: int) -> bytes | None:
                 text = b"%b\n%b\n" % (table.get_value(row, "body_text"), table.get_value(row, "header_text"))
+                if names := table.find_field(row, SearchField.FILE_NAMES.value.encode()):
+                    text += names + b"\n"
                 return text if table.is_complete(row) and len(text) <= octets_max else None
 
             missing = [uid for uid, text in texts.items() if text is None]

@@ -1,0 +1,81 @@
+"""A reader's search in text packs gives the same answers with and without word indexes."""
+
+from typing import Any
+
+from twisted.internet.defer import Deferred, fail
+
+from sora.core.criteria import SearchField, make_reader_criterion
+from sora.mail.part_reader import run_at_once
+from sora.mail.searching.in_packs import PackedTextSearch
+from sora.mail.searching.shared_search_cache import MailboxEdition
+from tests.integration.postgres.test_text_packs import MAIL, TextPackCase, make_numbered_mail
+
+LETTERS = (
+    "From: José <j@example.net>\r\nSubject: Report\r\n\r\n> the annual\r\n> report of Müller\r\n".encode(),
+    b'Content-Type: text/html\r\n\r\n<title>heading</title><a href="/4711" title="hint">report annual</a>\r\n',
+    b'Content-Type: application/pdf; name="lease.pdf"\r\n\r\n%PDF\r\n',
+    MAIL[5],
+    *make_numbered_mail(300),
+)
+FOUND = {
+    (SearchField.TEXT, "jose"): {1},
+    (SearchField.BODY, "jose"): set(),
+    (SearchField.BODY, "ull"): {1},
+    (SearchField.TEXT, "annual"): {1, 2},
+    (SearchField.TEXT, "annual report"): {1},
+    (SearchField.SUBJECT, "report"): {1},
+    (SearchField.TEXT, "hint"): {2},
+    (SearchField.TEXT, "heading"): set(),
+    (SearchField.TEXT, "4711"): set(),
+    (SearchField.TEXT, "application"): set(),
+    (SearchField.TEXT, "lease.pdf"): {3},
+    (SearchField.FILE_NAMES, "lease"): {3},
+    (SearchField.BODY, "word99."): {104},
+    (SearchField.BODY, "word"): {4, *range(5, 305)},
+}
+
+
+class WordIndexTests(TextPackCase):
+    async def setUp(self) -> None:
+        await super().setUp()
+        await self.add(self.inbox, LETTERS, packed=True)
+        await self.settle()
+        self.edition = MailboxEdition(self.inbox, 1, 0)
+        self.delay: Deferred[Any] = Deferred()
+
+    def open_search(self) -> PackedTextSearch:
+        return PackedTextSearch(self.store.texts, self.reader, background=run_at_once, sleep=lambda _: self.delay)
+
+    async def assert_found(self, search: PackedTextSearch, cases: dict[tuple[SearchField, str], set[int]]) -> None:
+        for (field, text), expected in cases.items():
+            step = make_reader_criterion(field, text)
+            searched, matches = await search.match_steps(self.edition, [step], range(1, 305))
+            self.assertEqual(
+                (len(searched), matches[step].matching, matches[step].undecided), (304, expected, {4} - expected), text
+            )
+
+    async def test_index_answers_as_the_texts_do_and_needs_them_only_for_phrases(self) -> None:
+        await self.assert_found(self.open_search(), FOUND)
+        self.delay.callback(None)
+        await self.assert_found(self.open_search(), FOUND)
+        self.patch(self.reader, "read_sections", lambda *_, **__: fail(AssertionError("the texts are read")))
+        await self.assert_found(self.open_search(), {case: uids for case, uids in FOUND.items() if " " not in case[1]})
+
+    async def test_damaged_index_is_not_used(self) -> None:
+        await self.assert_found(self.open_search(), FOUND)
+        self.delay.callback(None)
+        (path,) = (self.folder / "cache").glob("*.words*")
+        path.write_bytes(path.read_bytes()[:-9])
+        await self.assert_found(self.open_search(), FOUND)
+
+    async def test_messages_of_an_unreadable_pack_are_not_reported_as_searched(self) -> None:
+        self.empty_caches()
+        self.stop_object_store()
+        step = make_reader_criterion(SearchField.TEXT, "annual")
+        self.assertEqual((await self.open_search().match_steps(self.edition, [step], [1, 2]))[0], set())
+
+    async def test_message_that_waits_for_a_pack_is_undecided(self) -> None:
+        await self.add(self.inbox, make_numbered_mail(2, 900), packed=True)
+        step = make_reader_criterion(SearchField.TEXT, "annual")
+        _, matches = await self.open_search().match_steps(self.edition, [step], [1, 305])
+        self.assertEqual((matches[step].matching, matches[step].undecided), ({1}, {305}))
