@@ -7,7 +7,7 @@ from hypothesis import assume, example, given
 from hypothesis import strategies as some
 from twisted.trial import unittest
 
-from sora.core.text import fold_text
+from sora.core.text import fold_for_reader
 from sora.mime.disposition import read_disposition_notification
 from sora.protocols.jmap.blob_data import read_new_blob, show_blob
 from sora.protocols.jmap.errors import SetError
@@ -39,7 +39,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
     @given(some.lists(TEXTS, min_size=1, max_size=3))
     def test_search_snippet_of_a_subject_keeps_its_text_and_escapes_html(self, words: list[str]) -> None:
         subject = " ".join(words)
-        sought = [" ".join(fold_text(word).split()) for word in words]
+        sought = [fold_for_reader(word) for word in words]
         marked = mark_subject(subject, filter(None, sought))
         if marked is not None:
             plain = marked.replace("<mark>", "").replace("</mark>", "")
@@ -51,7 +51,7 @@ class SnippetBlobAndMdnTests(unittest.SynchronousTestCase):
     def test_jmap_search_snippet_highlights_the_search_word_and_fits_the_size_limit(
         self, before: str, word: str, after: str
     ) -> None:
-        sought = " ".join(fold_text(word.replace("\0", "")).split())
+        sought = fold_for_reader(word)
         assume(sought)
         preview = mark_preview(f"{before * 20} {word} {after * 20}", [sought]) or ""
         self.assertIn("<mark>", preview)

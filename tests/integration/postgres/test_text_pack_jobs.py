@@ -247,7 +247,7 @@ class LoadTests(PackJobCase):
         await self.settle()
         self.patch(text_reader, "_SLICE_SECONDS", -1.0)
         calls = []
-        self.patch(self.reader, "_run_in_thread", lambda *call: calls.append(call) or maybeDeferred(*call))
+        self.patch(self.reader, "run_in_thread", lambda *call: calls.append(call) or maybeDeferred(*call))
         steps = [keys.TextCriterion(keys.SearchField.BODY, f"word{n}") for n in range(1, 11)]
         self.assertEqual(await self.search(self.inbox, *steps, keys.OrOperator(10)), ([2], []))
         self.assertGreater(len(calls), 2 * len(steps))

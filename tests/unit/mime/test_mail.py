@@ -256,7 +256,7 @@ class BodyTests(unittest.SynchronousTestCase):
             b"Subject: Deep\r\n\r\nDown\r\n--b--\r\n"
         )
         self.assertEqual((described.subject, described.base_subject), ("Re: Café", "cafe\u0301"))
-        self.assertEqual((described.sort_from, described.display_from), ("jo", "jö"))
+        self.assertEqual((described.sort_from, described.display_from), ("jo", "jo\u0308"))
         self.assertEqual((described.sort_to, described.display_to, described.sort_cc), ("b", "b@y", ""))
         self.assertEqual((described.fields["x"], described.preview), ("1\ntwo", "Plain Text"))
         for word in ("html", "plain", "subject: deep", "down"):

@@ -131,7 +131,7 @@ def show_subject(subject: bytes, terms: frozenset[str]) -> str | None:
 
 def mark_preview(text: str, terms: Iterable[str]) -> str | None:
     """Return the part of a text where most of the search terms are, as HTML; None if there is no match."""
-    text = _squeeze(remove_unread(text))
+    text = _squeeze(text)
     matches = _find_matches(text, terms)
     if not matches:
         return None
@@ -168,7 +168,7 @@ def show_preview(raw: bytes, terms: frozenset[str]) -> str | None:
     """Return the relevant part of a message's text; None if the text has no match."""
     parsed = parse_message(raw)
     for part in filter(is_text, parsed.parts):
-        preview = mark_preview(read_part_text(raw, part), terms)
+        preview = mark_preview(remove_unread(read_part_text(raw, part)), terms)
         if preview is not None:
             return preview
     return None

@@ -228,7 +228,7 @@ class WholeTextTests(unittest.SynchronousTestCase):
             b"Content-Transfer-Encoding: quoted-printable\r\n\r\nK=F6ln\r\n"
         )
         self.assertEqual(text.fields["subject"], "gru\u0308sse")
-        self.assertIn("köln", text.body_text)
+        self.assertIn("ko\u0308ln", text.body_text)
         self.assertEqual(text.sent_day, date(2026, 3, 4))
 
     def test_html_is_searched_as_its_visible_text(self):
