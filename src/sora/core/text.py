@@ -73,7 +73,7 @@ def fold_letters(text: str) -> str:
     text = text.replace("\u0438\u0306", "\u0439").replace(" \u0301", "'")
     changes = {letter: plain for letter in set(text) if (plain := _make_plain(letter)) != letter}
     if len(changes) > _REPLACED_MAX:
-        text = text.translate(str.maketrans(changes))
+        text = text.translate({ord(letter): plain for letter, plain in changes.items()})
     else:
         for letter, plain in changes.items():
             text = text.replace(letter, plain)

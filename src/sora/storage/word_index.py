@@ -31,7 +31,7 @@ def build_word_index(frames: bytes, headers_size: int) -> bytes:
     """Return the index for the two frames of a text pack."""
     sections = frames[:headers_size], frames[headers_size:]
     table = TextTable(dict(zip(TextSection, map(decompress_section, sections), strict=True)))
-    vocabularies, holders = [], []
+    vocabularies, holders = list[bytes](), list[list[int]]()
     for field in SHOWN_FIELDS:
         rows_by_word = defaultdict[bytes, list[int]](list)
         for row in table.rows.values():

@@ -1,6 +1,7 @@
 """Messages in the usual form are described by one compiled function, and all others by Python."""
 
 import importlib
+import random
 from typing import Any
 
 from twisted.trial import unittest
@@ -44,6 +45,16 @@ class UsualMessageTests(unittest.SynchronousTestCase):
         plain = HEADER + b"\r\none\r\n"
         for raw in (USUAL, USUAL.removesuffix(b"\r\n"), plain, b"Bcc: \r\n" + plain):
             self.assertIsNotNone(self.read(raw), raw)
+
+    def test_c_mime_parser_agrees_on_titles_descriptions_and_file_names(self) -> None:
+        pieces = ("<title>", "<TITLE a>", "</title>", "</Title", "<titles>", "<", ">", "a&amp;b", " ", "é", "<title")
+        pieces += ('<a href="U" title="T">', "<img alt='A' title='B'>", "<title\n>")
+        chance = random.Random(5)  # noqa: S311  reproducible
+        for _ in range(3_000):
+            page = "".join(chance.choices(pieces, k=chance.randint(1, 7)))
+            name = chance.choice(('""', "a.b", '"=?utf-8?q?=C3=84?=  b"', '"a\\"b"', '" x "'))
+            fields = f"Content-Type: text/html; charset=utf-8; name=n\r\nContent-Disposition: inline; filename={name}"
+            self.read(HEADER + f"{fields}\r\n\r\n{page}".encode())
 
     def test_c_and_python_mime_parsers_never_disagree_on_mutated_mail(self) -> None:
         left = 0

@@ -99,11 +99,12 @@ class AdministrationStorage:
         sections: Collection[TextSection],
         *functions: Callable[[TextTable, int], T],
         deadline: float = math.inf,
+        with_stored: bool = False,
     ) -> "Deferred[MappedTexts[T]]":
         """Do the same as `TextSource.map_texts`; the first call opens the object store."""
         if self._texts is None:
             self._texts = make_text_reader(self.store, self.objects, self.bodies, None, self._reactor, self._closers)
-        return self._texts.map_texts(mailbox, uids, sections, *functions, deadline=deadline)
+        return self._texts.map_texts(mailbox, uids, sections, *functions, deadline=deadline, with_stored=with_stored)
 
     @property
     def database(self) -> DatabaseSettings:

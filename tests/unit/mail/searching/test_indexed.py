@@ -1,7 +1,9 @@
 """Tests of when a search uses the text index."""
 
+from array import array
 from typing import Any
 
+from twisted.internet.defer import succeed
 from twisted.trial import unittest
 
 from sora.core import criteria as keys
@@ -14,6 +16,7 @@ from sora.jobs.text_index import TextIndexer
 from sora.mail.searching import searcher
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher
+from sora.storage.interfaces.text_index import SegmentRows
 from tests.contract.mail import message
 from tests.unit.mail.fixture import MailFixture, RecordingProxy
 
@@ -79,6 +82,39 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.messages.asked, [[3, 9]])
         self.assertEqual(self.find(body("word")), [1, 2, 3, 4, 5, 6, 7, 8])
         self.assertEqual(self.messages.asked, [None])
+
+    def index_accents(self) -> None:
+        """Give INBOX an index whose second segment has "Müller" in the last of its messages, UID 16."""
+        self.fixture.deliver(*[message(text=f"filler{number}") for number in range(6)], message(text="Müller"))
+        self.view = SessionView(self.mailbox.version, recent_from=1)
+        for text in ("first", "second"):
+            self.find(keys.make_reader_criterion(keys.SearchField.TEXT, text))
+        indexer = TextIndexer(self.fixture.store.text_indexes, clock=self.fixture.store.state.clock, segment=8)
+        while self.fixture.get_result(indexer.step()):
+            pass
+
+    def test_index_serves_a_search_without_accents(self) -> None:
+        self.index_accents()
+        self.assertEqual(self.find(keys.make_reader_criterion(keys.SearchField.TEXT, "muller")), [16])
+        self.assertEqual(self.messages.asked, [[16]])
+
+    def test_segments_of_older_programs_exclude_nothing_from_a_search_without_accents(self) -> None:
+        self.index_accents()
+        old = SegmentRows(array("I", range(1, 17)), bytes(24), has_reader_words=False)
+        self.patch(self.indexes, "read_rows", lambda *_, **__: succeed([old]))
+        self.assertEqual(self.find(keys.make_reader_criterion(keys.SearchField.TEXT, "muller")), [16])
+        self.assertEqual(self.find(body("filler")), [])
+
+    def test_answer_for_several_words_is_cached(self) -> None:
+        for asked in ([None], []):
+            self.assertEqual(self.find(body("word"), body("13"), keys.AndOperator(2)), [4])
+            self.assertEqual(self.messages.asked, asked)
+
+    def test_search_among_some_messages_returns_no_others_and_is_not_taken_for_a_whole_answer(self) -> None:
+        criteria = SearchCriteria((body("word"),))
+        for among in ([2, 9], [1, 2, 3, 4, 5], None):
+            found = self.fixture.get_result(self.searcher.search(self.mailbox, self.view, criteria, among=among))
+            self.assertEqual(found, [uid for uid in among or range(1, 9) if uid < 9])
 
     def test_repeating_a_search_uses_the_cached_result_and_scans_only_new_messages(self) -> None:
         unseen = (body("word"), keys.FlagCriterion(SEEN, False), keys.AndOperator(2))

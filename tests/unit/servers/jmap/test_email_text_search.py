@@ -1,0 +1,58 @@
+"""JMAP: the text conditions of Email/query (RFC 8621 4.4.1)."""
+
+from typing import Any
+
+from tests.unit.servers.jmap.jmap_case import JmapTestCase
+
+LETTER = (
+    "Subject: Müller\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n"
+    "--b\r\nContent-Type: text/plain; charset=utf-8\r\n\r\n> the annual\r\n> report 請求\r\n書\r\n"
+    "--b\r\nContent-Type: image/png; name*=UTF-8''K%C3%BCndigung.png\r\n\r\nx\r\n--b--\r\n"
+).encode()
+
+
+class TextSearchTests(JmapTestCase):
+    def test_conditions_find_what_a_reader_sees(self) -> None:
+        self.upload(LETTER)
+        for condition, count in (
+            ({"subject": "muller"}, 1),
+            ({"text": "„annual report“"}, 1),
+            ({"text": '"annual report'}, 1),
+            ({"text": "«report annual»"}, 0),
+            ({"text": "kundigung"}, 1),
+            ({"attachmentName": "kundigung.png"}, 1),
+            ({"attachmentName": "annual"}, 0),
+            ({"body": "kundigung"}, 0),
+            ({"text": "\u200b"}, 0),
+            ({"header": ["FILES"]}, 0),
+        ):
+            self.assertEqual(len(self.emails(filter=condition)), count, condition)
+
+    def test_snippet_marks_the_text_as_it_was_written(self) -> None:
+        self.upload(LETTER)
+        filter = {"text": 'muller "annual report" 請求書'}
+        [snippet] = self.method("SearchSnippet/get", filter=filter, emailIds=self.emails(filter=filter))["list"]
+        self.assertEqual(snippet["subject"], "<mark>Müller</mark>")
+        self.assertIn("<mark>annual report</mark> <mark>請求 書</mark>", snippet["preview"])
+
+    def test_preview_of_html_leaves_out_the_title(self) -> None:
+        self.upload(b"Content-Type: text/html\r\n\r\n<title>*|SUBJECT|*</title><p>Hello</p>")
+        self.assertEqual([email["preview"] for email in self.method("Email/get", ids=None)["list"]], ["Hello"])
+
+    def test_only_the_messages_that_cheap_conditions_leave_are_searched(self) -> None:
+        for number in range(4):
+            self.upload(b"Subject: %d\r\n\r\nword%b\r\n" % (number, b" long" * 500 * (number == 2)))
+        self.upload(b"Subject: other\r\n\r\nword\r\n", "Archive")
+        search, asked = self.store.messages.search, []
+
+        def record(*arguments: Any, among: Any, **more: Any) -> Any:
+            asked.append(among)
+            return search(*arguments, among=among, **more)
+
+        self.patch(self.store.messages, "search", record)
+        conditions = [{"minSize": 1_000}, {"text": "word"}]
+        for ordered in (conditions, conditions[::-1]):
+            self.assertEqual(len(self.emails(filter={"operator": "AND", "conditions": ordered})), 1)
+        self.assertEqual(asked, [[3], [3]])
+        self.assertEqual(len(self.emails(filter={"operator": "OR", "conditions": conditions})), 5)
+        self.assertEqual(self.emails(filter={"operator": "NOT", "conditions": conditions}), [])
