@@ -61,7 +61,7 @@ class ExtractionTests(unittest.TestCase):
             e=b"\0\1\2",
             f=make_open_document("mooring is in no paragraph"),
             g=b"\x89PNG mooring",
-            h=b"mooring",
+            h=b"mooring\0;12",
         )
         outcomes = ["damaged", "encrypted", "too_large", "damaged", "unsupported", "empty", "extracted"]
         self.assertEqual(await read_files(raw), (outcomes, [9]))

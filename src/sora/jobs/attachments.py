@@ -92,7 +92,8 @@ class AttachmentExtractor(BackgroundWorker):
                 break
         if batch:
             store = partial(self._packer.pack_with_attachments, waiting[0].account, batch)
-            await self.guard.attempt([f"body {id}" for id in batch], store, ObjectAccess.WRITE)
+            if await self.guard.attempt([f"body {id}" for id in batch], store, ObjectAccess.WRITE):
+                await self._reader.forget(None, [one.body for one in waiting if one.body.id in batch])
 
     async def _extract_body(self, waiting: WaitingAttachments, turn: int, batch: dict[BodyId, BodyTexts]) -> None:
         """Store the texts of a body, or add them to `batch` if they belong into a pack."""

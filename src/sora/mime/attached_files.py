@@ -14,7 +14,7 @@ from sora.mime.wrapped import is_wrapped_message, unwrap_message
 
 _FILE_IN_STRUCTURE: Final = re.compile(rb'"(?:application|message|attachment|(?:file)?name[*0-9]*)"', re.I)
 _PICTURE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8")
-_BINARY: Final = re.compile(r"[\x00-\x08\x0e-\x19]")
+_BINARY: Final = re.compile(r"[\x01-\x08\x0e-\x19]")
 _HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?:[ \t].*\n)*+){2}")
 _MAIL_FIELD: Final = re.compile(rb"^(?:from|received|mime-version):", re.I | re.M)
 _SNIFFED: Final = 4_096
@@ -53,6 +53,11 @@ def list_files(raw: bytes) -> list[AttachedFile]:
     return files
 
 
+def _is_binary(text: str) -> bool:
+    """Tell a binary file from a text, in which exports leave single control characters, and NULs as padding."""
+    return len(_BINARY.findall(text)) > len(text) // 100 or text.count("\0") > len(text) // 3
+
+
 def read_file(
     data: bytes, media_type: str, charset: bytes | None, is_described: bool, text_max: int
 ) -> tuple[str, list[AttachedFile]] | None:
@@ -69,7 +74,7 @@ def read_file(
         return "", []
     else:
         text = decode.decode_text(data[: 4 * text_max], charset)
-        return None if _BINARY.search(text, 0, _SNIFFED) else (text, [])
+        return None if _is_binary(text[:_SNIFFED]) else (text.replace("\0", " "), [])
     if message is None:
         return None
     parsed = parse_message(message)

@@ -88,6 +88,14 @@ class AttachmentTextTests(test_text_pack_jobs.PackJobCase):
         self.assertEqual(self.sql("SELECT attachments FROM bodies ORDER BY 1"), [(0,), (2,), (2,)])
         self.assertEqual(await self.find("anchor"), [3])
 
+    async def test_files_without_text_are_read_once(self) -> None:
+        await self.add(self.inbox, [attach_files(a=b"\0\1"), attach_files(a=b"GIF89a")], packed=True)
+        await self.settle(delay=3_600)
+        await self.extract()
+        self.sql("UPDATE waiting_texts SET due_at = now()")
+        await self.settle()
+        self.assertEqual(self.sql("SELECT attachments FROM bodies ORDER BY id"), [(3,), (0,)])
+
     async def test_bodies_keep_waiting_while_no_process_can_be_confined(self) -> None:
         def refuse(*_: object) -> None:
             raise ExtractionUnavailable("no seccomp")

@@ -3,6 +3,7 @@
 import json
 import re
 import urllib.request
+from collections.abc import Callable
 from typing import Any
 
 from tests.integration.webmail.webmail_user import WebmailTests, WebmailUser, write_import
@@ -65,6 +66,19 @@ PASTED = {
 class ModuleTests(WebmailTests):
     """What functions return, for texts as other programs write them."""
 
+    def check_search_terms(self, call: Callable[..., Any]) -> None:
+        """Check what the search field understands and refuses, in the time zone of Berlin."""
+        for typed, kinds in SEARCH_PROBLEMS.items():
+            found = call("mail/search.js", "readSearch", typed)
+            self.assertEqual([one["kind"] for one in found["problems"]], kinds.split(), typed)
+            self.assertEqual(found["filter"], {"hasKeyword": "$seen", "notKeyword": "$seen"})
+        for typed, conditions in SEARCH_CONDITIONS.items():
+            found = call("mail/search.js", "makeFilter", typed)
+            self.assertEqual([one for one in found.get("conditions", [found]) if one], conditions, typed)
+        for day in ("2026-01-31", "2026/1/31", "31.1.2026", "31/01/2026", "1/31/2026", '"Jan 31st, 2026"'):
+            found = call("mail/search.js", "makeFilter", f"on:{day}")["conditions"][1]
+            self.assertEqual(found, {"after": "2026-01-30T23:00:00Z", "before": "2026-01-31T23:00:00Z"}, day)
+
     async def test_javascript_modules_of_the_webmail_parse_input_such_as_invitations_correctly(self) -> None:
         def visit(user: WebmailUser) -> None:
             page = urllib.request.urlopen(user.url).read().decode()  # noqa: S310  our own server
@@ -120,16 +134,7 @@ class ModuleTests(WebmailTests):
             self.assertEqual(excluded, {"operator": "NOT", "conditions": [{"text": "draft"}]})
             self.assertEqual(senders, {"operator": "OR", "conditions": [{"from": "a"}, {"from": "b"}]})
 
-            for typed, kinds in SEARCH_PROBLEMS.items():
-                found = call("mail/search.js", "readSearch", typed)
-                self.assertEqual([one["kind"] for one in found["problems"]], kinds.split(), typed)
-                self.assertEqual(found["filter"], {"hasKeyword": "$seen", "notKeyword": "$seen"})
-            for typed, conditions in SEARCH_CONDITIONS.items():
-                found = call("mail/search.js", "makeFilter", typed)
-                self.assertEqual([one for one in found.get("conditions", [found]) if one], conditions, typed)
-            for day in ("2026-01-31", "2026/1/31", "31.1.2026", "31/01/2026", "1/31/2026", '"Jan 31st, 2026"'):
-                found = call("mail/search.js", "makeFilter", f"on:{day}")["conditions"][1]
-                self.assertEqual(found, {"after": "2026-01-30T23:00:00Z", "before": "2026-01-31T23:00:00Z"}, day)
+            self.check_search_terms(call)
 
             for address, route in (
                 ("#/F1/T2", ("mail", "F1", "T2", "")),

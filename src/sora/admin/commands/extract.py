@@ -31,9 +31,14 @@ def extract(invocation: Invocation, *, everything: bool, patience: int, as_json:
     The server does the work, and continues if this command is interrupted. Use --all for mail that an earlier version
     has stored, or after raising a limit in [attachments]. Exit code 1 if some messages still wait.
     """
-    if everything:
-        invocation.run_with_api(_queue_all)
-    backlog = _wait_for_server(invocation, patience)
+
+    async def work(api: OperationCaller) -> AttachmentBacklog:
+        after = 0 if everything else None
+        while after is not None:
+            after = (await api(queue_attachments, after=after)).next_after
+        return await _wait_for_server(api, patience)
+
+    backlog = invocation.run_with_api(work)
     if as_json:
         print_json(backlog)
     elif not backlog.waiting:
@@ -49,19 +54,14 @@ def extract(invocation: Invocation, *, everything: bool, patience: int, as_json:
         sys.exit(REFUSED)
 
 
-async def _queue_all(api: OperationCaller) -> None:
-    after: int | None = 0
-    while after is not None:
-        after = (await api(queue_attachments, after=after)).next_after
-
-
-def _wait_for_server(invocation: Invocation, patience: int) -> AttachmentBacklog:
-    backlog = invocation.call(count_waiting_attachments)
+async def _wait_for_server(api: OperationCaller, patience: int) -> AttachmentBacklog:
+    backlog = await api(count_waiting_attachments)
     total, changed_at = backlog.waiting, time.monotonic()
     with TerminalProgress("bodies") as progress:
         while backlog.waiting > backlog.delayed and time.monotonic() - changed_at < patience:
+            # This may run without a reactor, and the process has nothing else to do.
             time.sleep(_POLL_INTERVAL)
-            former, backlog = backlog, invocation.call(count_waiting_attachments)
+            former, backlog = backlog, await api(count_waiting_attachments)
             if backlog.waiting < former.waiting:
                 changed_at = time.monotonic()
             total += max(backlog.waiting - former.waiting, 0)

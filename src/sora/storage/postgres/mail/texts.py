@@ -144,7 +144,7 @@ _QUEUE_ATTACHMENTS: Final = SqlStatement(f"""
 WITH page AS (SELECT id FROM bodies WHERE id > %(after)s ORDER BY id LIMIT {_STEP}),
 queued AS (
     UPDATE bodies SET attachments = 1 WHERE id = ANY (ARRAY(
-        SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page)) AND coalesce(attachments, 2) = 2
+        SELECT id FROM bodies WHERE id = ANY (ARRAY(SELECT id FROM page)) AND coalesce(attachments, 2) >= 2
          ORDER BY id FOR NO KEY UPDATE))
 )
 SELECT max(id) FROM page
@@ -156,7 +156,7 @@ _SEARCH_TEXTS: Final = OctetStatement("""
 SELECT uid_octets(m.uid), (SELECT convert_to(t.body_text, 'UTF8') FROM body_texts AS t WHERE t.body_id = m.body_id)
   FROM messages AS m
  WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = ANY (%(uids)s::bigint[])
-   AND (SELECT b.attachments > 0 FROM bodies AS b WHERE b.id = m.body_id)
+   AND (SELECT b.attachments IN (1, 2) FROM bodies AS b WHERE b.id = m.body_id)
 """)
 _CONFIRM: Final = SqlStatement("UPDATE text_packs SET needs_check = false WHERE id = %(id)s AND object_key = %(key)s")
 

@@ -135,12 +135,14 @@ BEGIN
     IF NOT FOUND THEN
         RETURN;
     ELSIF search_text IS NULL THEN
-        UPDATE bodies SET attachments = CASE WHEN has_files THEN 2 ELSE 0 END WHERE id = target;
+        UPDATE bodies SET attachments = CASE WHEN has_files THEN 3 ELSE 0 END WHERE id = target;
     ELSE
-        -- A body that was packed meanwhile keeps waiting.
         UPDATE body_texts SET body_text = search_text WHERE body_id = target;
         IF FOUND THEN
             PERFORM announce_attachment_texts(ARRAY[target]);
+        ELSE
+            -- A body that was packed meanwhile keeps waiting. One whose texts are lost would be read without end.
+            UPDATE bodies SET attachments = 3 WHERE id = target AND summary IS NULL;
         END IF;
     END IF;
 END $$;
