@@ -1,7 +1,5 @@
 """Tests of the job that adds the texts of attachments to the search texts."""
 
-from functools import partial
-
 from twisted.internet import reactor
 from twisted.internet.defer import maybeDeferred
 
@@ -17,7 +15,11 @@ from tests.integration.postgres import test_text_pack_jobs
 from tests.integration.postgres.test_text_packs import make_numbered_mail
 from tests.unit.extraction.samples import attach_files, make_pdf
 
-MAIL = (attach_files(a_csv=b"mooring;12"), *make_numbered_mail(1), attach_files(b_csv=b"anchor", c_csv=b"mooring"))
+MAIL = (
+    attach_files(a_csv=b"mooring;12"),
+    *make_numbered_mail(1),
+    attach_files(b_csv=b"anchor;M\xfcller", c_csv=b"mooring"),
+)
 
 
 class AttachmentTextTests(test_text_pack_jobs.PackJobCase):
@@ -47,9 +49,9 @@ class AttachmentTextTests(test_text_pack_jobs.PackJobCase):
         await self.extract()
         await self.settle(converts=packed)
         self.assertEqual((await self.find("mooring"), await self.find("see the file")), ([1, 3], [1, 3]))
-        name_parts = partial(find_matching_parts, terms=["mooring"])
-        parts = await self.store.texts.map_search_texts(self.inbox, [1, 2, 3], name_parts)
-        self.assertEqual(parts, {1: {2: ["mooring"]}, 3: {3: ["mooring"]}})
+        texts = [await self.store.texts.read_search_text(self.inbox, uid) for uid in (1, 2, 3)]
+        parts = [text and find_matching_parts(text, ["mooring", "muller"]) for text in texts]
+        self.assertEqual(parts, [{2: ["mooring"]}, None, {2: ["muller"], 3: ["mooring"]}])
         self.assertEqual(await self.store.texts.count_waiting_attachments(), (0, 0))
 
     async def test_attachments_of_waiting_texts_are_found(self) -> None:

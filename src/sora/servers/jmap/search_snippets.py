@@ -4,7 +4,6 @@
 
 from collections import defaultdict
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -89,25 +88,23 @@ async def _read_previews(
     services.sending_memory.require(context.user.account, BODIES_SIZE_MAX - max(0, octets_left))
     previews: dict[str, str | None] = {}
     for mailbox, ids in by_mailbox.items():
-        file_matches = await _find_file_matches(context, mailbox, sorted(ids), terms)
         async for uid, raw in read_messages(context, mailbox, sorted(ids)):
             # A message that takes too long to parse has no preview.
             with suppress(TooCostly):
-                previews[ids[uid]] = await services.run_parsing(show_preview, raw, terms)
-                if previews[ids[uid]] is None and uid in file_matches:
-                    previews[ids[uid]] = await services.run_parsing(show_file_matches, raw, file_matches[uid])
+                preview = await services.run_parsing(show_preview, raw, terms)
+                previews[ids[uid]] = preview or await _name_matching_files(context, mailbox, uid, raw, terms)
     return previews
 
 
-async def _find_file_matches(
-    context: JmapContext, mailbox: MailboxId, uids: list[int], terms: frozenset[str]
-) -> dict[int, dict[int, list[str]]]:
-    """Return by UID and part the terms that the texts of attachments contain."""
-    texts = context.services.texts
-    if texts is None:
-        return {}
-    found = await texts.map_search_texts(mailbox, uids, partial(find_matching_parts, terms=terms))
-    return {uid: matches for uid, matches in found.items() if matches}
+async def _name_matching_files(
+    context: JmapContext, mailbox: MailboxId, uid: int, raw: bytes, terms: frozenset[str]
+) -> str | None:
+    """Return a preview with the attachments whose text contains terms; None if there are none."""
+    services = context.services
+    text = None if services.texts is None else await services.texts.read_search_text(mailbox, uid)
+    matches: dict[int, list[str]] = await services.run_parsing(find_matching_parts, text, terms) if text else {}
+    preview: str | None = await services.run_parsing(show_file_matches, raw, matches) if matches else None
+    return preview
 
 
 def _measure(copy: EmailCopy) -> int:

@@ -75,6 +75,7 @@ from sora.storage.interfaces.single_sign_on import SingleSignOnStore
 from sora.storage.interfaces.stuck_items import StuckItemStore
 from sora.storage.interfaces.submissions import SubmissionStore
 from sora.storage.interfaces.text_index import TextIndexStore
+from sora.storage.interfaces.texts import TextStore
 from sora.storage.interfaces.thread_links import ThreadLinkStore
 from sora.storage.interfaces.threads import ThreadRows
 from sora.storage.packs import PackMove
@@ -483,6 +484,7 @@ class MailStore(TransactionalStore, Protocol):
     push_subscriptions: PushSubscriptionStore
     submissions: SubmissionStore
     descriptions: DescriptionStore
+    texts: TextStore
     scripts: ScriptStore
     vacations: VacationStore
     outbox: DatabaseOutbox

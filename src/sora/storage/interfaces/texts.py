@@ -242,10 +242,8 @@ class TextStore(Protocol):
     ) -> "Deferred[None]":
         """Record that a body's files were read, with its new text in the database; None if they have no text."""
 
-    def map_search_texts(
-        self, mailbox: MailboxId, uids: Sequence[int], function: Callable[[bytes], T]
-    ) -> "Deferred[dict[int, T]]":
-        """Return by UID a function's results for the search texts of messages with files, if they can be read."""
+    def read_search_text(self, mailbox: MailboxId, uid: int) -> "Deferred[bytes | None]":
+        """Return the search text of a message; None if it has no texts of attachments, or cannot be read now."""
 
     def confirm_pack(self, pack: TextPack) -> "Deferred[None]":
         """Record that a pack was checked and is intact."""

@@ -3,9 +3,9 @@
 # ruff: noqa: S608  the pieces are constants of this file
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from struct import Struct
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from sora.aio import returns_deferred
 from sora.core.ids import AccountId, BodyId, MailboxId
@@ -26,8 +26,6 @@ from sora.storage.postgres.connection.statement import SqlStatement, format_inte
 from sora.storage.postgres.rows import make_body_ref, read_numbers
 from sora.storage.postgres.sql_store import SqlStore
 from sora.storage.text_packs import BodyTexts, TextSection, encode_fields
-
-T = TypeVar("T")
 
 _STEP: Final = 2_000
 """Bodies that one statement queues or assigns to accounts."""
@@ -152,10 +150,10 @@ SELECT max(id) FROM page
 _RECORD_ATTACHMENTS: Final = BinaryStatement(
     "SELECT record_attachments(%(body)s, %(version)s, convert_from((%(text)s::bytea[])[1], 'UTF8'), %(files)s)::text"
 )
-_SEARCH_TEXTS: Final = OctetStatement("""
-SELECT uid_octets(m.uid), (SELECT convert_to(t.body_text, 'UTF8') FROM body_texts AS t WHERE t.body_id = m.body_id)
+_SEARCH_TEXT: Final = OctetStatement("""
+SELECT (SELECT convert_to(t.body_text, 'UTF8') FROM body_texts AS t WHERE t.body_id = m.body_id)
   FROM messages AS m
- WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = ANY (%(uids)s::bigint[])
+ WHERE m.mailbox_id = %(mailbox)s::bigint AND m.uid = %(uid)s::bigint
    AND (SELECT b.attachments IN (1, 2) FROM bodies AS b WHERE b.id = m.body_id)
 """)
 _CONFIRM: Final = SqlStatement("UPDATE text_packs SET needs_check = false WHERE id = %(id)s AND object_key = %(key)s")
@@ -319,18 +317,16 @@ class PostgresTexts(SqlStore):
         await self._database.change(_RECORD_ATTACHMENTS, {**parameters, "text": make_octet_array([search_text])})
 
     @returns_deferred
-    async def map_search_texts(
-        self, mailbox: MailboxId, uids: Sequence[int], function: Callable[[bytes], T]
-    ) -> dict[int, T]:
-        rows = await self._database.fetch(_SEARCH_TEXTS, {"mailbox": str(mailbox), "uids": format_integers(uids)})
-        texts = {int.from_bytes(uid, "big"): function(bytes(text)) for uid, text in rows if text is not None}
-        packed = [int.from_bytes(uid, "big") for uid, text in rows if text is None]
-        if packed and (source := self._policy.texts.source) is not None:
-            mapped = await source.map_texts(
-                mailbox, packed, [TextSection.BODIES], lambda table, row: function(table.get_value(row, "body_text"))
-            )
-            texts |= mapped.values[0]
-        return texts
+    async def read_search_text(self, mailbox: MailboxId, uid: int) -> bytes | None:
+        rows = await self._database.fetch(_SEARCH_TEXT, {"mailbox": str(mailbox), "uid": str(uid)})
+        if rows and rows[0][0] is not None:
+            return bytes(rows[0][0])
+        if not rows or (source := self._policy.texts.source) is None:
+            return None
+        mapped = await source.map_texts(
+            mailbox, [uid], [TextSection.BODIES], lambda table, row: table.get_value(row, "body_text")
+        )
+        return mapped.values[0].get(uid)
 
     @returns_deferred
     async def confirm_pack(self, pack: TextPack) -> None:
