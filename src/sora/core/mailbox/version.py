@@ -26,6 +26,8 @@ _MANY: Final = 16
 """From this number of UIDs on, it is worth checking whether they are adjacent."""
 _NO_SERIAL: Final = -1
 """The serial of a version that has no place in the history, so that it is compared by its columns."""
+_BLOCK_SIZE: Final = 256
+"""Messages of a block, about, for which a version knows the greatest MODSEQ."""
 TABLE_FROM: Final = 8
 """If more than one message in eight is wanted, a table of all is faster than separate searches."""
 
@@ -127,8 +129,14 @@ def find_numbers(uids: "array[int]", wanted: Sequence[int]) -> list[int]:
     return [places[uid] for uid in wanted]
 
 
-def _remove_runs(column: "array[int]", gone: Iterable[tuple[int, int]]) -> "array[int]":
-    """Copy a column without the given ranges of indexes, ascending."""
+def remove_runs(column: "array[int]", gone: Sequence[tuple[int, int]]) -> "array[int]":
+    """Copy a column without the given ranges of indexes (first, last), ascending."""
+    if len(gone) < _MANY:
+        # Moving within one copy is faster than joining pieces, each of which needs fresh memory.
+        remainder = column[:]
+        for first, last in reversed(gone):
+            del remainder[first : last + 1]
+        return remainder
     remainder = array(column.typecode)
     at = 0
     for first, last in gone:
@@ -138,10 +146,42 @@ def _remove_runs(column: "array[int]", gone: Iterable[tuple[int, int]]) -> "arra
     return remainder
 
 
+@attrs.frozen
+class _ModseqPeaks:
+    """For each block of UIDs, a MODSEQ that none of its messages exceeds."""
+
+    shift: int
+    """A UID's block is the UID without so many of its lowest bits."""
+    by_block: dict[int, int]
+
+    @classmethod
+    def measure(cls, uids: "array[int]", modseqs: "array[int]") -> "_ModseqPeaks":
+        """Return the peaks of columns that are not empty."""
+        peaks = cls((_BLOCK_SIZE * (uids[-1] - uids[0]) // len(uids)).bit_length(), {})
+        start = 0
+        while start < len(uids):
+            block = uids[start] >> peaks.shift
+            stop = peaks.find_block(uids, block).stop
+            peaks.by_block[block] = max(modseqs[start:stop])
+            start = stop
+        return peaks
+
+    def find_block(self, uids: "array[int]", block: int) -> range:
+        """Return the indexes of a block's messages."""
+        return range(bisect_left(uids, block << self.shift), bisect_left(uids, (block + 1) << self.shift))
+
+    def with_changes(self, uids: Iterable[int], modseq: int) -> "_ModseqPeaks":
+        """Return the peaks after messages have got MODSEQs up to `modseq`."""
+        by_block = dict(self.by_block)
+        for block in {uid >> self.shift for uid in uids}:
+            by_block[block] = max(modseq, by_block.get(block, 0))
+        return _ModseqPeaks(self.shift, by_block)
+
+
 class MailboxVersion:
     """A mailbox's messages at `modseq`, ascending by UID (immutable)."""
 
-    __slots__ = ("_history", "flags", "keywords", "modseq", "modseqs", "serial", "uids")
+    __slots__ = ("_history", "_peaks", "flags", "keywords", "modseq", "modseqs", "serial", "uids")
 
     def __init__(
         self,
@@ -164,6 +204,8 @@ class MailboxVersion:
         self.keywords = keywords
         self.serial: int = 0 if before is None else before.serial + 1
         self._history: VersionHistory = VersionHistory() if before is None else before._history
+        self._peaks: _ModseqPeaks | None = None
+        """Made by the first `find_changed_since`, and passed on to later versions."""
 
     def index(self, uid: int) -> int:
         """Return the index of a UID in the columns, or -1."""
@@ -171,7 +213,26 @@ class MailboxVersion:
 
     def find_flagged(self, bit: int) -> "array[int]":
         """Return the UIDs of the messages that have a flag."""
-        return array("I", compress(self.uids, self.flags.tobytes().translate(make_flag_table(bit))))
+        has_flag = self.flags.tobytes().translate(make_flag_table(bit))
+        flagged = array("I")
+        start = has_flag.find(1)
+        while start >= 0:
+            stop = start + _BLOCK_SIZE
+            flagged.extend(compress(self.uids[start:stop], has_flag[start:stop]))
+            start = has_flag.find(1, stop)
+        return flagged
+
+    def find_changed_since(self, modseq: int) -> "array[int]":
+        """Return the indexes of the messages with a greater MODSEQ, ascending. Only blocks with changes are read."""
+        changed = array("I")
+        if self._peaks is None:
+            if not self.uids:
+                return changed
+            self._peaks = _ModseqPeaks.measure(self.uids, self.modseqs)
+        for block in sorted([block for block, peak in self._peaks.by_block.items() if peak > modseq]):
+            places = self._peaks.find_block(self.uids, block)
+            changed.extend(compress(places, map(modseq.__lt__, self.modseqs[places.start : places.stop])))
+        return changed
 
     def apply(
         self,
@@ -223,28 +284,28 @@ class MailboxVersion:
         if modseq <= self.modseq and not (changed or arrived or vanished_indexes):
             return self
         if not (changed or arrived or vanished_indexes):
-            return self._make_next(modseq, (self.uids, self.flags, self.modseqs, self.keywords), (), ())
-        new_flags, new_modseqs = self.flags, self.modseqs
+            version = self._make_next(modseq, (self.uids, self.flags, self.modseqs, self.keywords), (), ())
+            return self._pass_peaks(version, (), ())
+        new_uids, new_flags, new_modseqs = self.uids, self.flags, self.modseqs
+        if arrived:
+            new_uids = new_uids + array("I", map(uids.__getitem__, arrived))
         if changed or arrived:
-            new_flags, new_modseqs = self.flags[:], self.modseqs[:]
+            new_flags = new_flags + array("B", map(flags.__getitem__, arrived))
+            new_modseqs = new_modseqs + array("Q", map(modseqs.__getitem__, arrived))
         for index, new_index in changed:
             new_flags[index] = flags[new_index]
             new_modseqs[index] = modseqs[new_index]
-        new_uids = self.uids
-        if arrived:
-            new_uids = self.uids[:]
-            new_uids.extend(uids[new_index] for new_index in arrived)
-            new_flags.extend(flags[new_index] for new_index in arrived)
-            new_modseqs.extend(modseqs[new_index] for new_index in arrived)
         vanished_runs = find_runs(vanished_indexes)
         if vanished_indexes:
             new_uids, new_flags, new_modseqs = (
-                _remove_runs(c, vanished_runs) for c in (new_uids, new_flags, new_modseqs)
+                remove_runs(c, vanished_runs) for c in (new_uids, new_flags, new_modseqs)
             )
         touched = [uids[new_index] for _, new_index in changed]
         removed_uids = list(chain.from_iterable([self.uids[first : last + 1] for first, last in vanished_runs]))
-        words = self._update_keywords(keywords, [*touched, *(uids[new_index] for new_index in arrived)], removed_uids)
-        return self._make_next(modseq, (new_uids, new_flags, new_modseqs, words), touched, removed_uids)
+        written = [*touched, *(uids[new_index] for new_index in arrived)]
+        words = self._update_keywords(keywords, written, removed_uids)
+        version = self._make_next(modseq, (new_uids, new_flags, new_modseqs, words), touched, removed_uids)
+        return self._pass_peaks(version, written, modseqs)
 
     def _apply_to_neighbours(
         self, modseq: int, places: range, flags: Sequence[int], modseqs: Sequence[int]
@@ -253,7 +314,15 @@ class MailboxVersion:
         changed_slice = slice(places.start, places.stop)
         new_flags, new_modseqs = self.flags[:], self.modseqs[:]
         new_flags[changed_slice], new_modseqs[changed_slice] = array("B", flags), array("Q", modseqs)
-        return self._make_next(modseq, (self.uids, new_flags, new_modseqs, self.keywords), self.uids[changed_slice], ())
+        changed = self.uids[changed_slice]
+        version = self._make_next(modseq, (self.uids, new_flags, new_modseqs, self.keywords), changed, ())
+        return version if self._peaks is None else self._pass_peaks(version, changed, modseqs)
+
+    def _pass_peaks(self, version: "MailboxVersion", uids: Sequence[int], modseqs: Sequence[int]) -> "MailboxVersion":
+        """Give the next version its peaks and return it. Its messages `uids` have got some of `modseqs`."""
+        if self._peaks is not None:
+            version._peaks = self._peaks.with_changes(uids, max(modseqs, default=0))
+        return version
 
     def replace(
         self,
@@ -302,10 +371,14 @@ class MailboxVersion:
         only = self.find_only_step_from(older)
         if only is not None:
             return [only]
+        return self.find_known_steps_from(older) or [_compare_versions(older, self)]
+
+    def find_known_steps_from(self, older: "MailboxVersion") -> list[VersionStep] | None:
+        """Return the steps from any other version to this one; None if the history does not have them."""
+        if older._history is not self._history:
+            return None
         steps = [step for step in reversed(self._history.find_steps_after(older.serial)) if step.serial <= self.serial]
-        if len(steps) == self.serial - older.serial:
-            return steps
-        return [_compare_versions(older, self)]
+        return steps if len(steps) == self.serial - older.serial else None
 
     def find_only_step_from(self, older: "MailboxVersion") -> VersionStep | None:
         """Return the step from `older` to this version; None if there were several or it is not known."""
@@ -318,6 +391,10 @@ class MailboxVersion:
 
     def _update_keywords(self, keywords: Keywords, touched: Sequence[int], lost: Sequence[int]) -> Keywords:
         if not keywords and not self.keywords:
+            return self.keywords
+        if all(keywords.get(uid) == self.keywords.get(uid) for uid in touched) and self.keywords.keys().isdisjoint(
+            lost
+        ):
             return self.keywords
         words = dict(self.keywords)
         for uid in touched:
@@ -361,7 +438,7 @@ def _compare_versions(old: MailboxVersion, new: MailboxVersion) -> VersionStep:
     if new.uids[:count] != uids:
         vanished = sorted(set(uids).difference(new.uids))
         vanished_runs = find_runs(find_positions(uids, vanished))
-        uids, modseqs = _remove_runs(uids, vanished_runs), _remove_runs(modseqs, vanished_runs)
+        uids, modseqs = remove_runs(uids, vanished_runs), remove_runs(modseqs, vanished_runs)
     elif new.modseqs[:count] == modseqs:
         return VersionStep(new.serial, (), (), None)
     # What is left of the old columns is at the beginning of the new ones, since new messages have greater UIDs.

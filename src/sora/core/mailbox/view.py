@@ -238,13 +238,18 @@ class SessionView:
         """Return those of the messages whose MODSEQ is greater (RFC 7162 3.1.4.1)."""
         latest = self._latest
         if self._uids is not latest.uids:
-            at = [number - 1 for number, uid in among if self.modseq(uid) > modseq]
-            return MessageTargets(self._uids, ((index, index + 1) for index in at))
-        if latest.modseq <= modseq:
+            # Other messages have these numbers. One that has left keeps its last known MODSEQ.
+            versions = latest, self._known
+            uids = {version.uids[index] for version in versions for index in version.find_changed_since(modseq)}
+            announced = self.select_announced(sorted(uids.union(self._gone)))
+            changed = array("I", [self.find_number(uid) - 1 for uid in announced if self.modseq(uid) > modseq])
+        elif latest.modseq <= modseq:
             return MessageTargets(self._uids, ())
+        else:
+            changed = latest.find_changed_since(modseq)
         runs: list[tuple[int, int]] = []
         for start, stop in among.runs:
-            newer = array("I", compress(range(start, stop), map(modseq.__lt__, latest.modseqs[start:stop])))
+            newer = changed[bisect_left(changed, start) : bisect_left(changed, stop)]
             runs += [(low, high + 1) for low, high in find_runs(newer)]
         return MessageTargets(self._uids, runs)
 

@@ -7,7 +7,6 @@ mailboxes that changed.
 from array import array
 from collections.abc import Awaitable, Callable, Sequence
 from enum import Enum
-from itertools import compress
 from typing import Final
 
 import attrs
@@ -18,7 +17,7 @@ from sora.core.mailbox.version import ID_MAX, KnownRange, MailboxPosition, Posit
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID
 from sora.mail.emails.mailbox_view import EmailCopy, MailboxView
-from sora.mail.emails.sliced_work import Pause
+from sora.mail.emails.sliced_work import SLICE_SIZE, Pause
 from sora.storage.interfaces.departures import DepartedMessages, Departures
 
 _UNKNOWN: Final = MailboxPosition(0, 0)
@@ -99,8 +98,10 @@ class ChangeFinder:
         for id, mailbox_view in view.mailboxes.items():
             position = known.get(id, _UNKNOWN)
             if position != mailbox_view.position:
-                await self._spend_work(len(mailbox_view.version.uids))
-                touched.update(_list_changed(mailbox_view, position.modseq, kind))
+                changed = mailbox_view.version.find_changed_since(position.modseq)
+                for start in range(0, len(changed), SLICE_SIZE):
+                    await self._spend_work(min(SLICE_SIZE, len(changed) - start))
+                    touched.update(_list_ids(mailbox_view, changed[start : start + SLICE_SIZE], kind))
         departed = await self._list_departed(view, known)
         were_there: set[int] = set()
         for departures in departed.values():
@@ -145,10 +146,10 @@ class ChangeFinder:
         return departures
 
 
-def _list_changed(box: MailboxView, since: int, kind: ChangedKind) -> set[int]:
-    """Return the ids of objects with a message in the mailbox whose MODSEQ is greater than `since`."""
+def _list_ids(box: MailboxView, positions: Sequence[int], kind: ChangedKind) -> set[int]:
+    """Return the ids of the objects that have the messages at some positions."""
     numbers = box.columns.emails if kind is ChangedKind.EMAIL else box.columns.threads
-    return set(compress(numbers, map(since.__lt__, box.version.modseqs))) - {MISSING_ID}
+    return set(map(numbers.__getitem__, positions)) - {MISSING_ID}
 
 
 def _was_known(copy: EmailCopy, known: Positions) -> bool:
@@ -171,10 +172,10 @@ async def list_differences(old: AccountView, new: AccountView, pause: Pause) -> 
         if before is not None and before.version is box.version:
             continue
         since = 0 if before is None else before.version.modseq
-        email_ids |= _list_changed(box, since, ChangedKind.EMAIL)
+        email_ids |= _list_ids(box, box.version.find_changed_since(since), ChangedKind.EMAIL)
     for id, before in old.mailboxes.items():
         after = new.mailboxes.get(id)
-        if after is None or after.version.uids != before.version.uids:
+        if after is None or after.version.uids is not before.version.uids:
             departed = await before.columns.find_departed(array("I") if after is None else after.version.uids, pause)
             email_ids.update(map(before.columns.emails.__getitem__, departed))
     return email_ids - {MISSING_ID}

@@ -13,8 +13,9 @@ from sora.core.flags import DELETED
 from sora.core.ids import AccountId, MailboxId, find_newest_ids
 from sora.core.mailbox.version import MailboxPosition
 from sora.mail.emails.email_columns import EmailColumns
-from sora.mail.emails.mailbox_view import EmailCopy, MailboxView
-from sora.mail.emails.sliced_work import SLICE_SIZE
+from sora.mail.emails.mailbox_view import EmailCopy, MailboxMark, MailboxView
+from sora.mail.emails.sliced_work import SLICE_SIZE, SpendWork
+from sora.mail.emails.view_changes import TouchedEmails
 from sora.storage.interfaces.grants import MailboxShare
 from sora.storage.interfaces.model import MailboxByName
 
@@ -25,6 +26,9 @@ _UNINDEXED_MAX: Final = 16
 _INDEXED_MAX: Final = 100_000
 """Messages in such an index."""
 
+AccountMark = Mapping[MailboxId, MailboxMark]
+"""The marks of the mailboxes that have messages, in the order of their names."""
+
 
 class _CopyFinder:
     """Finds the messages of Emails, or of threads, in all mailboxes of a view."""
@@ -32,6 +36,7 @@ class _CopyFinder:
     def __init__(self, mailboxes: Iterable[MailboxView], *, by_thread: bool) -> None:
         self._by_thread = by_thread
         self._filled = [box for box in mailboxes if box.version.uids]
+        self._large = [box for box in self._filled if len(box.version.uids) > SLICE_SIZE]
         self.unindexed = list(range(len(self._filled)))
         """The positions of the mailboxes that each search looks into."""
         self._index: dict[int, list[int]] = {}
@@ -49,6 +54,10 @@ class _CopyFinder:
         boxes = map(self._filled.__getitem__, positions)
         return [EmailCopy(box, at) for box in boxes for at in find(box.columns, number)]
 
+    def measure_thread(self, number: int) -> int:
+        """Return at once how many messages a thread has at most in the large mailboxes."""
+        return sum(box.columns.measure_thread(number) for box in self._large)
+
     def _extend_index(self) -> None:
         """Add small mailboxes to the index: one slice of messages at a time, because a lookup cannot pause."""
         count_max, unindexed = min(self._indexed_count + SLICE_SIZE, _INDEXED_MAX), []
@@ -58,7 +67,7 @@ class _CopyFinder:
                 unindexed.append(position)
                 continue
             self._indexed_count += len(columns.uids)
-            for number in set(columns.threads if self._by_thread else columns.emails):
+            for number in set((columns.threads if self._by_thread else columns.emails)[: len(columns.uids)]):
                 self._index.setdefault(number, []).append(position)
         self.unindexed = unindexed
 
@@ -107,6 +116,60 @@ class AccountView:
     def positions(self) -> Mapping[int, MailboxPosition]:
         """The position of each mailbox that the user may read."""
         return {id: mailbox.position for id, mailbox in self.mailboxes.items() if mailbox.is_readable}
+
+    @cached_property
+    def mark(self) -> AccountMark:
+        """Tells `find_changes` of another view which messages this one has, without keeping them in memory."""
+        return {id: box.mark for id, box in self.mailboxes.items() if box.version.uids}
+
+    @cached_property
+    def message_count(self) -> int:
+        """The messages of all mailboxes, including hidden ones."""
+        return sum(len(box.version.uids) for box in self.mailboxes.values())
+
+    def find_changes(self, mark: AccountMark, count_max: int) -> TouchedEmails | None:
+        """Return what differs from the view with a mark; None if that is not known, or more than `count_max` Emails."""
+        touched = TouchedEmails()
+        if mark is self.mark:
+            return touched
+        # If the messages of an Email disagree, the order of their mailboxes decides.
+        if [id for id in self.mailboxes if id in mark] != list(mark):
+            return None
+        for id, box in self.mailboxes.items():
+            if not box.collect_changes(mark.get(id), touched) or len(touched.emails) > count_max:
+                return None
+        return touched
+
+    async def complete_threads(
+        self, emails: Iterable[int], threads: Iterable[int], spend_work: SpendWork, count_max: int
+    ) -> set[int] | None:
+        """Return some Emails, with all others of their threads and of further `threads`; None above `count_max`.
+
+        Until they are linked, the messages of one Email can be in different threads. All of those are followed.
+        """
+        ids = set(emails), set(threads)
+        waiting = [(number, by_thread) for by_thread in (False, True) for number in ids[by_thread]]
+        while waiting:
+            number, by_thread = waiting.pop()
+            if len(ids[False]) > count_max or (by_thread and self._threads.measure_thread(number) > SLICE_SIZE):
+                return None
+            copies = self.list_copies(number, by_thread=by_thread)
+            await spend_work(self.measure_lookup(copies, by_thread=by_thread))
+            linked = {(box.columns.emails if by_thread else box.columns.threads)[at] for box, at in copies}
+            waiting += [(other, not by_thread) for other in linked - ids[not by_thread]]
+            ids[not by_thread].update(linked)
+        return ids[False]
+
+    async def select_emails(self, emails: Iterable[int], spend_work: SpendWork) -> "AccountView":
+        """Return a view that has only the messages of some Emails, and only the mailboxes with these."""
+        rows: dict[MailboxId, list[int]] = {}
+        for email in emails:
+            copies = self.list_copies(email, by_thread=False)
+            await spend_work(self.measure_lookup(copies, by_thread=False))
+            for box, at in copies:
+                rows.setdefault(box.row.id, []).append(at)
+        boxes = {id: box.select_rows(sorted(rows[id])) for id, box in self.mailboxes.items() if id in rows}
+        return AccountView(self.account, self.user, self.prefix, boxes, {}, self.state_key)
 
     @cached_property
     def newest_emails(self) -> tuple[int, ...]:

@@ -44,6 +44,12 @@ _ViewKey = tuple[AccountId, AccountId]
 """The owner of the mailboxes, and the user who sees them."""
 
 
+def _has_changes(version: MailboxVersion, count: int, modseq: int) -> bool:
+    """Return whether one of the first `count` messages has changed after a MODSEQ."""
+    changed = version.find_changed_since(modseq)
+    return bool(changed) and changed[0] < count
+
+
 class AccountViewCache:
     """Makes account views, and caches the views of recently used mailboxes."""
 
@@ -127,7 +133,7 @@ class AccountViewCache:
         view = await self._read_consistent_view(key)
         # A moved message keeps its thread. A restored one has an old id, and a thread that may have joined another.
         newest = view.newest_emails
-        count = sum(len(box.columns.uids) for box in view.mailboxes.values())
+        count = view.message_count
         linked_emails, linked_count = self._last_linked.get(key) or ((), 0)
         if not has_newer_id(newest, linked_emails) and count <= linked_count:
             if count < linked_count:
@@ -214,7 +220,7 @@ class AccountViewCache:
             or (cached.version.modseq, cached.row.uid_validity) != (row.highest_modseq, row.uid_validity)
         ):
             return None
-        return cached if cached.row == row else MailboxView(row, cached.version, cached.columns, before=cached)
+        return cached if cached.row == row else cached.with_row(row)
 
     async def _read_mailbox(self, key: _ViewKey, row: MailboxRow) -> MailboxView:
         version, is_settled = _HIDDEN, True
@@ -227,11 +233,12 @@ class AccountViewCache:
             return cached
         reading = self._reading[row.id] = SharedResult()
         try:
-            columns = await self._follow_columns(row, version)
+            view = MailboxView(row, version, await self._follow_columns(row, version), is_settled=is_settled)
+            if cached is not None:
+                await view.continue_from(cached, self._pause)
         finally:
             del self._reading[row.id]
             reading.fire(None)
-        view = MailboxView(row, version, columns, before=cached, is_settled=is_settled)
         self._views.put((row.id, key[1]), view)
         return view
 
@@ -259,16 +266,20 @@ class AccountViewCache:
         if not uids:
             return make_no_columns()
         cached = self._columns.get((row.id, row.uid_validity)) or make_no_columns()
-        columns = cached if cached.uids == uids else await cached.without_departed(uids, self._pause)
-        if columns.uids != uids[: len(columns.uids)]:
+        columns = await cached.without_departed(uids, self._pause)
+        # All UIDs of the columns are in the version now, so they are its first ones if the last has its place.
+        count = len(columns.uids)
+        if count and columns.uids[-1] != uids[count - 1]:
             # Another caller has stored the columns of a later version.
             columns = make_no_columns()
         may_have_moved = version.modseq >= cached.modseq + RETHREADING_STEP
-        if may_have_moved and max(version.modseqs[: len(columns.uids)], default=0) > cached.modseq:
+        if may_have_moved and columns.uids and _has_changes(version, len(columns.uids), cached.modseq):
             columns = columns.with_threads(await self._thread_links.list_rethreaded(row.id, cached.modseq))
         missing = uids[len(columns.uids) :]
         if missing:
             columns = columns.extended(await self._read_columns(row.id, missing))
+        # The UIDs are equal. As one array they take half the memory, and need no comparison after a change of flags.
+        columns.uids = uids
         await columns.prepare_lookups(self._pause)
         columns.modseq = max(columns.modseq, version.modseq)
         self._columns[row.id, row.uid_validity] = columns

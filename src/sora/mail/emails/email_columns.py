@@ -2,54 +2,105 @@
 
 from array import array
 from bisect import bisect_left, bisect_right
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from itertools import islice
 from typing import Final
 
-from sora.core.ids import find_newest_ids
-from sora.core.mailbox.version import find_position
+import attrs
+
+from sora.core.ids import ID_RANGE_BITS, find_newest_ids
+from sora.core.mailbox.version import find_position, remove_runs
+from sora.core.uidset import find_runs
 from sora.mail.emails.sliced_work import SLICE_SIZE, Pause, iterate_slices, sort_in_slices
 
 MISSING_ID: Final = 0
 """The email id and thread id of a message that was gone before it could be read. No Email or thread has it."""
-_TAIL_MAX: Final = 1_000
-"""New messages that an index may lack before it is rebuilt."""
+_ADDED_MAX: Final = 2_000
+"""Entries that an index collects before it sorts them in."""
+_DEPARTED_MAX: Final = 1_000
+"""Entries of departed messages that the search for the newest Email skips before it reads the whole column."""
 
 
 class _ColumnIndex:
-    """Finds the UIDs of the messages that have a value in a column, as of when the index was made."""
+    """Finds the UIDs of the messages that have a value in a column, or had it once (immutable)."""
 
-    __slots__ = ("_uids", "_values", "last_uid")
+    __slots__ = ("_added", "_uids", "_values")
 
-    def __init__(self, last_uid: int) -> None:
-        self._uids = array("I")
-        self._values = array("q")
-        self.last_uid = last_uid
+    def __init__(self, values: "array[int]", uids: "array[int]", added: Mapping[int, tuple[int, ...]]) -> None:
+        """`values` ascend, and `uids` has the message of each. `added`: the UIDs of further entries, by value."""
+        self._values = values
+        self._uids = uids
+        self._added = added
 
-    def add(self, uids: "array[int]", column: "array[int]", positions: list[int]) -> None:
-        """Add the messages at some positions. All positions must come in the order of their values."""
+    def __len__(self) -> int:
+        return len(self._uids)
+
+    def extend(self, uids: "array[int]", column: "array[int]", positions: list[int]) -> None:
+        """Fill a new index with the messages at some positions, which must come in the order of their values."""
         self._uids.extend(map(uids.__getitem__, positions))
         self._values.extend(map(column.__getitem__, positions))
 
-    def find(self, value: int) -> "array[int]":
-        """Return the UIDs of the messages that have a value, ascending."""
+    def find(self, value: int) -> Sequence[int]:
+        """Return the UIDs of the entries with a value."""
         first = bisect_left(self._values, value)
-        return self._uids[first : bisect_right(self._values, value, first)]
+        uids = self._uids[first : bisect_right(self._values, value, first)]
+        if value in self._added:
+            uids.extend(self._added[value])
+        return uids
+
+    def list_greatest(self, bound: int, count: int) -> list[int]:
+        """Return the greatest values below a bound, descending: `count` at most."""
+        end = bisect_left(self._values, bound)
+        values = [*self._values[max(0, end - count) : end], *filter(bound.__gt__, self._added)]
+        return sorted(values, reverse=True)[:count]
+
+    def with_entries(self, entries: Iterable[tuple[int, int]]) -> "_ColumnIndex":
+        """Return the index with further pairs of a value and a UID."""
+        new: dict[int, list[int]] = {}
+        for value, uid in entries:
+            new.setdefault(value, []).append(uid)
+        added = {**self._added, **{value: (*self._added.get(value, ()), *uids) for value, uids in new.items()}}
+        if len(added) <= _ADDED_MAX:
+            return _ColumnIndex(self._values, self._uids, added)
+        values, uids, start = array("q"), array("I"), 0
+        for value in sorted(added):
+            end = bisect_right(self._values, value, start)
+            if start < end:
+                values += self._values[start:end]
+                uids += self._uids[start:end]
+                start = end
+            values.extend([value] * len(added[value]))
+            uids.extend(added[value])
+        values += self._values[start:]
+        uids += self._uids[start:]
+        return _ColumnIndex(values, uids, {})
+
+
+@attrs.define(eq=False)
+class _ColumnsOrigin:
+    """What columns share that have the same values for each UID that is in both."""
+
+    last_uid: int
+    """The greatest UID that any of these columns has."""
 
 
 class EmailColumns:
-    """The immutable values of a mailbox's messages as columns, in the order of their UIDs."""
+    """The immutable values of a mailbox's messages as columns, in the order of their UIDs.
+
+    New mail is appended to the arrays of the columns before it, because copying those would take longer than all else.
+    So an array can be longer than `uids`; the values beyond belong to later columns.
+    """
 
     __slots__ = (
         "__weakref__",
         "_email_index",
-        "_newest",
         "_newest_emails",
-        "_tail_indexes",
         "_thread_index",
         "_total_size",
         "arrived",
         "emails",
         "modseq",
+        "origin",
         "sizes",
         "threads",
         "uids",
@@ -75,92 +126,104 @@ class EmailColumns:
         self.sizes = sizes
         self.modseq = 0
         """`threads` has all changes up to this modseq."""
+        self.origin: _ColumnsOrigin = _ColumnsOrigin(uids[-1] if uids else 0) if before is None else before.origin
         self._email_index: _ColumnIndex | None = None if before is None else before._email_index
         self._thread_index: _ColumnIndex | None = None if before is None else before._thread_index
-        self._tail_indexes: dict[_ColumnIndex, _ColumnIndex] = {}
-        """For each of these two indexes, one of the messages that it lacks."""
-        self._newest: list[int] | None = None
         self._newest_emails: tuple[int, ...] | None = None
         self._total_size: int | None = None
 
     async def prepare_lookups(self, pause: Pause) -> None:
         """Make the indexes of a large mailbox now, because a lookup cannot pause."""
+        if self._email_index is not None and len(self._email_index) > 2 * len(self.uids):
+            self._email_index = None
+        if self._thread_index is not None and len(self._thread_index) > 2 * len(self.uids):
+            self._thread_index = None
         if len(self.uids) > SLICE_SIZE:
-            self._email_index = await self._renew_in_slices(self._email_index, self.emails, pause)
-            self._thread_index = await self._renew_in_slices(self._thread_index, self.threads, pause)
+            if self._email_index is None:
+                self._email_index = await self._make_index_in_slices(self.emails, pause)
+            if self._thread_index is None:
+                self._thread_index = await self._make_index_in_slices(self.threads, pause)
 
     def find_email(self, email: int) -> list[int]:
-        """Return the positions of the messages with an email id."""
-        if self._email_index is None or self._count_after(self._email_index) > _TAIL_MAX:
+        """Return the positions of the messages with an email id, ascending."""
+        if self._email_index is None:
             self._email_index = self._make_index(self.emails)
-        return self._find(self._email_index, self.emails, email)
+        uids = self._email_index.find(email)
+        return self._find_rows(uids, self.emails, email) if uids else []
 
     def find_thread(self, thread: int) -> list[int]:
-        """Return the positions of the messages of a thread."""
-        if self._thread_index is None or self._count_after(self._thread_index) > _TAIL_MAX:
+        """Return the positions of the messages of a thread, ascending."""
+        uids = self._find_thread_entries(thread)
+        return self._find_rows(uids, self.threads, thread) if uids else []
+
+    def _find_rows(self, uids: Sequence[int], column: "array[int]", value: int) -> list[int]:
+        """Return the positions of those entries of an index that still hold."""
+        rows = [row for uid in uids if (row := find_position(self.uids, uid)) >= 0 and column[row] == value]
+        return rows if len(rows) < 2 else sorted(set(rows))
+
+    def measure_thread(self, thread: int) -> int:
+        """Return at once how many messages a thread has at most."""
+        return len(self._find_thread_entries(thread))
+
+    def _find_thread_entries(self, thread: int) -> Sequence[int]:
+        if self._thread_index is None:
             self._thread_index = self._make_index(self.threads)
-        return self._find(self._thread_index, self.threads, thread)
+        return self._thread_index.find(thread)
 
-    def _make_index(self, column: "array[int]", first: int = 0) -> _ColumnIndex:
-        index = _ColumnIndex(self.uids[-1] if self.uids else 0)
-        index.add(self.uids, column, sorted(range(first, len(column)), key=column.__getitem__))
+    def _make_index(self, column: "array[int]") -> _ColumnIndex:
+        index = _ColumnIndex(array("q"), array("I"), {})
+        index.extend(self.uids, column, sorted(range(len(self.uids)), key=column.__getitem__))
         return index
 
-    async def _renew_in_slices(self, index: _ColumnIndex | None, column: "array[int]", pause: Pause) -> _ColumnIndex:
-        if index is None or self._count_after(index) > _TAIL_MAX:
-            index = _ColumnIndex(self.uids[-1])
-            order = await sort_in_slices(range(len(column)), column.__getitem__, pause)
-            async for positions in iterate_slices(order, pause):
-                index.add(self.uids, column, positions)
+    async def _make_index_in_slices(self, column: "array[int]", pause: Pause) -> _ColumnIndex:
+        index = _ColumnIndex(array("q"), array("I"), {})
+        order = await sort_in_slices(range(len(self.uids)), column.__getitem__, pause)
+        async for positions in iterate_slices(order, pause):
+            index.extend(self.uids, column, positions)
         return index
-
-    def _count_after(self, index: _ColumnIndex) -> int:
-        """Return how many messages are newer than an index."""
-        return len(self.uids) - bisect_right(self.uids, index.last_uid)
-
-    def _find(self, index: _ColumnIndex, column: "array[int]", value: int) -> list[int]:
-        uids = index.find(value)
-        if self.uids and self.uids[-1] > index.last_uid:
-            if index not in self._tail_indexes:
-                self._tail_indexes[index] = self._make_index(column, len(column) - self._count_after(index))
-            uids += self._tail_indexes[index].find(value)
-        return [row for uid in uids if (row := find_position(self.uids, uid)) >= 0]
 
     @property
     def newest_emails(self) -> tuple[int, ...]:
         """The greatest email id from each cell."""
         if self._newest_emails is None:
-            self._newest_emails = find_newest_ids(self.emails)
+            self._newest_emails = self._look_up_newest() or find_newest_ids(self.emails[: len(self.uids)])
         return self._newest_emails
+
+    def _look_up_newest(self) -> tuple[int, ...]:
+        """Return `newest_emails` as the index has them; empty if it does not tell."""
+        newest: list[int] = []
+        bound = 2**63
+        while self._email_index is not None and (greatest := self._email_index.list_greatest(bound, _DEPARTED_MAX)):
+            email = next(filter(self.find_email, greatest), MISSING_ID)
+            if email == MISSING_ID:
+                return ()
+            newest.append(email)
+            bound = email >> ID_RANGE_BITS << ID_RANGE_BITS
+        return tuple(newest)
 
     @property
     def total_size(self) -> int:
         """The octets of all messages."""
         if self._total_size is None:
-            self._total_size = sum(self.sizes)
+            self._total_size = sum(islice(self.sizes, len(self.uids)))
         return self._total_size
 
     @property
-    def _arrays(self) -> "tuple[array[int], ...]":
+    def arrays(self) -> "tuple[array[int], ...]":
+        """All columns, in the order of the constructor."""
         return self.uids, self.emails, self.threads, self.arrived, self.sizes
 
-    async def list_newest(self, pause: Pause) -> list[int]:
-        """Return each Email once, the latest arrival first; Emails of the same second by descending id."""
-        if self._newest is None:
-            arrived: dict[int, int] = {}
-            async for pairs in iterate_slices(zip(self.emails, self.arrived, strict=True), pause):
-                arrived.update(pairs)
-            arrived.pop(MISSING_ID, None)
-            self._newest = (await sort_by_arrival(arrived, arrived, pause))[::-1]
-        return self._newest
+    def select_rows(self, positions: Collection[int]) -> "EmailColumns":
+        """Return the columns of the messages at some positions, which must ascend."""
+        return EmailColumns(*(array(column.typecode, map(column.__getitem__, positions)) for column in self.arrays))
 
     async def find_departed(self, uids: "array[int]", pause: Pause) -> list[int]:
         """Return the positions of the messages whose UIDs are not in `uids`."""
         departed: list[int] = []
-        for start in range(0, len(self.uids), SLICE_SIZE):
+        for start in range(0, 0 if uids is self.uids else len(self.uids), SLICE_SIZE):
             own = self.uids[start : start + SLICE_SIZE]
             staying = uids[bisect_left(uids, own[0]) : bisect_right(uids, own[-1])]
-            if staying != own:
+            if staying.tobytes() != own.tobytes():
                 present = set(staying)
                 departed += [position for position, uid in enumerate(own, start) if uid not in present]
                 if start + SLICE_SIZE < len(self.uids):
@@ -172,14 +235,15 @@ class EmailColumns:
         departed = await self.find_departed(uids, pause)
         if not departed:
             return self
-        kept = EmailColumns(*(array(column.typecode) for column in self._arrays), before=self)
-        start = 0
-        async for ends in iterate_slices([*departed, len(self.uids)], pause):
-            for end in ends:
-                if start < end:
-                    for column, own in zip(kept._arrays, self._arrays, strict=True):
-                        column.extend(own[start:end])
-                start = end + 1
+        runs, arrays = find_runs(departed), []
+        for column in self.arrays:
+            arrays.append(remove_runs(column, runs))
+            del arrays[-1][len(self.uids) - len(departed) :]
+            if len(runs) > SLICE_SIZE:
+                await pause()
+        kept = EmailColumns(*arrays, before=self)
+        if self._total_size is not None:
+            kept._total_size = self._total_size - sum(map(self.sizes.__getitem__, departed))
         return kept
 
     async def with_missing(self, uids: "array[int]", pause: Pause) -> "EmailColumns":
@@ -188,38 +252,51 @@ class EmailColumns:
         filled.uids.extend(uids)
         async for batch in iterate_slices(uids, pause):
             positions = [find_position(self.uids, uid) for uid in batch]
-            for column, own in zip(filled._arrays[1:], self._arrays[1:], strict=True):
+            for column, own in zip(filled.arrays[1:], self.arrays[1:], strict=True):
                 column.extend([MISSING_ID if position < 0 else own[position] for position in positions])
         return filled
 
     def with_threads(self, threads: Mapping[int, int]) -> "EmailColumns":
         """Return the columns with other threads for some UIDs."""
-        if not threads:
+        moved = {
+            position: thread
+            for uid, thread in threads.items()
+            if (position := find_position(self.uids, uid)) >= 0 and self.threads[position] != thread
+        }
+        if not moved:
             return self
-        column = array("q", self.threads)
-        for uid, thread in threads.items():
-            if (position := find_position(self.uids, uid)) >= 0:
-                column[position] = thread
+        column = self.threads[: len(self.uids)]
+        for position, thread in moved.items():
+            column[position] = thread
         changed = EmailColumns(self.uids, self.emails, column, self.arrived, self.sizes, before=self)
-        changed._thread_index = None
+        changed.origin, changed._total_size = _ColumnsOrigin(self.uids[-1]), self._total_size
+        changed._thread_index = _add_entries(self._thread_index, moved.values(), [self.uids[row] for row in moved])
         return changed
 
     def extended(self, others: "EmailColumns") -> "EmailColumns":
         """Return these columns followed by those of later messages."""
         if not others.uids:
             return self
-        continued = EmailColumns(
-            self.uids + others.uids,
-            self.emails + others.emails,
-            self.threads + others.threads,
-            self.arrived + others.arrived,
-            self.sizes + others.sizes,
-            before=self,
-        )
+        count = len(self.uids)
+        arrays = [column if len(column) == count else column[:count] for column in self.arrays[1:]]
+        for column, later in zip(arrays, others.arrays[1:], strict=True):
+            column.extend(later)
+        continued = EmailColumns(self.uids + others.uids, *arrays, before=self)
+        if others.uids[0] <= self.origin.last_uid:
+            # These messages were read a second time, and may have other threads by now.
+            continued.origin = _ColumnsOrigin(0)
+        continued.origin.last_uid = others.uids[-1]
+        continued._email_index = _add_entries(self._email_index, others.emails, others.uids)
+        continued._thread_index = _add_entries(self._thread_index, others.threads, others.uids)
         if self._total_size is not None:
             # New mail is announced with the new total, however many messages there are.
             continued._total_size = self._total_size + others.total_size
         return continued
+
+
+def _add_entries(index: _ColumnIndex | None, values: Iterable[int], uids: Sequence[int]) -> _ColumnIndex | None:
+    """Return an index with further entries; None if they are so many that it must be made again, in slices."""
+    return None if index is None or len(uids) > SLICE_SIZE else index.with_entries(zip(values, uids, strict=True))
 
 
 def make_no_columns() -> EmailColumns:

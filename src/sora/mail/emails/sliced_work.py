@@ -8,16 +8,18 @@ from typing import Any, Final, TypeVar
 T = TypeVar("T")
 Pause = Callable[[], Awaitable[None]]
 """Gives other clients a turn."""
+SpendWork = Callable[[int], Awaitable[None]]
+"""Takes the steps of the work that follows. It pauses, or raises an error to end the work."""
 SLICE_SIZE: Final = 8_192
 """Items of quick work between two pauses: a few milliseconds."""
 
 
-async def iterate_slices(items: Iterable[T], pause: Pause) -> AsyncIterator[list[T]]:
-    """Yield items in lists, and pause after each full list."""
-    remaining = iter(items)
-    while batch := list(islice(remaining, SLICE_SIZE)):
+async def iterate_slices(items: Iterable[T], pause: Pause, size: int | None = None) -> AsyncIterator[list[T]]:
+    """Yield items in lists, and pause after each full list. Slow work needs a `size` below `SLICE_SIZE`."""
+    remaining, size = iter(items), size or SLICE_SIZE
+    while batch := list(islice(remaining, size)):
         yield batch
-        if len(batch) == SLICE_SIZE:
+        if len(batch) == size:
             await pause()
 
 

@@ -193,8 +193,9 @@ async def get_email_query_changes(context: JmapContext, command: GetEmailQueryCh
         for thread in threads.all:
             touched.update(await list_thread(context, view, thread))
     emails = await find_emails(context, view, search)
-    await context.budget.spend_work(len(emails) + 10 * len(touched))
-    added = [(index, write_id(ObjectKind.EMAIL, email)) for index, email in enumerate(emails) if email in touched]
+    await context.budget.spend_work(10 * len(touched))
+    indexes = await emails.find_indexes(touched, context.budget.pause)
+    added = list(zip(indexes.values(), write_ids(ObjectKind.EMAIL, indexes), strict=True))
     await context.budget.pause()
     removed = write_ids(ObjectKind.EMAIL, sorted(touched))
     state = write_email_state(changes.ranges, view.state_key)

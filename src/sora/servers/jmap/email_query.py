@@ -1,11 +1,11 @@
 """Email/query (RFC 8621 4.4): each condition becomes a set of Emails, and the sets are combined.
 
-Answers are kept, so that the next page of a list costs little, and hold until any of the account's mailboxes changes.
-An order by header fields is kept longer: after a change, only the new Emails are put into it.
+Answers are kept. After a change, the same filter and order are applied to a view of only the changed Emails, and the
+kept list is edited.
 """
 
 import sys
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Sequence
+from collections.abc import AsyncIterator, Callable, Hashable, Iterable, Iterator, Sequence
 from functools import partial
 from itertools import chain, compress, islice
 from operator import gt, itemgetter, le
@@ -18,8 +18,10 @@ from sora.core.flags import DELETED, make_flag_table
 from sora.core.ids import MailboxId
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID, sort_by_arrival
+from sora.mail.emails.email_list import EmailList
 from sora.mail.emails.mailbox_view import MailboxView
 from sora.mail.emails.sliced_work import SLICE_SIZE, sort_in_slices
+from sora.mail.emails.view_changes import TouchedEmails, measure_followed_max
 from sora.mime import envelope
 from sora.mime.references import extract_base_subject
 from sora.protocols.jmap.arguments import argument, read_boolean
@@ -56,8 +58,8 @@ NEWEST_FIRST: Final = SortComparator("receivedAt", is_ascending=False)
 _ENVELOPE_PROPERTIES: Final = frozenset(("from", "to", "subject", "sentAt"))
 _PAGE: Final = 200
 """Envelopes that are read in one turn to sort by them."""
-_BLOCK: Final = 128
-"""Emails of a kept order whose envelopes are read to find the place of a new Email among them."""
+_SAMPLES: Final = 7
+"""Emails of a kept list with which a new Email is sorted in one round of the search for its place."""
 _MAILBOX_STEPS: Final = 50
 """Steps of work for looking into a mailbox, beside those for its messages."""
 _STORED_STEPS: Final = 20
@@ -83,13 +85,28 @@ class EmailSearch:
     def needs_threads(self) -> bool:
         """Whether an Email can enter or leave the result because another one of its thread changed."""
         by_thread = any(isinstance(step, ThreadHasKeyword) for step in self.program)
-        return by_thread or self.collapses_threads or any("Thread" in comparator.property for comparator in self.sort)
+        return by_thread or self.collapses_threads or self.sorts_by_threads
+
+    @property
+    def sorts_by_threads(self) -> bool:
+        """Whether the place of an Email depends on the others of its thread."""
+        return any("Thread" in comparator.property for comparator in self.sort)
+
+    @property
+    def sorts_by_keywords(self) -> bool:
+        """Whether a change of keywords can move an Email."""
+        return any(comparator.keyword is not None for comparator in self.sort)
+
+    @property
+    def reads_texts(self) -> bool:
+        """Whether the filter searches texts, which can change while their messages do not."""
+        return any(isinstance(step, ContainsText) for step in self.program)
 
     @property
     def has_lasting_order(self) -> bool:
         """Whether sorting reads envelopes, and no change of an Email moves it."""
         reads_envelopes = any(comparator.property in _ENVELOPE_PROPERTIES for comparator in self.sort)
-        return reads_envelopes and all(comparator.keyword is None for comparator in self.sort)
+        return reads_envelopes and not self.sorts_by_keywords
 
 
 def parse_search(filter: Any, sort: Any, *, collapses_threads: bool) -> EmailSearch:
@@ -300,52 +317,22 @@ def _list_flagged(box: MailboxView, bit: int) -> Iterator[int]:
     return compress(box.select_visible(box.columns.emails), box.select_visible(has_flag))
 
 
-class _EmailSorter:
-    """Sorts Emails."""
+@attrs.define
+class _EnvelopeKeys:
+    """The sort keys that one query has read from envelopes."""
 
-    def __init__(self, context: JmapContext, evaluation: _FilterEvaluator) -> None:
+    by_property: dict[str, dict[int, Any]] = attrs.Factory(dict)
+    is_incomplete: bool = False
+    """Whether a message was moved before its envelope was read. Its Email then has a wrong place."""
+
+
+class _EmailSorter:
+    """Sorts Emails of one view."""
+
+    def __init__(self, context: JmapContext, evaluation: _FilterEvaluator, envelopes: "_EnvelopeKeys") -> None:
         self._context = context
         self._evaluation = evaluation
-        self._has_missed_envelopes = False
-
-    async def sort_again(self, view: AccountView, search: EmailSearch, emails: set[int]) -> list[int]:
-        """Return what `sort` returns, with the help of the order that the same search had before."""
-        budget, queries, key = self._context.budget, self._context.services.queries, (search.program, search.sort)
-        known: list[int] = []
-        await budget.spend_work(2 * len(emails))
-        new = set(emails)
-        async for batch in budget.iterate_batches(queries.find_earlier(view, key)):
-            known.extend(filter(emails.__contains__, batch))
-            new.difference_update(batch)
-        if len(new) > len(known):
-            known = await self.sort(emails, search.sort)
-        elif new:
-            known = await self._insert(new, known, search.sort)
-        # A message that was moved meanwhile has no keys, and would keep its wrong place.
-        if not self._has_missed_envelopes:
-            queries.keep(view, key, known)
-        return known
-
-    async def _insert(self, new: set[int], known: list[int], comparators: Sequence[SortComparator]) -> list[int]:
-        """Return sorted Emails with new ones among them. Only the blocks that get a new Email are sorted again."""
-        budget = self._context.budget
-        added: dict[int, int] = {}
-        start = 0
-        async for batch in budget.iterate_batches(await self.sort(new.union(known[_BLOCK::_BLOCK]), comparators)):
-            for email in batch:
-                if email in new:
-                    added[start] = added.get(start, 0) + 1
-                else:
-                    start += _BLOCK
-        touched = set(new)
-        async for start in budget.iterate(added):
-            touched.update(known[start : start + _BLOCK])
-        resorted = iter(await self.sort(touched, comparators))
-        ordered: list[int] = []
-        async for start in budget.iterate(range(0, len(known), _BLOCK)):
-            block = known[start : start + _BLOCK]
-            ordered.extend(islice(resorted, len(block) + added[start]) if start in added else block)
-        return ordered
+        self._envelopes = envelopes
 
     async def sort(self, emails: set[int], comparators: Sequence[SortComparator]) -> list[int]:
         """Return Emails sorted by the comparators, then by arrival and id, so that pages never overlap."""
@@ -382,7 +369,7 @@ class _EmailSorter:
     async def _read_column(self, name: str, emails: set[int]) -> dict[int, Any]:
         values_by_email: dict[int, int] = {}
         async for box in self._evaluation.scan():
-            pairs = zip(box.columns.emails, getattr(box.columns, name), strict=True)
+            pairs = islice(zip(box.columns.emails, getattr(box.columns, name), strict=True), len(box.columns.uids))
             async for batch in self._context.budget.iterate_batches(pairs):
                 values_by_email.update([pair for pair in batch if pair[0] in emails])
         return values_by_email
@@ -400,8 +387,9 @@ class _EmailSorter:
 
     async def _read_envelopes(self, emails: set[int], properties: set[str]) -> dict[str, dict[int, Any]]:
         """Return the sort keys that come from the header, by property and Email."""
-        budget, unread = self._context.budget, set(emails)
-        keys: dict[str, dict[int, Any]] = {name: {} for name in properties & _ENVELOPE_PROPERTIES}
+        budget = self._context.budget
+        keys = {name: self._envelopes.by_property.setdefault(name, {}) for name in properties & _ENVELOPE_PROPERTIES}
+        unread = emails.difference(next(iter(keys.values())))
         async for box in self._evaluation.scan():
             columns = box.columns
             batches = budget.iterate_batches(box.list_visible())
@@ -416,7 +404,7 @@ class _EmailSorter:
                     unread.discard(columns.emails[row])
                     for name, keys_by_email in keys.items():
                         keys_by_email[columns.emails[row]] = message_keys[name]
-        self._has_missed_envelopes |= bool(unread)
+        self._envelopes.is_incomplete |= bool(unread)
         return keys
 
 
@@ -432,52 +420,157 @@ def _make_sort_keys(shown: envelope.MessageEnvelope, arrived: int) -> dict[str, 
     }
 
 
-def _find_only_mailbox(view: AccountView, search: EmailSearch) -> MailboxView | None:
-    """Return the mailbox if the query asks for all its messages, newest first, as webmails usually do."""
-    if search.sort != (NEWEST_FIRST,) or len(search.program) != 1 or not isinstance(search.program[0], InMailboxes):
-        return None
-    condition = search.program[0]
-    boxes = [view.mailboxes.get(MailboxId(id)) for id in condition.mailboxes] if condition.is_within else []
-    return boxes[0] if len(boxes) == 1 else None
+class _EmailLister:
+    """Makes the list of one query for one view: from all messages, or from an earlier list and what has changed."""
 
+    def __init__(self, context: JmapContext, view: AccountView, search: EmailSearch) -> None:
+        self._context = context
+        self._budget = context.budget
+        self._view = view
+        self._search = search
+        self._followed_max = measure_followed_max(view.message_count)
+        self._envelopes = _EnvelopeKeys()
 
-async def find_emails(context: JmapContext, view: AccountView, search: EmailSearch) -> Sequence[int]:
-    """Return the Emails that a query finds, in order."""
-    # The texts of attachments arrive later, without a change in the account.
-    has_text = any(isinstance(step, ContainsText) for step in search.program)
-    key = (search, context.services.searcher.forget_count) if has_text else search
-    cached = context.services.queries.find(view, key)
-    if cached is not None:
-        return cached
-    evaluation = _FilterEvaluator(context, view, search.program)
-    box = _find_only_mailbox(view, search)
-    if search.has_lasting_order:
-        emails = await _EmailSorter(context, evaluation).sort_again(view, search, await evaluation.run())
-    elif box is None:
-        emails = await _EmailSorter(context, evaluation).sort(await evaluation.run(), search.sort)
-    else:
-        emails = await box.list_newest(context.budget.pause)
-    if search.collapses_threads:
+    async def list_emails(self) -> EmailList:
+        """Return the list, and keep it for the next query."""
+        # The texts of attachments arrive later, without a change in the account.
+        key = (self._search, self._context.services.searcher.forget_count) if self._search.reads_texts else self._search
+        kept = self._context.services.queries.find(self._view, key)
+        touched = None if kept is None else self._view.find_changes(kept.mark, self._followed_max)
+        emails = None
+        if kept is not None and touched is not None:
+            if kept.mark == self._view.mark:
+                return kept.emails
+            emails = await self._follow_changes(kept.emails, touched)
+        if emails is None:
+            emails = await self._evaluate_all()
+        self._keep(key, emails)
+        return emails
+
+    def _keep(self, key: Hashable, emails: EmailList) -> None:
+        if not self._envelopes.is_incomplete:
+            self._context.services.queries.keep(self._view, key, emails)
+
+    async def _evaluate_all(self) -> EmailList:
+        search, pause = self._search, self._budget.pause
+        evaluation = _FilterEvaluator(self._context, self._view, search.program)
+        matches = await evaluation.run()
+        if not search.has_lasting_order:
+            ordered = await self._sort(evaluation, matches)
+            return await EmailList.make(await self._collapse(evaluation, ordered), pause)
+        emails = await self._sort_again(evaluation, matches)
+        return (
+            await EmailList.make(await self._collapse(evaluation, emails), pause)
+            if search.collapses_threads
+            else emails
+        )
+
+    async def _sort(self, evaluation: _FilterEvaluator, emails: set[int]) -> list[int]:
+        return await _EmailSorter(self._context, evaluation, self._envelopes).sort(emails, self._search.sort)
+
+    async def _sort_again(self, evaluation: _FilterEvaluator, matches: set[int]) -> EmailList:
+        """Sort all matches with the help of their last order, so that few envelopes are read."""
+        search, pause = self._search, self._budget.pause
+        key = attrs.evolve(search, collapses_threads=False)
+        kept = self._context.services.queries.find(self._view, key)
+        await self._budget.spend_work(2 * len(matches))
+        known: list[int] = []
+        new = set(matches)
+        async for batch in self._budget.iterate_batches(() if kept is None else kept.emails):
+            known.extend(filter(matches.__contains__, batch))
+            new.difference_update(batch)
+        emails = None
+        if len(new) <= min(len(known), self._followed_max):
+            emails = await self._insert(await EmailList.make(known, pause), new)
+        if emails is None:
+            emails = await EmailList.make(await self._sort(evaluation, matches), pause)
+        self._keep(key, emails)
+        return emails
+
+    async def _collapse(self, evaluation: _FilterEvaluator, emails: Sequence[int]) -> Sequence[int]:
+        """Return only the first Email of each thread, if the query asks for that."""
+        if not self._search.collapses_threads:
+            return emails
         threads = await evaluation.list_threads()
-        await context.budget.spend_work(2 * len(emails))
+        await self._budget.spend_work(2 * len(emails))
         first: dict[int, int] = {}
-        async for batch in context.budget.iterate_batches(emails):
+        async for batch in self._budget.iterate_batches(emails):
             for email in batch:
                 first.setdefault(threads[email], email)
-        emails = list(first.values())
-    await context.budget.pause()
-    context.services.queries.keep(view, key, emails)
-    return emails
+        return list(first.values())
+
+    async def _follow_changes(self, earlier: EmailList, touched: TouchedEmails) -> EmailList | None:
+        """Return an earlier list with the touched Emails evaluated again; None if their threads are too long."""
+        search, pause = self._search, self._budget.pause
+        concerned: set[int] | None = touched.emails
+        if search.needs_threads:
+            concerned = await self._complete_threads(touched.emails, touched.threads)
+        if concerned is None:
+            return None
+        evaluation = await self._make_evaluator(concerned)
+        listed = await evaluation.run()
+        if search.collapses_threads:
+            listed = set(await self._collapse(evaluation, await self._sort(evaluation, listed)))
+        indexes = await earlier.find_indexes(concerned, pause)
+        staying = set[int]() if search.sorts_by_keywords else (listed & indexes.keys()) - touched.relocated
+        remainder = await earlier.without([index for email, index in indexes.items() if email not in staying], pause)
+        return await self._insert(remainder, listed - staying)
+
+    async def _complete_threads(self, emails: Iterable[int], threads: Iterable[int] = ()) -> set[int] | None:
+        return await self._view.complete_threads(emails, threads, self._budget.spend_work, self._followed_max)
+
+    async def _make_evaluator(self, emails: set[int]) -> _FilterEvaluator:
+        """Return an evaluator that sees only some Emails."""
+        part = await self._view.select_emails(emails, self._budget.spend_work)
+        return _FilterEvaluator(self._context, part, self._search.program)
+
+    async def _insert(self, known: EmailList, new: set[int]) -> EmailList | None:
+        """Return sorted Emails with new ones among them; None if that needs threads that are too long.
+
+        Each round sorts the new Emails with a few samples of the range in which they belong, which narrows the range.
+        """
+        inserted: dict[int, list[int]] = {}
+        ranges = {range(len(known)): list(new)} if new else {}
+        while ranges:
+            places, emails = ranges.popitem()
+            samples = {known[index]: index for index in _choose_samples(places, len(emails))}
+            sorted_ids = {*emails, *samples}
+            needed = await self._complete_threads(sorted_ids) if self._search.sorts_by_threads else sorted_ids
+            if needed is None:
+                return None
+            start, between = places.start, list[int]()
+            for email in [*await self._sort(await self._make_evaluator(needed), sorted_ids), None]:
+                if email is not None and email not in samples:
+                    between.append(email)
+                    continue
+                stop = places.stop if email is None else samples[email]
+                if between and start < stop:
+                    ranges[range(start, stop)] = between
+                elif between:
+                    inserted.setdefault(start, []).extend(between)
+                start, between = max(start, stop + 1), []
+        return await known.with_inserted(inserted, self._budget.pause)
+
+
+def _choose_samples(places: range, new_count: int) -> set[int]:
+    """Return evenly spread indexes of a range. They include both ends, where new mail mostly belongs."""
+    return {*places[:: len(places) // (_SAMPLES + new_count) + 1], *places[-1:]}
+
+
+async def find_emails(context: JmapContext, view: AccountView, search: EmailSearch) -> EmailList:
+    """Return the Emails that a query finds, in order."""
+    return await _EmailLister(context, view, search).list_emails()
 
 
 class EmailIds(Sequence[str]):
-    """Email ids, which are written when they are accessed."""
+    """The ids of a list of Emails, which are written when they are accessed."""
 
-    def __init__(self, emails: Sequence[int]) -> None:
+    def __init__(self, emails: EmailList, indexes: range | None = None) -> None:
         self._emails = emails
+        self._indexes = range(len(emails)) if indexes is None else indexes
 
     def __len__(self) -> int:
-        return len(self._emails)
+        return len(self._indexes)
 
     @overload
     def __getitem__(self, index: int) -> str: ...
@@ -487,19 +580,23 @@ class EmailIds(Sequence[str]):
 
     def __getitem__(self, index: int | slice) -> "str | EmailIds":
         if isinstance(index, slice):
-            return EmailIds(self._emails[index])
-        return write_id(ObjectKind.EMAIL, self._emails[index])
+            return EmailIds(self._emails, self._indexes[index])
+        return write_id(ObjectKind.EMAIL, self._emails[self._indexes[index]])
 
     def __iter__(self) -> Iterator[str]:
-        for start in range(0, len(self._emails), SLICE_SIZE):
-            yield from write_ids(ObjectKind.EMAIL, self._emails[start : start + SLICE_SIZE])
+        for start in self._indexes[::SLICE_SIZE]:
+            yield from write_ids(ObjectKind.EMAIL, self._emails[start : min(start + SLICE_SIZE, self._indexes.stop)])
 
     def __contains__(self, id: object) -> bool:
-        return isinstance(id, str) and (parse_id(ObjectKind.EMAIL, id) or 0) in self._emails
+        return isinstance(id, str) and self._find_index(id) in self._indexes
 
     def index(self, id: str, start: int = 0, stop: int = sys.maxsize) -> int:
         """Return the index of an id, which must exist."""
-        return self._emails.index(parse_id(ObjectKind.EMAIL, id) or 0, start, stop)
+        return self._indexes.index(self._find_index(id))
+
+    def _find_index(self, id: str) -> int:
+        index = self._emails.find_index(parse_id(ObjectKind.EMAIL, id) or MISSING_ID)
+        return -1 if index is None else index
 
 
 async def query_emails(context: JmapContext, command: QueryEmails) -> dict[str, Any]:

@@ -72,4 +72,3 @@ class ColumnTests(SlicedTestCase):
     def test_account_view_omits_a_message_that_is_expunged_while_the_view_is_loading(self) -> None:
         columns = self.finish(self.make_columns([1, 2, 4, 5, 6]).with_missing(array("I", range(1, 7)), self.pause))
         self.assertEqual(list(columns.emails), [101, 102, MISSING_ID, 104, 105, 106])
-        self.assertEqual(self.finish(columns.list_newest(self.pause)), [105, 101, 106, 104, 102])

@@ -12,6 +12,7 @@ from sora.core.errors import ObjectStoreUnavailable
 from sora.core.limits import JMAP_OBJECT_VALUES_MAX, JMAP_STATE_RANGES_MAX, TURN_TIME_MAX, UPLOADED_BLOB_SIZE_MIN
 from sora.core.mailbox.version import ID_MAX, KnownRange
 from sora.mail.emails import sliced_work
+from sora.mail.emails.email_list import EmailList
 from sora.mail.emails.sliced_work import SLICE_SIZE
 from sora.mail.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
@@ -191,7 +192,7 @@ class RetainedSizeTests(BudgetTestCase):
         for searches in (range(100), ["x" * 5_000, "y" * 5_000]):
             queries = KeptQueries(100_000)
             for search in searches:
-                queries.keep(view, search, [])
+                queries.keep(view, search, EmailList())
             self.assertIsNone(queries.find(view, searches[0]))
             self.assertIsNotNone(queries.find(view, searches[-1]))
 

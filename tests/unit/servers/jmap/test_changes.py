@@ -138,16 +138,8 @@ class Follower:
             self.lists[number] = answer["newQueryState"], ids
 
 
-class FollowingTests(JmapTestCase):
-    """Mail programs and deliveries change the account while a client follows it."""
-
-    shown = {"Email": ["id", "keywords", "mailboxIds", "threadId"], "Thread": ["id", "emailIds"], "Mailbox": None}
-    queries: tuple[dict[str, Any], ...] = (
-        {},
-        {"collapseThreads": True},
-        {"filter": {"hasKeyword": "$seen"}, "sort": [{"property": "size"}]},
-        {"filter": {"noneInThreadHaveKeyword": "$seen"}, "sort": [{"property": "hasKeyword", "keyword": "a"}]},
-    )
+class RandomChanges(JmapTestCase):
+    """A test in which mail programs and deliveries change the account."""
 
     actions = ["arrive", "arrive", "arrive", "flag", "flag", "move", "copy", "remove", "make", "drop"]
 
@@ -167,11 +159,16 @@ class FollowingTests(JmapTestCase):
         """Do something at random, as another program would."""
         store, chance = self.store, self.chance
         name = chance.choice(self.names())
-        row = self.wait(store.mailboxes.find(self.ids[ANN], name))
         uids = list(self.wait(store.mailboxes.open(self.ids[ANN], name, claim_recent=False)).columns.uids)
         some = sorted(chance.sample(uids, min(len(uids), chance.randint(1, 3))))
+        self.act(chance.choice(self.actions), name, some)
+
+    def act(self, action: str, name: str, some: list[int]) -> None:
+        """Do something with a mailbox, or with some of its messages."""
+        store, chance = self.store, self.chance
+        row = self.wait(store.mailboxes.find(self.ids[ANN], name))
         other = self.wait(store.mailboxes.find(self.ids[ANN], chance.choice(self.names()))).id
-        match chance.choice(self.actions):
+        match action:
             case "arrive":
                 self.count += 1
                 reply = b"References: <%d@x>\r\n" % chance.randint(1, 9)
@@ -197,9 +194,6 @@ class FollowingTests(JmapTestCase):
             case "drop" if name.startswith("new"):
                 self.wait(store.mailboxes.delete(self.ids[ANN], name, self.actor))
 
-    def fresh(self, type: str, ids: list[str] | None) -> dict[str, Any]:
-        return {one["id"]: one for one in self.method(f"{type}/get", ids=ids, properties=self.shown[type])["list"]}
-
     def call_all(self, name: str, arguments: Iterable[dict[str, Any]]) -> list[Any]:
         """Return the results of several calls of a method. One request for all is much faster."""
         calls = [[name, {"accountId": self.account_id, **given}, "c"] for given in arguments]
@@ -210,6 +204,21 @@ class FollowingTests(JmapTestCase):
     def query_all(self, queries: Iterable[dict[str, Any]]) -> list[list[str]]:
         """Return the ids that each query finds."""
         return [result["ids"] for result in self.call_all("Email/query", queries)]
+
+
+class FollowingTests(RandomChanges):
+    """Mail programs and deliveries change the account while a client follows it."""
+
+    shown = {"Email": ["id", "keywords", "mailboxIds", "threadId"], "Thread": ["id", "emailIds"], "Mailbox": None}
+    queries: tuple[dict[str, Any], ...] = (
+        {},
+        {"collapseThreads": True},
+        {"filter": {"hasKeyword": "$seen"}, "sort": [{"property": "size"}]},
+        {"filter": {"noneInThreadHaveKeyword": "$seen"}, "sort": [{"property": "hasKeyword", "keyword": "a"}]},
+    )
+
+    def fresh(self, type: str, ids: list[str] | None) -> dict[str, Any]:
+        return {one["id"]: one for one in self.method(f"{type}/get", ids=ids, properties=self.shown[type])["list"]}
 
     def test_incremental_jmap_sync_equals_a_full_sync(self) -> None:
         client = Follower(self, self.chance)

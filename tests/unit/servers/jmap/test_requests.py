@@ -98,7 +98,7 @@ class CollationTests(JmapTestCase):
             self.assertEqual([name for name in found if name in names], names, property)
 
     def test_jmap_sort_by_subject_reuses_its_sort_keys_after_new_mail_arrives(self) -> None:
-        self.patch(email_query, "_BLOCK", 4)
+        self.patch(email_query, "_SAMPLES", 2)
         read: list[Any] = []
         make_keys = email_query._make_sort_keys
 
