@@ -15,7 +15,6 @@ import attrs
 
 from sora.core.criteria import SearchCriteria
 from sora.core.flags import DELETED, make_flag_table
-from sora.core.ids import MailboxId
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID, sort_by_arrival
 from sora.mail.emails.email_list import EmailList
@@ -433,8 +432,10 @@ class _EmailLister:
 
     async def list_emails(self) -> EmailList:
         """Return the list, and keep it for the next query."""
-        # The texts of attachments arrive later, without a change in the account.
-        key = (self._search, self._context.services.searcher.forget_count) if self._search.reads_texts else self._search
+        key: Hashable = self._search
+        if self._search.reads_texts:
+            # The texts of attachments arrive without a change in the account. A search misses a renamed mailbox.
+            key = key, self._context.services.searcher.forget_count, hash(tuple(self._view.by_name))
         kept = self._context.services.queries.find(self._view, key)
         touched = None if kept is None else self._view.find_changes(kept.mark, self._followed_max)
         emails = None
