@@ -27,6 +27,8 @@ _PLAIN: Final = {
     **dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\u05f4", '"'),
     **dict.fromkeys("\u2010\u2012\u2013\u2014\u2015\u2212\u05be", "-"),
 }
+_SHORT_I: Final = "\u0439"
+_ASCII: Final = bytes(range(128))
 _REPLACED_MAX: Final = 20
 """For more different characters, one translation of a text is faster than a replacement for each."""
 
@@ -66,21 +68,28 @@ def fold_for_reader(text: str) -> str:
 
 def fold_letters(text: str) -> str:
     """Return `text` without case, accents and invisible characters, with plain quotation marks, dashes and digits."""
-    text = fold_text(text)
     if text.isascii():
-        return text
+        return fold_text(text)
     # The short i of Cyrillic is a letter of its own. An acute accent without a letter is typed for an apostrophe.
-    text = text.replace("\u0438\u0306", "\u0439").replace(" \u0301", "'")
-    changes = {letter: plain for letter in set(text) if (plain := _make_plain(letter)) != letter}
+    text = text.lower().replace("\u0438\u0306", _SHORT_I).replace(" \u0301", "'").replace("\0", "")
+    # Most texts have few different characters beyond ASCII, so this is much faster than normalising the whole.
+    letters = set(text.encode("utf-8", "ignore").translate(None, _ASCII).decode())
+    changes = {letter: plain for letter in letters if (plain := _fold_letter(letter)) != letter}
     if len(changes) > _REPLACED_MAX:
         text = text.translate({ord(letter): plain for letter, plain in changes.items()})
     else:
         for letter, plain in changes.items():
             text = text.replace(letter, plain)
-    return unicodedata.normalize("NFC", text)
+    return text if text.isascii() else unicodedata.normalize("NFC", text)
 
 
 @lru_cache(maxsize=16_384)
+def _fold_letter(letter: str) -> str:
+    if letter == _SHORT_I:
+        return letter
+    return unicodedata.normalize("NFC", "".join(map(_make_plain, fold_text(letter).replace(" \u0301", "'"))))
+
+
 def _make_plain(letter: str) -> str:
     category = unicodedata.category(letter)
     if category == "Cf" or (category == "Mn" and _ACCENTS.match(letter)):

@@ -43,6 +43,11 @@ class FoldingTests(unittest.SynchronousTestCase):
                 for stored in (written, *list_stored_forms(fold_text(written))):
                     self.assertIn(fold_for_reader(typed), fold_for_reader(stored), language)
 
+    def test_stored_form_of_any_character_is_read_like_the_character(self) -> None:
+        for code in (*range(0x3400), *range(0xFB00, 0x10000), *range(0x1D400, 0x1D800)):
+            text = f"a{chr(code)}b"
+            self.assertEqual(fold_for_reader(fold_text(text)), fold_for_reader(text), hex(code))
+
     def test_reader_tells_different_letters_and_words_apart(self) -> None:
         for written, typed in (("мой", "мои"), ("がき", "かき"), ("한", "하"), ("कुल", "कल"), ("a b", "ab"), ("ปู่", "ป่")):
             self.assertNotIn(fold_for_reader(typed), fold_for_reader(written))

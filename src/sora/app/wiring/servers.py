@@ -135,7 +135,7 @@ class MailListeners(ProxyListeners):
             storage.bodies,
             IndexedTextSearch(store.text_indexes),
             packs=PackedTextSearch(
-                store.texts, storage.texts, background=parsing_pool.run_by_size, sleep=partial(aio.sleep, reactor)
+                store.texts, storage.texts, background=parsing_pool.run, sleep=partial(aio.sleep, reactor)
             ),
             background=parsing_pool.run_by_size,
             shared_cache=search_cache,
