@@ -15,25 +15,26 @@ class ClientPresence:
     """Stops work that serves only the answer, such as a search, when the client of a request has gone."""
 
     def __init__(self) -> None:
-        self._has_gone = False
-        self._running: set[Deferred[Any]] = set()
+        self.has_gone = False
+        self.running: set[Deferred[Any]] = set()
 
     def leave(self) -> None:
         """Record that the connection was closed."""
-        self._has_gone = True
-        for running in list(self._running):
+        self.has_gone = True
+        for running in list(self.running):
             running.cancel()
 
-    async def run_while_present(self, work: Coroutine[Any, Any, T]) -> T:
-        """Return the result of some work. Raises `CancelledError` if the client has gone or goes meanwhile."""
-        if self._has_gone:
-            work.close()
-            raise CancelledError
-        self._running.add(running := aio.start(work))
-        try:
-            return await running
-        finally:
-            self._running.discard(running)
+
+async def run_while_present(client: ClientPresence, work: Coroutine[Any, Any, T]) -> T:
+    """Return the result of some work. Raises `CancelledError` if the client has gone or goes meanwhile."""
+    if client.has_gone:
+        work.close()
+        raise CancelledError
+    client.running.add(running := aio.start(work))
+    try:
+        return await running
+    finally:
+        client.running.discard(running)
 
 
 @attrs.frozen

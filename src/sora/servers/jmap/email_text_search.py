@@ -6,6 +6,7 @@ from sora.core.criteria import SearchCriteria
 from sora.core.flags import DELETED
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.mailbox_view import MailboxView
+from sora.servers.http.exchange import run_while_present
 from sora.servers.jmap.context import JmapContext
 
 
@@ -33,8 +34,9 @@ async def find_text(
         # Searching all costs hardly more, and its answer is cached.
         candidates = None
     path = view.find_path(box.row.id)
-    uids = await context.client.run_while_present(
-        services.searcher.search_by_name(services.mailbox_states, view.user, path, criteria, among=candidates)
+    uids = await run_while_present(
+        context.client,
+        services.searcher.search_by_name(services.mailbox_states, view.user, path, criteria, among=candidates),
     )
     email_ids: set[int] = set()
     async for batch in context.budget.iterate_batches(uids):

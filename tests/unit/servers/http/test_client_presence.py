@@ -3,7 +3,7 @@
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.servers.http.exchange import ClientPresence
+from sora.servers.http.exchange import ClientPresence, run_while_present
 
 
 async def wait_for_ever() -> None:
@@ -13,8 +13,8 @@ async def wait_for_ever() -> None:
 class ClientPresenceTests(SynchronousTestCase):
     def test_running_and_later_work_is_cancelled_when_the_client_leaves(self) -> None:
         client = ClientPresence()
-        running = Deferred.fromCoroutine(client.run_while_present(wait_for_ever()))
+        running = Deferred.fromCoroutine(run_while_present(client, wait_for_ever()))
         self.assertNoResult(running)
         client.leave()
         self.failureResultOf(running, CancelledError)
-        self.failureResultOf(Deferred.fromCoroutine(client.run_while_present(wait_for_ever())), CancelledError)
+        self.failureResultOf(Deferred.fromCoroutine(run_while_present(client, wait_for_ever())), CancelledError)

@@ -1,8 +1,13 @@
 """JMAP: the text conditions of Email/query (RFC 8621 4.4.1)."""
 
+import json
 from typing import Any
 
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
+from twisted.internet.defer import Deferred
+from twisted.internet.error import ConnectionDone
+from twisted.python.failure import Failure
+
+from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase, basic
 
 LETTER = (
     "Subject: Müller\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n"
@@ -38,6 +43,19 @@ class TextSearchTests(JmapTestCase):
     def test_preview_of_html_leaves_out_the_title(self) -> None:
         self.upload(b"Content-Type: text/html\r\n\r\n<title>*|SUBJECT|*</title><p>Hello</p>")
         self.assertEqual([email["preview"] for email in self.method("Email/get", ids=None)["list"]], ["Hello"])
+
+    def test_search_is_cancelled_when_its_client_closes_the_connection(self) -> None:
+        self.upload(LETTER)
+        cancelled: list[object] = []
+        self.patch(self.store.messages, "search", lambda *_, **__: Deferred(cancelled.append))
+        call = ["Email/query", {"accountId": self.account_id, "filter": {"text": "annual"}}, "c"]
+        body = json.dumps({"using": [CORE, MAIL], "methodCalls": [call]}).encode()
+        protocol, _ = self.connect()
+        head = f"POST /jmap/api HTTP/1.1\r\nHost: x\r\nAuthorization: {basic()}\r\nContent-Type: application/json\r\n"
+        protocol.dataReceived(f"{head}Content-Length: {len(body)}\r\n\r\n".encode() + body)
+        self.assertEqual(cancelled, [])
+        protocol.connectionLost(Failure(ConnectionDone()))
+        self.assertEqual(len(cancelled), 1)
 
     def test_only_the_messages_that_cheap_conditions_leave_are_searched(self) -> None:
         for number in range(4):
