@@ -12,6 +12,7 @@ from sora.admin.cli import main
 from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.http.openapi import make_document
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
+from tests.published.command_output import list_output_fields
 
 LIST_FILE: Final = Path(__file__).with_name("interface.txt")
 _COMMON_OPTIONS: Final = frozenset({"--config", "--state"})
@@ -23,6 +24,7 @@ def list_entries() -> set[str]:
         *_list_routes("admin-api", make_document(ADMIN_OPERATIONS, "")),
         *_list_routes("user-api", make_document(USER_OPERATIONS, "")),
         *_list_commands(),
+        *list_output_fields(),
         *_list_settings(),
         *(f"metric {name} {kind}" for name, kind in _list_metrics()),
         *(f"event {event.name}" for event in events.find_logged_events()),

@@ -2,6 +2,7 @@
 
 from twisted.trial import unittest
 
+from tests.published.command_output import OUTPUTS, parse_printing_modules
 from tests.published.entries import LIST_FILE, list_entries
 
 
@@ -10,3 +11,6 @@ class PublishedInterfaceTests(unittest.SynchronousTestCase):
         published, present = set(LIST_FILE.read_text("utf-8").splitlines()), list_entries()
         self.assertEqual(sorted(published - present), [], "bring these back; a renamed field needs both names")
         self.assertEqual(sorted(present - published), [], "`make docs` adds new entries to the list")
+
+    def test_every_module_that_prints_json_names_the_classes_that_it_prints(self) -> None:
+        self.assertEqual(sorted(parse_printing_modules()), sorted(OUTPUTS), "change OUTPUTS in command_output.py")

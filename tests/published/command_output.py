@@ -1,0 +1,144 @@
+"""Lists the fields of the JSON that commands print: those of the classes below, and the keys of their dictionaries."""
+
+import ast
+from collections.abc import Iterator
+from enum import Enum
+from pathlib import Path
+from types import NoneType, UnionType
+from typing import Any, Final, Union, get_args, get_origin, get_type_hints
+
+import attrs
+
+from sora import admin
+from sora.admin.backup.account_restore import AccountRestoreResult
+from sora.admin.backup.restore import BackupCheckResult
+from sora.admin.commands.cells import CellReport
+from sora.admin.commands.check import _CheckReport
+from sora.admin.commands.deliver import DeliveryResult
+from sora.admin.commands.describe import _DescribeReport
+from sora.admin.doctor.examined_service import DoctorFinding
+from sora.admin.migration.bulk_run import AccountReport
+from sora.admin.move.mover import MoveReport
+from sora.admin.rebuild.run import RebuildTotals
+from sora.auth.throttle import ThrottledParty
+from sora.core.quota import QuotaUsage
+from sora.directory.sync import DirectorySyncReport
+from sora.mail.recovery import RestoredPart
+from sora.servers.admin_api.accounts import Account
+from sora.servers.admin_api.cache import CacheMetric, CachePurged, CacheStats
+from sora.servers.admin_api.certificates import Certificate, WholeCertificate
+from sora.servers.admin_api.cluster import ClusterMember, ClusterStatus
+from sora.servers.admin_api.connections import Connection, ConnectionStats
+from sora.servers.admin_api.forwards import CheckedForward, ReviewedForward
+from sora.servers.admin_api.groups import MemberGroup
+from sora.servers.admin_api.mailboxes import Entry, Mailbox
+from sora.servers.admin_api.masters import NewKey
+from sora.servers.admin_api.providers import ProviderLinks
+from sora.servers.admin_api.proxies import FoundHome, ServerBehind
+from sora.servers.admin_api.relay import WaitingMessage
+from sora.servers.admin_api.scripts import Script
+from sora.servers.admin_api.second_factors import AccountFactors
+from sora.servers.admin_api.storage_check import KeptBodies, ReportedFinding
+from sora.servers.admin_api.throttle import SignInsRemembered
+from sora.servers.admin_api.trace import TracedMessage
+from sora.servers.admin_api.uploads import ResolvedUploads, UploaderStatus
+from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage
+from sora.servers.use_cases.summaries import Summary
+from sora.storage.interfaces.administrators import AdministratorRow
+from sora.storage.interfaces.api_keys import ApiKeyRow
+from sora.storage.interfaces.credentials import CredentialRow
+from sora.storage.interfaces.masters import MasterRow, PastMasterUse
+from sora.storage.interfaces.outbox import Destination, QueueBacklog
+from sora.storage.interfaces.schema import SchemaStatus
+
+OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
+    "backup.command": ("backup", []),
+    "backup.restore_command": ("restore", [AccountRestoreResult, BackupCheckResult]),
+    "commands.accounts": ("accounts", [Account]),
+    "commands.administrators": ("administrators", [AdministratorRow]),
+    "commands.affinity": ("affinity", [FoundHome]),
+    "commands.api_keys": ("api_keys", [NewKey, ApiKeyRow]),
+    "commands.auth_cache": ("auth_cache", [SignInsRemembered]),
+    "commands.backends": ("backends", [ServerBehind]),
+    "commands.cache": ("cache", [CacheMetric, CachePurged, CacheStats]),
+    "commands.cells": ("cells", [CellReport]),
+    "commands.check": ("check", [_CheckReport, KeptBodies, ReportedFinding]),
+    "commands.cluster": ("cluster", [ClusterStatus, ClusterMember]),
+    "commands.config": ("config", []),
+    "commands.connections": ("connections", [Connection, ConnectionStats]),
+    "commands.credentials": ("credentials", [Account, CredentialRow]),
+    "commands.deliver": ("deliver", [DeliveryResult]),
+    "commands.describe": ("describe", [_DescribeReport]),
+    "commands.directory": ("directory", [DirectorySyncReport]),
+    "commands.forwards": ("forwards", [CheckedForward, ReviewedForward]),
+    "commands.health": ("health", []),
+    "commands.mailboxes": ("mailboxes", [Mailbox]),
+    "commands.masters": ("masters", [MasterRow, PastMasterUse]),
+    "commands.migrate": ("migrate", [SchemaStatus]),
+    "commands.providers": ("providers", [ProviderLinks]),
+    "commands.quota": ("quota", [QuotaUsage]),
+    "commands.recovery": ("recovery", [RestoredPart, DeletedMailbox, DeletedMessage]),
+    "commands.relay": ("relay", [WaitingMessage, Destination, QueueBacklog]),
+    "commands.search": ("search", [Summary]),
+    "commands.second_factor": ("second_factor", [AccountFactors]),
+    "commands.sharing": ("sharing", [MemberGroup, Entry]),
+    "commands.sieve": ("sieve", [Script]),
+    "commands.throttle": ("throttle", [ThrottledParty]),
+    "commands.tls": ("tls", [Certificate, WholeCertificate]),
+    "commands.trace": ("trace", [TracedMessage]),
+    "commands.uploader": ("uploader", [ResolvedUploads, UploaderStatus]),
+    "doctor.examination": ("doctor", [DoctorFinding]),
+    "migration.account_import": ("account-import", []),
+    "migration.bulk_run": ("imports", [AccountReport]),
+    "migration.maildir.migrate_command": ("migrate-maildir", []),
+    "move.command": ("move", [MoveReport]),
+    "rebuild.command": ("import-s3", [RebuildTotals]),
+    "terminal": ("messages", []),
+}
+"""For each module of `sora.admin` that prints JSON: its lasting name in the list, and the classes that it prints."""
+_PRINTERS: Final = frozenset({"print_json", "print_rows", "print_lines"})
+_JSON_TYPES: Final = {bool: "boolean", int: "integer", float: "number", str: "string", NoneType: "null"}
+
+
+def parse_printing_modules() -> dict[str, ast.Module]:
+    """Return the modules of `sora.admin` that print JSON."""
+    root, modules = Path(admin.__file__).parent, {}
+    for path in root.rglob("*.py"):
+        text = path.read_text("utf-8")
+        if any(f"{name}(" in text for name in _PRINTERS):
+            modules[".".join(path.relative_to(root).with_suffix("").parts)] = ast.parse(text)
+    return modules
+
+
+def list_output_fields() -> Iterator[str]:
+    """Yield a line for each field."""
+    modules = parse_printing_modules()
+    for module, (name, classes) in OUTPUTS.items():
+        for kind in classes:
+            yield from _list_class_fields(f"output {name} ", kind)
+        yield from (f"output {name} key {key}" for key in _list_keys(modules[module]))
+
+
+def _list_keys(module: ast.Module) -> Iterator[str]:
+    functions = [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
+    for node in (inner for function in functions for inner in ast.walk(function)):
+        for key in node.keys if isinstance(node, ast.Dict) else ():
+            if isinstance(key, ast.Constant) and isinstance(key.value, str) and key.value.isidentifier():
+                yield key.value
+
+
+def _list_class_fields(name: str, kind: Any, within: tuple[type, ...] = ()) -> Iterator[str]:
+    """Yield a line for each type that a value or one of its members can have."""
+    kind = getattr(kind, "__supertype__", kind)
+    if (origin := get_origin(kind)) is not None:
+        members = get_args(kind)[-1:] if origin is dict else get_args(kind)
+        for member in (one for one in members if one is not Ellipsis):
+            yield from _list_class_fields(name + "[]" * (origin not in (Union, UnionType)), member, within)
+    elif attrs.has(kind):
+        hints = get_type_hints(kind)
+        for field in attrs.fields(kind) if kind not in within else ():
+            yield from _list_class_fields(f"{name}.{field.name}", hints[field.name], (*within, kind))
+    elif isinstance(kind, type) and issubclass(kind, Enum):
+        yield from (f"{name} ={member.value}" for member in kind)
+    else:
+        yield f"{name} {_JSON_TYPES.get(kind, 'string')}"
