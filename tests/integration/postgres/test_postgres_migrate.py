@@ -145,6 +145,12 @@ class MigrateTests(unittest.TestCase):
         self.assertEqual(len(caught.exception.complaints), 1)
         self.assertIn("needs a sora that knows 3", str(caught.exception))
 
+    async def test_database_with_a_part_of_a_dump_is_refused(self) -> None:
+        await self.run_with(STEPS)
+        self.sql("ALTER TABLE schema_version DROP CONSTRAINT schema_version_pkey")
+        with self.assertRaisesRegex(ConfigurationInvalid, "only a part of a dump"):
+            await self.run_with(STEPS)
+
     async def test_older_release_accepts_a_newer_database_schema_that_is_compatible(self) -> None:
         await self.run_with([*STEPS, SchemaDelta(3, 1, "SELECT 1")])
         self.assertEqual(await self.run_with(STEPS), [])

@@ -46,6 +46,8 @@ COMMENT ON TABLE schema_version IS 'A delta that was applied, and the oldest pro
 """
 # A read-only database can be used if it is up to date, so tables are created only if they are missing.
 _KNOWN: Final = "SELECT to_regclass('schema_version') IS NOT NULL AND to_regclass('schema_functions') IS NOT NULL"
+# pg_restore creates the keys after it has loaded all rows.
+_HAS_KEY: Final = "SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = 'schema_version'::regclass)"
 _APPLIED: Final = "SELECT version, compat_version FROM schema_version"
 _RECORD: Final = "INSERT INTO schema_version (version, compat_version) VALUES (%(version)s, %(compat)s)"
 
@@ -146,6 +148,8 @@ async def _migrate_connection(
     ((has_schema,),) = await connection.query(_KNOWN)
     if not has_schema:
         await connection.query(CREATE_VERSIONS + definitions.CREATE)
+    elif not (await connection.query(_HAS_KEY))[0][0]:
+        raise ConfigurationInvalid(["database: it has only a part of a dump; create it again, and load the whole dump"])
     rows = await connection.query(_APPLIED)
     applied = {int(version) for version, _ in rows}
     needed = max((int(compat) for _, compat in rows), default=0)
