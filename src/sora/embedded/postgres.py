@@ -6,6 +6,7 @@ start finds it by `postmaster.pid` and takes it over, or ends it if it does not 
 """
 
 import os
+import shutil
 import signal
 import tempfile
 from pathlib import Path
@@ -48,12 +49,12 @@ _SETTINGS: Final = {
     "log_rotation_age": "1d",
     "log_rotation_size": "0",
     "jit": "off",
-    # After a checkpoint, the first change of each page is logged in full. With the default settings, a high mail rate
-    # would cause a checkpoint every few seconds. Recycled segments need not be filled with zeros during a commit.
+    # After a checkpoint, the first change of each page is logged in full, so checkpoints should be rare.
     "checkpoint_timeout": "15min",
-    "max_wal_size": "2GB",
-    "min_wal_size": "256MB",
 }
+_WAL_DISK_SHARE: Final = 0.01
+_WAL_MEGABYTES_MIN: Final = 128
+_WAL_MEGABYTES_MAX: Final = 2_048
 
 _INITIAL_SETTINGS: Final = {
     # The operating system caches the files, too.
@@ -77,6 +78,13 @@ def find_running_server(state_dir: Path) -> EmbeddedAddress | None:
     if lock is None or not lock.is_ready or lock.port != cluster_status.PORT:
         return None
     return EmbeddedAddress(socket_dir=lock.socket_dir, user=ROLE, dbname=ROLE)
+
+
+def choose_wal_settings(disk_octets: int) -> dict[str, str]:
+    """Return the sizes of the write-ahead log for a disk. A larger log needs fewer checkpoints."""
+    most = min(max(int(disk_octets * _WAL_DISK_SHARE) >> 20, _WAL_MEGABYTES_MIN), _WAL_MEGABYTES_MAX)
+    # Segments that are kept for reuse need not be filled with zeros during a commit. PostgreSQL wants two of 16 MB.
+    return {"max_wal_size": f"{most}MB", "min_wal_size": f"{max(most // 8, 32)}MB"}
 
 
 def find_data_directory(state_dir: Path) -> Path | None:
@@ -133,6 +141,9 @@ class EmbeddedPostgres:
     @property
     def _data_directory(self) -> Path:
         return self._home / "data"
+
+    def _choose_settings(self) -> dict[str, str]:
+        return _SETTINGS | choose_wal_settings(shutil.disk_usage(self._home).total)
 
     async def start(self) -> EmbeddedAddress:
         """Start or take over PostgreSQL; create role and database. Raises `ConfigurationInvalid` with the remedy."""
@@ -226,7 +237,13 @@ class EmbeddedPostgres:
             return await self._adopt_running_server()
         await self._stop_former_server()
         move = major_upgrade.VersionMove(
-            self._reactor, self._home, self._account, former, choice.binaries, self._make_socket_directory(), _SETTINGS
+            self._reactor,
+            self._home,
+            self._account,
+            former,
+            choice.binaries,
+            self._make_socket_directory(),
+            self._choose_settings(),
         )
         try:
             await move.run(self._make_cluster)
@@ -316,7 +333,7 @@ class EmbeddedPostgres:
             self._account,
             socket_dir=directory,
             port=cluster_status.PORT,
-            settings=_SETTINGS,
+            settings=self._choose_settings(),
         )
         child = self._child = startup.start_program(self._reactor, command, self._handle_server_end)
         lock = await startup.wait_until_answering(
