@@ -13,6 +13,7 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.core.errors import Temporary
 from sora.jobs.item_guard import ItemGuard
+from sora.jobs.pacing import JobPacer
 from sora.observe import metrics
 
 log = Logger()
@@ -49,6 +50,8 @@ class BackgroundWorker(Service):
         self.name = name
         self.guard = ItemGuard(name, clock=clock, interval=interval)
         """Keeps one item that fails from stopping the others."""
+        self.pacer: JobPacer | None = None
+        """Set for a job whose work can wait while clients keep the processors busy."""
         self._clock = clock
         self._interval = interval
         self._backoff_base = backoff_base
@@ -143,7 +146,7 @@ class BackgroundWorker(Service):
 
     async def _run_round(self) -> bool:
         try:
-            more = await self.step()
+            more = await (self.step() if self.pacer is None else self.pacer.run_round(self.step))
         except CancelledError:
             raise
         except Exception as error:

@@ -22,6 +22,7 @@ from sora.jobs.describe import Describer
 from sora.jobs.health_checks import HealthCheck, HealthWatcher, update_replication_metrics, update_stuck_metrics
 from sora.jobs.mailbox_events import EventRunner
 from sora.jobs.moves import LostAccountKeeper, MoveSettler
+from sora.jobs.pacing import JobPacer
 from sora.jobs.packing import BodyPacker
 from sora.jobs.quota import DomainCounter
 from sora.jobs.retention import DayKeeper, Expirer
@@ -84,6 +85,9 @@ class BackgroundJobs:
                 clock=reactor,
             )
         self.sort_key_packer = SortKeyPacker(storage.store.messages, clock=reactor)
+        for job in (self.indexer, self.text_packer, self.attachment_extractor):
+            if job is not None:
+                job.pacer = JobPacer(reactor)
         self.describer = _make_describer(configuration, storage, reactor, parsing)
         self.catalogue_keeper = _make_catalogue_keeper(configuration, storage, reactor)
         self.supplement_writer = _make_supplement_writer(configuration, storage, reactor)
