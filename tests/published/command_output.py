@@ -25,6 +25,7 @@ from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
 from sora.mail.recovery import RestoredPart
 from sora.servers.admin_api.accounts import Account
+from sora.servers.admin_api.attachments import AttachmentBacklog
 from sora.servers.admin_api.cache import CacheMetric, CachePurged, CacheStats
 from sora.servers.admin_api.certificates import Certificate, WholeCertificate
 from sora.servers.admin_api.cluster import ClusterMember, ClusterStatus
@@ -70,6 +71,7 @@ OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "commands.deliver": ("deliver", [DeliveryResult]),
     "commands.describe": ("describe", [_DescribeReport]),
     "commands.directory": ("directory", [DirectorySyncReport]),
+    "commands.extract": ("extract", [AttachmentBacklog]),
     "commands.forwards": ("forwards", [CheckedForward, ReviewedForward]),
     "commands.health": ("health", []),
     "commands.mailboxes": ("mailboxes", [Mailbox]),

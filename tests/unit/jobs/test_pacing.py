@@ -49,11 +49,11 @@ class JobPacerTests(unittest.SynchronousTestCase):
             self.assertGreater(self.measure_share(idle=idle), 0.8)
 
     def test_job_works_a_tenth_of_the_time_while_the_processors_are_busy(self) -> None:
-        self.assertAlmostEqual(self.measure_share(idle=0.4), 0.1, delta=0.01)
+        self.assertApproximates(self.measure_share(idle=0.4), 0.1, 0.01)
 
     def test_job_gives_way_to_the_clients_of_its_own_process_although_other_processors_are_idle(self) -> None:
         for idle in (3.0, None):
-            self.assertAlmostEqual(self.measure_share(idle=idle, own=0.9), 0.1, delta=0.01)
+            self.assertApproximates(self.measure_share(idle=idle, own=0.9), 0.1, 0.01)
 
     def test_a_little_work_is_done_at_once_on_a_busy_host(self) -> None:
         self.assertGreaterEqual(self.measure_share(idle=0.0, seconds=1), 0.5)
