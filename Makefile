@@ -193,9 +193,17 @@ bench: venv  ## measure the server beside Dovecot and Cyrus, where installed (BE
 soak: venv  ## run the server at half load for MINUTES=30 and report the growth of memory and other resources
 	$(BIN)/python -m bench --soak $(or $(MINUTES),30) $(BENCH)
 
+# The modules that have tests which `make test` skips, because they take long.
+LONG_MODULES = $(subst /,.,$(basename $(shell grep -rl --include='test_*.py' SKIP_LONG tests | sort)))
+
+.PHONY: test-long
+test-long: venv  ## run each test once that is too slow for `make test`, and `make test-docs`
+	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
+	@$(MAKE) --no-print-directory test-docs
+
 .PHONY: faults
 # These tests need a real disk, and more room than memory has.
-faults test-docs: export TMPDIR ?= /tmp
+faults test-long test-docs: export TMPDIR ?= /tmp
 faults: venv  ## run the long tests: costly inputs, kills in both layouts, and the tests that are too slow for `make test` (SEED=N, KILLS=N)
 	$(BIN)/python -m tests.cost --seed $(or $(SEED),1) --minutes $(or $(COST_MINUTES),60)
 	$(BIN)/python -m tests.cost.jmap_requests --seed $(or $(SEED),1)
@@ -203,7 +211,6 @@ faults: venv  ## run the long tests: costly inputs, kills in both layouts, and t
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),1000) --minutes 60
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),200) --minutes 15 --layout embedded
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),200) --minutes 15 --workers 0
-	SORA_FAULTS_LONG=1 $(TRIAL) tests.faults \
-	  $$(grep -rl --include='test_*.py' SKIP_LONG tests/integration | sed 's/\.py$$//; s,/,.,g')
+	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
 	$(BIN)/python -m tests.faults.hostile
 	$(CONTAINED) $(BIN)/python -m tests.cluster.faults --seed $(or $(SEED),1) --minutes $(or $(CLUSTER_MINUTES),15)

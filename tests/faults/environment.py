@@ -28,7 +28,7 @@ from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
 from tests.integration import database, warm
 from tests.integration.clients.programs import BIN, CHECKOUT, die_with_parent, environment, free_ports
 
-SKIP_LONG: Final = "" if os.environ.get("SORA_FAULTS_LONG") else "takes long; make faults runs it"
+SKIP_LONG: Final = "" if os.environ.get("SORA_FAULTS_LONG") else "takes long; make test-long runs it"
 """The reason to skip long tests; empty if `SORA_FAULTS_LONG` is set."""
 PASSWORD: Final = "a secret"
 _START_TIMEOUT: Final = 60.0
