@@ -1,6 +1,7 @@
 """Tests of when a search uses the text index."""
 
 from array import array
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import succeed
@@ -11,9 +12,11 @@ from sora.core import limits
 from sora.core.criteria import SearchCriteria
 from sora.core.flags import SEEN
 from sora.core.mailbox.view import ExpungePolicy, SessionView
+from sora.core.text import fold_text
 from sora.core.uidset import UidSet
 from sora.jobs.text_index import TextIndexer
 from sora.mail.searching import searcher
+from sora.mail.searching.in_packs import StepMatches
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher
 from sora.storage.interfaces.text_index import SegmentRows
@@ -104,6 +107,21 @@ class SearchTextsTests(unittest.SynchronousTestCase):
         self.patch(self.indexes, "read_rows", lambda *_, **__: succeed([old]))
         self.assertEqual(self.find(keys.make_reader_criterion(keys.SearchField.TEXT, "muller")), [16])
         self.assertEqual(self.find(body("filler")), [])
+
+    def test_exact_search_also_finds_the_composed_text_of_older_descriptions(self) -> None:
+        loosened = keys.loosen_criteria(SearchCriteria((body(fold_text("MÜLLER")),)))
+        self.assertEqual(loosened.steps, (body("mu\u0308ller"), body("m\u00fcller"), keys.OrOperator(2)))
+
+    def test_store_searches_only_what_the_packs_have_left_open(self) -> None:
+        step = keys.make_reader_criterion(keys.SearchField.BODY, "word")
+
+        async def match_steps(*_: Any) -> Any:
+            return {1, 2, 3, 4, 5, 6, 9}, {step: StepMatches({1}, {2})}
+
+        packs: Any = SimpleNamespace(match_steps=match_steps)
+        self.searcher = Searcher(self.messages, self.fixture.reader, IndexedTextSearch(self.indexes), packs=packs)
+        self.assertEqual(self.find(step), [1, 2, 7, 8])
+        self.assertEqual(self.messages.asked, [[2, 7, 8]])
 
     def test_answer_for_several_words_is_cached(self) -> None:
         for asked in ([None], []):
