@@ -10,7 +10,11 @@ from twisted.internet.defer import maybeDeferred, succeed
 from twisted.trial import unittest
 
 from sora.config.storage import AttachmentsSection
-from sora.extraction.launcher import extract_document
+from sora.extraction import process
+from sora.extraction.documents import load_reader
+from sora.extraction.launcher import ExtractionUnavailable, extract_document
+from sora.extraction.outcome import ExtractionOutcome, FileSkipped
+from sora.mail import attachment_reader
 from sora.mail.attachment_reader import AttachmentReader
 from sora.mail.part_reader import run_at_once
 from sora.protocols.jmap.file_snippets import show_file_matches
@@ -78,6 +82,29 @@ class ExtractionTests(unittest.TestCase):
     def test_a_slow_document_is_ended(self) -> None:
         outcome, _ = extract_document(make_open_document("<a/>" * 2_000_000), 0.1, 2**29, 1_000)
         self.assertEqual(outcome.name, "TOO_SLOW")
+
+    def test_a_long_document_is_cut(self) -> None:
+        outcome, text = extract_document(make_open_document("<t:p>word</t:p>" * 9), 10, 2**29, 7)
+        self.assertEqual((outcome.name, text), ("CUT", "word\nwo"))
+
+    def test_an_archive_that_expands_beyond_the_memory_is_refused_unread(self) -> None:
+        with self.assertRaisesRegex(FileSkipped, "too_large"):
+            next(load_reader(make_open_document(" " * 2_000), 1_000)())
+
+    def test_a_process_that_fails_before_it_is_confined_is_no_fault_of_the_file(self) -> None:
+        self.patch(process, "__name__", "sora.extraction.missing")
+        self.assertRaises(ExtractionUnavailable, extract_document, make_pdf("a"), 10, 2**29, 7)
+
+    async def test_files_get_less_time_after_three_slow_ones(self) -> None:
+        times: list[float] = []
+
+        def time_out(data: bytes, seconds: float, *_: int) -> tuple[ExtractionOutcome, str]:
+            times.append(seconds)
+            return ExtractionOutcome.TOO_SLOW, ""
+
+        self.patch(attachment_reader, "extract_document", time_out)
+        await read_files(attach_files(**dict.fromkeys("abcd", b"%PDF-")))
+        self.assertEqual(times, [10, 10, 10, 1])
 
     def test_a_confined_process_reaches_no_file_socket_or_process(self) -> None:
         self.assertEqual(subprocess.check_output([sys.executable, "-c", CONFINED]), b"refused " * 4)

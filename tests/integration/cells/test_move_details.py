@@ -61,6 +61,13 @@ class SealedMoveTests(MoveTestCase):
 
 
 class MoveDetailTests(MoveTestCase):
+    async def test_attachments_are_read_again_in_the_cell_that_an_account_moves_to(self) -> None:
+        self.store = self.one
+        await self.insert(new_message(self.inbox))
+        self.sql("one", "UPDATE bodies SET attachments = 2")
+        await self.move("two")
+        self.assertEqual(self.sql("two", "SELECT DISTINCT attachments FROM bodies"), [(1,)])
+
     async def test_moving_an_account_activates_its_push_subscriptions_in_the_new_cell(self) -> None:
         carol = await self.one.accounts.create("carol@example.org", HASH, FIRST)
         message = new_message((await self.one.mailboxes.find(carol, "INBOX")).id)

@@ -1,5 +1,11 @@
 """JMAP: search snippets with marked matches."""
 
+from types import SimpleNamespace
+
+from twisted.internet.defer import succeed
+
+from sora.storage.attachment_texts import encode_attachment_texts
+from tests.unit.extraction.samples import attach_files
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
 from tests.unit.servers.jmap.test_reading import RAW
 
@@ -17,6 +23,18 @@ class SearchSnippetTests(JmapTestCase):
         marked = {"emailId": first, "subject": "<mark>Grüße</mark>", "preview": "<mark>Hello</mark> Ann"}
         self.assertEqual(found["list"], [marked, {**marked, "emailId": second, "preview": None}])
         self.assertEqual(found["notFound"], ["M999"])
+
+    def test_text_of_an_attachment_that_arrives_later_is_found_and_its_file_is_named(self) -> None:
+        self.upload(attach_files(fees_pdf=b"%PDF-"))
+        filter = {"text": "mooring"}
+        self.assertEqual(self.emails(filter=filter), [])
+        added = encode_attachment_texts({2: "the mooring fee"})
+        [body] = self.store.state.bodies.values()
+        body.described.body_text += added.decode()
+        self.services.searcher.forget(None)
+        object.__setattr__(self.jmap, "texts", SimpleNamespace(read_search_text=lambda *_: succeed(added)))
+        [snippet] = self.method("SearchSnippet/get", filter=filter, emailIds=self.emails(filter=filter))["list"]
+        self.assertEqual(snippet["preview"], "fees.pdf: <mark>mooring</mark>")
 
     def test_jmap_search_snippet_marks_nothing_for_a_filter_without_text_terms(self) -> None:
         self.upload(RAW)
