@@ -90,3 +90,32 @@ class ThreadLinksContract(StoreContract):
             plan = plan_links(page.messages, [list_keys(message) for message in page.messages], {})
             self.assertIsNone(await self.store.thread_links.save_links(self.account, page, plan))
         self.assertEqual((await self.store.thread_links.list_unlinked(self.account, limit=9)).messages, [])
+
+    async def list_unlinked(self) -> list[tuple[MailboxId, int]]:
+        page = await self.store.thread_links.list_unlinked(self.account, limit=9)
+        return [(message.mailbox, message.uid) for message in page.messages]
+
+    async def test_moved_and_copied_messages_are_not_linked_again_and_still_join_later_threads(self) -> None:
+        await self.add_message("a")
+        await self.add_reply("c", "b")
+        await self.link()
+        await self.store.messages.move(self.inbox, [1], self.work, self.actor)
+        await self.store.messages.copy(self.inbox, [2], self.work)
+        self.assertEqual(await self.list_unlinked(), [])
+        await self.add_reply("b", "a")
+        await self.link()
+        self.assertEqual(len({*await self.read_threads(), *await self.read_threads(self.work)}), 1)
+
+    async def test_message_that_is_moved_before_it_was_linked_is_linked_in_its_new_mailbox(self) -> None:
+        await self.add_message("a")
+        await self.link()
+        await self.add_message("b")
+        await self.store.messages.move(self.inbox, [1, 2], self.work, self.actor)
+        self.assertEqual(await self.list_unlinked(), [(self.work, 1), (self.work, 2)])
+
+    async def test_move_skips_no_unlinked_message_of_the_target(self) -> None:
+        await self.add_message("a")
+        await self.link()
+        await self.add_message("b", mailbox=self.work)
+        await self.store.messages.move(self.inbox, [1], self.work, self.actor)
+        self.assertIn((self.work, 1), await self.list_unlinked())

@@ -71,6 +71,12 @@ def transfer(
         trash = target if deleting and source is not target else None
         check_room(state, target.account, sum(message.size for message in messages), len(messages), trash=trash)
     keywords = normalize_keywords(target, [message.keywords for message in messages])
+    if (
+        source.account == target.account
+        and max(message.uid for message in messages) <= source.linked_uids.get(source.uid_validity, 0)
+        and max(target.messages, default=0) <= target.linked_uids.get(target.uid_validity, 0)
+    ):
+        target.linked_uids[target.uid_validity] = target.uid_next + len(messages) - 1
     modseq = target.raise_modseq()
     now = state.now()
     assigned = []

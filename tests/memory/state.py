@@ -158,6 +158,8 @@ class StoredMailbox:
     """MODSEQ and UID of expunged messages, in the order of their expunge."""
     thread_moves: list[tuple[int, int, int]] = attrs.Factory(list)
     """MODSEQ, UID and former thread of messages that got another thread."""
+    linked_uids: dict[int, int] = attrs.Factory(dict)
+    """The UID up to which messages are linked with their conversations, by UIDVALIDITY."""
     history_reach: HistoryReach = attrs.Factory(HistoryReach)
     foreign_unique_ids: dict[int, str] = attrs.Factory(dict)
     """POP3 unique ids from another server, by UID."""

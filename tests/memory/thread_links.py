@@ -22,7 +22,6 @@ class MemoryThreadLinks:
         self._state = state
         self._links: dict[AccountId, dict[int, int]] = {}
         self._versions: Counter[AccountId] = Counter()
-        self._last_uids: dict[tuple[MailboxId, int], int] = {}
 
     @returns_fired_deferred
     def list_unlinked(self, account: AccountId, *, limit: int) -> UnlinkedPage:
@@ -30,7 +29,7 @@ class MemoryThreadLinks:
             UnlinkedMessage(box.id, uid, message.thread, _list_ids(message), message.body.described.header)
             for box in sorted(self._state.accounts[account].mailboxes.values(), key=lambda box: box.id)
             for uid, message in box.messages.items()
-            if uid > self._last_uids.get((box.id, box.uid_validity), 0)
+            if uid > box.linked_uids.get(box.uid_validity, 0)
         ]
         return UnlinkedPage(self._versions[account], found[:limit])
 
@@ -53,7 +52,7 @@ class MemoryThreadLinks:
             for uid, message in box.messages.items():
                 thread = planned.get((box.id, uid), plan.merges.get(message.thread, message.thread))
                 if (box.id, uid) in planned:
-                    self._last_uids[box.id, box.uid_validity] = uid
+                    box.linked_uids[box.uid_validity] = uid
                 if thread != message.thread:
                     box.messages[uid] = attrs.evolve(message, linked_thread=thread, modseq=modseq)
                     box.thread_moves.append((modseq, uid, message.thread))

@@ -62,6 +62,8 @@ class ChangeFinder:
         """`spend_work` gets the steps of each piece of work; it pauses, or raises an error to end the work."""
         self._spend_work = spend_work
         self._departures = departures
+        self._last_read: tuple[AccountView, dict[MailboxId, ModSeq], dict[MailboxId, DepartedMessages]] | None = None
+        """The changes of Emails and those of threads need the same departures."""
 
     async def find(
         self, view: AccountView, known: Sequence[KnownRange], kind: ChangedKind, *, count_max: int | None = None
@@ -140,7 +142,9 @@ class ChangeFinder:
                 modseqs[MailboxId(id)] = ModSeq(position.modseq)
         if not modseqs:
             return {}
-        departures = await self._departures.list_departed(view.account, modseqs)
+        if self._last_read is None or self._last_read[:2] != (view, modseqs):
+            self._last_read = view, modseqs, await self._departures.list_departed(view.account, modseqs)
+        departures = self._last_read[2]
         if departures.keys() != modseqs.keys() or not all(messages.is_complete for messages in departures.values()):
             raise HistoryForgotten
         return departures

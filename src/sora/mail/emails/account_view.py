@@ -19,12 +19,13 @@ from sora.mail.emails.view_changes import TouchedEmails
 from sora.storage.interfaces.grants import MailboxShare
 from sora.storage.interfaces.model import MailboxByName
 
-_DIRECT_LOOKUPS_MAX: Final = 20_000
-"""Searches in single mailboxes after which a view makes an index of its small mailboxes."""
-_UNINDEXED_MAX: Final = 16
-"""Mailboxes that need no such index."""
+_DIRECT_LOOKUPS_MAX: Final = 1_000
+"""Searches in single mailboxes after which a view adds further small mailboxes to its index."""
+_REMEMBERED_MAX: Final = 4_000
+"""Results that a view remembers, because the steps of one Email/set look the same Emails up."""
+_REMEMBERED_COPIES_MAX: Final = 4
 _INDEXED_MAX: Final = 100_000
-"""Messages in such an index."""
+"""Messages in that index."""
 
 AccountMark = Mapping[MailboxId, MailboxMark]
 """The marks of the mailboxes that have messages, in the order of their names."""
@@ -43,16 +44,23 @@ class _CopyFinder:
         """The positions of the other mailboxes, by the ids in them."""
         self._indexed_count = 0
         self._lookup_count = 0
+        self._remembered: dict[int, Sequence[EmailCopy]] = {}
 
-    def find(self, number: int) -> list[EmailCopy]:
+    def find(self, number: int) -> Sequence[EmailCopy]:
         """Return the messages with an id, also hidden ones, in the order of the mailboxes."""
-        self._lookup_count += len(self.unindexed)
-        if self._lookup_count > _DIRECT_LOOKUPS_MAX and len(self.unindexed) > _UNINDEXED_MAX:
-            self._extend_index()
-        positions = sorted([*self.unindexed, *self._index.get(number, ())]) if self._index else self.unindexed
-        find = EmailColumns.find_thread if self._by_thread else EmailColumns.find_email
-        boxes = map(self._filled.__getitem__, positions)
-        return [EmailCopy(box, at) for box in boxes for at in find(box.columns, number)]
+        places = self._remembered.get(number)
+        if places is None:
+            self._lookup_count += len(self.unindexed)
+            if self._lookup_count > _DIRECT_LOOKUPS_MAX:
+                self._extend_index()
+            indexed = self._index.get(number)
+            positions = self.unindexed if indexed is None else sorted(self.unindexed + indexed)
+            find = EmailColumns.find_thread if self._by_thread else EmailColumns.find_email
+            boxes = map(self._filled.__getitem__, positions)
+            places = [EmailCopy(box, at) for box in boxes for at in find(box.columns, number)]
+            if len(places) <= _REMEMBERED_COPIES_MAX and len(self._remembered) < _REMEMBERED_MAX:
+                self._remembered[number] = places
+        return places
 
     def measure_thread(self, number: int) -> int:
         """Return at once how many messages a thread has at most in the large mailboxes."""
@@ -69,7 +77,7 @@ class _CopyFinder:
             self._indexed_count += len(columns.uids)
             for number in set((columns.threads if self._by_thread else columns.emails)[: len(columns.uids)]):
                 self._index.setdefault(number, []).append(position)
-        self.unindexed = unindexed
+        self.unindexed, self._lookup_count = unindexed, 0
 
 
 class AccountView:
@@ -189,7 +197,7 @@ class AccountView:
     def _threads(self) -> _CopyFinder:
         return _CopyFinder(self.mailboxes.values(), by_thread=True)
 
-    def list_copies(self, number: int, *, by_thread: bool) -> list[EmailCopy]:
+    def list_copies(self, number: int, *, by_thread: bool) -> Sequence[EmailCopy]:
         """Return all messages of an Email or a thread, including hidden ones."""
         return (self._threads if by_thread else self._emails).find(number)
 
@@ -206,5 +214,5 @@ class AccountView:
         return self._omit_deleted(self._threads.find(thread))
 
     @staticmethod
-    def _omit_deleted(copies: list[EmailCopy]) -> list[EmailCopy]:
-        return [copy for copy in copies if not copy.flags & DELETED]
+    def _omit_deleted(copies: Sequence[EmailCopy]) -> list[EmailCopy]:
+        return [copy for copy in copies if not copy.mailbox.version.flags[copy.position] & DELETED]

@@ -17,6 +17,8 @@ MISSING_ID: Final = 0
 """The email id and thread id of a message that was gone before it could be read. No Email or thread has it."""
 _ADDED_MAX: Final = 2_000
 """Entries that an index collects before it sorts them in."""
+_COMPARED_MAX: Final = 32
+"""UIDs that are compared one by one. A longer range that differs is halved."""
 _DEPARTED_MAX: Final = 1_000
 """Entries of departed messages that the search for the newest Email skips before it reads the whole column."""
 
@@ -221,13 +223,21 @@ class EmailColumns:
         """Return the positions of the messages whose UIDs are not in `uids`."""
         departed: list[int] = []
         for start in range(0, 0 if uids is self.uids else len(self.uids), SLICE_SIZE):
-            own = self.uids[start : start + SLICE_SIZE]
-            staying = uids[bisect_left(uids, own[0]) : bisect_right(uids, own[-1])]
-            if staying.tobytes() != own.tobytes():
-                present = set(staying)
-                departed += [position for position, uid in enumerate(own, start) if uid not in present]
-                if start + SLICE_SIZE < len(self.uids):
-                    await pause()
+            count = len(departed)
+            ranges = [range(start, min(start + SLICE_SIZE, len(self.uids)))]
+            while ranges:
+                places = ranges.pop()
+                own = self.uids[places.start : places.stop]
+                staying = uids[bisect_left(uids, own[0]) : bisect_right(uids, own[-1])]
+                if staying.tobytes() == own.tobytes():
+                    continue
+                if len(places) > _COMPARED_MAX:
+                    ranges += places[len(places) // 2 :], places[: len(places) // 2]
+                else:
+                    present = set(staying)
+                    departed += [position for position, uid in zip(places, own, strict=True) if uid not in present]
+            if len(departed) > count and start + SLICE_SIZE < len(self.uids):
+                await pause()
         return departed
 
     async def without_departed(self, uids: "array[int]", pause: Pause) -> "EmailColumns":

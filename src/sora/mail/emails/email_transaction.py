@@ -8,6 +8,8 @@ from collections import defaultdict
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import ExitStack
 from functools import partial
+from itertools import groupby
+from operator import attrgetter
 
 import attrs
 
@@ -77,8 +79,8 @@ class EmailTransaction:
         """The mailboxes that have the messages."""
         self._statements: defaultdict[StatementKey, list[MessageOperation]] = defaultdict(list)
         """The operations of each SQL statement, in the order in which the statements run."""
-        for operation in sorted(operations, key=lambda operation: operation.action):
-            self._statements[operation.statement_key].append(operation)
+        for key, same in groupby(sorted(operations, key=attrgetter("action")), attrgetter(*StatementKey._fields)):
+            self._statements[StatementKey(*key)] += same
 
     async def commit(self) -> WrittenEmails:
         """Carry out the operations. Raises `OutdatedEmails` and the errors of the store."""
@@ -107,7 +109,7 @@ class EmailTransaction:
             if source.row.id != id:
                 raise NoSuchMailbox("the mailbox was renamed or deleted")
             self._sources[id] = source
-        for operation in self._operations:
+        for operation in {(each.action, each.mailbox, each.edit): each for each in self._operations}.values():
             if not operation.is_permitted_in_source(self._sources[operation.mailbox].rights):
                 raise NotPermitted(DENIED_TEXT)
 

@@ -1,7 +1,7 @@
 """One mailbox of an account view: its messages at one moment, and its counts of Emails and threads."""
 
 from array import array
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Hashable, Iterable, Iterator, Sequence
 from functools import cache
 from itertools import compress
 from typing import Final, NamedTuple
@@ -51,6 +51,13 @@ class EmailCopy(NamedTuple):
     def keywords(self) -> tuple[str, ...]:
         """The message's keywords."""
         return self.mailbox.version.keywords.get(self.uid, ())
+
+
+def describe_situation(copies: Sequence[EmailCopy]) -> Hashable:
+    """Return the mailboxes and flags of an Email's messages. Emails that agree in these are changed in the same way."""
+    return tuple(
+        [(box.row.id, box.version.flags[at], box.version.keywords.get(box.version.uids[at])) for box, at in copies]
+    )
 
 
 def make_empty_version(modseq: int) -> MailboxVersion:
@@ -217,6 +224,8 @@ class MailboxView:
             return counted.counts
         touched, rows_left = TouchedEmails(), 4 * measure_followed_max(len(self.version.uids))
         if not self._succession.log.collect(counted.place, self._place, touched):
+            return None
+        if len(touched.emails) > rows_left // 4:
             return None
         numbers = list(attrs.astuple(counted.counts))
         for sign, (version, columns) in ((-1, counted.messages), (1, self._messages)):

@@ -131,6 +131,6 @@ class RequestBudget:
             await self.spend_work(steps)
             yield item
 
-    def iterate_batches(self, items: Iterable[T]) -> AsyncIterator[list[T]]:
+    def iterate_batches(self, items: Iterable[T], size: int | None = None) -> AsyncIterator[list[T]]:
         """Yield items in lists, with pauses: for work on all messages, which takes less time than `iterate`."""
-        return iterate_slices(items, self.pause)
+        return iterate_slices(items, self.pause, size)

@@ -46,8 +46,16 @@ def make_cannot_calculate_error() -> MethodError:
     return MethodError("cannotCalculateChanges", "what changed since that state is not remembered any more")
 
 
+def _make_finder(context: JmapContext) -> ChangeFinder:
+    return ChangeFinder(context.services.departures, context.budget.spend_work)
+
+
 async def _find_changes(
-    context: JmapContext, state: str, kind: ChangedKind, count_max: int | None = None
+    context: JmapContext,
+    state: str,
+    kind: ChangedKind,
+    count_max: int | None = None,
+    finder: ChangeFinder | None = None,
 ) -> AccountChanges:
     """Return the changes since a state. Raises `MethodError`."""
     await context.budget.spend_work(10 * len(state))
@@ -58,9 +66,7 @@ async def _find_changes(
         {id: position for part in client_state for id, position in part.positions.items()}
     )
     try:
-        return await ChangeFinder(context.services.departures, context.budget.spend_work).find(
-            view, client_state, kind, count_max=count_max
-        )
+        return await (finder or _make_finder(context)).find(view, client_state, kind, count_max=count_max)
     except HistoryForgotten:
         raise make_cannot_calculate_error() from None
 
@@ -185,11 +191,12 @@ class GetEmailQueryChanges(GetQueryChanges):
 async def get_email_query_changes(context: JmapContext, command: GetEmailQueryChanges) -> dict[str, Any]:
     """Answer Email/queryChanges: each changed Email is removed, and added at its present position."""
     search = parse_search(command.filter, command.sort, collapses_threads=command.collapse_threads)
-    changes = await _find_changes(context, command.since_query_state, ChangedKind.EMAIL)
+    finder = _make_finder(context)
+    changes = await _find_changes(context, command.since_query_state, ChangedKind.EMAIL, finder=finder)
     view = await context.get_view()
     touched = set(changes.all)
     if search.needs_threads:
-        threads = await _find_changes(context, command.since_query_state, ChangedKind.THREAD)
+        threads = await _find_changes(context, command.since_query_state, ChangedKind.THREAD, finder=finder)
         for thread in threads.all:
             touched.update(await list_thread(context, view, thread))
     emails = await find_emails(context, view, search)

@@ -1,12 +1,13 @@
 """Reads the patch of an Email as an `EmailChange`."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Hashable, Mapping, Sequence
 from typing import Any, Final
 
 from sora.core.flags import FlagChangeMode
 from sora.mail.emails.account_view import AccountView
+from sora.mail.emails.email_editor import EMAILS_PER_TURN
 from sora.mail.emails.email_plan import EmailChange, FlagEdit
-from sora.mail.emails.mailbox_view import EmailCopy
+from sora.mail.emails.mailbox_view import EmailCopy, describe_situation
 from sora.protocols.jmap.errors import MethodError, invalid_properties
 from sora.protocols.jmap.keywords import read_keywords, split_keywords
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
@@ -22,15 +23,41 @@ from sora.servers.jmap.emails import BodyArguments, show_emails
 _MUTABLE: Final = frozenset(("mailboxIds", "keywords"))
 
 
-def read_email_patch(context: JmapContext, view: AccountView, id: str, patch: Mapping[str, Any]) -> EmailChange:
-    """Return the change that a patch asks for. Raises `SetError`."""
-    number = parse_id(ObjectKind.EMAIL, id)
-    copies = [] if number is None else view.find_email(number)
-    if number is None or not copies:
-        raise make_not_found()
+class EmailPatchReader:
+    """Reads the patches of one call: each once for all Emails that have the same mailboxes and flags."""
+
+    def __init__(self, context: JmapContext) -> None:
+        self._context = context
+        self._view: AccountView | None = None
+        self._last_read: dict[Hashable, tuple[Mapping[str, Any], EmailChange]] = {}
+        """The last patch for each situation of an Email in the view, and its change."""
+
+    async def read_patch(self, view: AccountView, id: str, patch: Mapping[str, Any]) -> EmailChange:
+        """Return the change that a patch asks for. Raises `SetError`."""
+        number = parse_id(ObjectKind.EMAIL, id)
+        copies = [] if number is None else view.find_email(number)
+        if number is None or not copies:
+            raise make_not_found()
+        if view is not self._view:
+            self._view, self._last_read = view, {}
+        situation = describe_situation(copies)
+        last_patch, change = self._last_read.get(situation, (None, None))
+        # In Python, 1 equals true. The texts are compared last, since a valid patch is flat but another may be deep.
+        if change is not None and patch == last_patch and repr(patch) == repr(last_patch):
+            return EmailChange(number, change.edits, change.mailboxes, change.expected_keywords)
+        remainder = await _omit_unchanged_properties(self._context, view, id, patch)
+        change = _read_email_patch(self._context, view, number, copies, remainder)
+        if all(path.partition("/")[0] in _MUTABLE for path in patch):
+            self._last_read[situation] = patch, change
+        return change
+
+
+def _read_email_patch(
+    context: JmapContext, view: AccountView, number: int, copies: Sequence[EmailCopy], patch: Mapping[str, Any]
+) -> EmailChange:
     named = {path.partition("/")[0] for path in patch}
     for name in sorted(named - _MUTABLE):
-        if name != "id" or patch.get("id") != id:
+        if name != "id" or patch.get("id") != write_id(ObjectKind.EMAIL, number):
             raise invalid_properties(f"{name[:100]} cannot be changed", name[:100])
     before = show_mutable_properties(copies)
     resolved = {_resolve_path(context, path): value for path, value in patch.items()}
@@ -48,7 +75,7 @@ def read_email_patch(context: JmapContext, view: AccountView, id: str, patch: Ma
     return EmailChange(number, edits, mailboxes, new_keywords)
 
 
-async def omit_unchanged_properties(
+async def _omit_unchanged_properties(
     context: JmapContext, view: AccountView, id: str, patch: Mapping[str, Any]
 ) -> Mapping[str, Any]:
     """Return a patch without the immutable properties that it repeats: a whole object is a patch (RFC 8620 5.3)."""
@@ -68,9 +95,23 @@ async def omit_unchanged_properties(
     }
 
 
-def find_unexpected_values(view: AccountView, change: EmailChange) -> dict[str, Any] | None:
-    """Return an Email's entry in `updated`: the patched properties that another client has changed too, or None."""
-    copies = view.find_email(change.email)
+async def find_unexpected_values(
+    context: JmapContext, view: AccountView, changes: Mapping[str, EmailChange]
+) -> dict[str, dict[str, Any] | None]:
+    """Return each Email's entry in `updated`: the patched properties that another client has changed too, or None."""
+    entries: dict[str, dict[str, Any] | None] = {}
+    by_situation: dict[Hashable, dict[str, Any] | None] = {}
+    async for batch in context.budget.iterate_batches(changes.items(), EMAILS_PER_TURN):
+        for id, change in batch:
+            copies = view.find_email(change.email)
+            key = change.mailboxes, change.expected_keywords, describe_situation(copies)
+            if key not in by_situation:
+                by_situation[key] = _compare_with_expected(copies, change)
+            entries[id] = by_situation[key]
+    return entries
+
+
+def _compare_with_expected(copies: Sequence[EmailCopy], change: EmailChange) -> dict[str, Any] | None:
     if not copies:
         return None
     expected = {}

@@ -100,7 +100,7 @@ async def _mark_incomplete_removals(
         return
     after = await context.get_view()
     for email in destroyed:
-        if _list_locations(after, email) - _list_locations(before, email):
+        if after.find_email(email) and _list_locations(after, email) - _list_locations(before, email):
             outcome.done.remove(email)
             outcome.to_retry[email] = RetryReason.VIEW_OUTDATED
 

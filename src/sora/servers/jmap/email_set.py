@@ -13,10 +13,10 @@ from typing import Any, Final
 from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_plan import EmailChange
 from sora.protocols.jmap.errors import SetError
-from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id
+from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_ids
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.servers.jmap.draft_replacement import may_lack_its_replacement
-from sora.servers.jmap.email_patches import find_unexpected_values, omit_unchanged_properties, read_email_patch
+from sora.servers.jmap.email_patches import EmailPatchReader, find_unexpected_values
 from sora.servers.jmap.email_retries import ChangeResults, write_changes
 from sora.servers.jmap.email_set_create import create_emails
 from sora.servers.jmap.email_storing import make_not_found
@@ -63,10 +63,9 @@ async def run_email_set(
 
     # Step 4: compare the account with what the client expects, because other clients may have changed it meanwhile.
     after = await context.get_view()
-    async for id, change in context.budget.iterate(updates.written.items()):
-        result.updated[id] = find_unexpected_values(after, change)
+    result.updated |= await find_unexpected_values(context, after, updates.written)
     own_changes = {email["id"] for email in result.created.values()} | set(result.destroyed)
-    own_changes |= {write_id(ObjectKind.EMAIL, email) for email in updates.attempted | removals.attempted}
+    own_changes |= set(write_ids(ObjectKind.EMAIL, updates.attempted | removals.attempted))
     old_state = await find_old_state(context, before, after, own_changes)
     return result.to_json(context, old_state, write_state(after))
 
@@ -74,13 +73,13 @@ async def run_email_set(
 async def _update_emails(context: JmapContext, command: SetObjects) -> ChangeResults:
     """Apply the patches of `command.update`."""
     first_id_of_email: dict[int, str] = {}
+    patches, destroyed = EmailPatchReader(context), set(command.destroy)
 
     async def read_update(view: AccountView, requested_id: str) -> EmailChange:
         id = context.resolve_id(requested_id)
-        if id in command.destroy:
+        if id in destroyed:
             raise SetError("willDestroy", "the Email is destroyed by the same call")
-        patch = await omit_unchanged_properties(context, view, id, command.update[requested_id])
-        change = read_email_patch(context, view, id, patch)
+        change = await patches.read_patch(view, id, command.update[requested_id])
         # A client can name one Email both by its id and by its creation id.
         if first_id_of_email.setdefault(change.email, requested_id) != requested_id:
             raise SetError("invalidPatch", "the call has another patch for this Email")
@@ -94,9 +93,9 @@ async def _destroy_emails(context: JmapContext, command: SetObjects, result: Set
 
     async def read_destroy(view: AccountView, requested_id: str) -> EmailChange:
         email = parse_id(ObjectKind.EMAIL, context.resolve_ids([requested_id])[0])
-        if email is None or not view.find_email(email):
+        if email is None or not (copies := view.find_email(email)):
             raise make_not_found()
-        if may_lack_its_replacement(view.find_email(email), command, result.not_created):
+        if may_lack_its_replacement(copies, command, result.not_created):
             raise SetError("forbidden", "the Email that replaces this one was refused")
         return EmailChange(email, mailboxes=frozenset())
 

@@ -30,7 +30,7 @@ from sora.protocols.jmap.submission_envelope import (
 )
 from sora.servers.jmap.blobs import read_body
 from sora.servers.jmap.context import PLANS_MAX, JmapContext
-from sora.servers.jmap.email_patches import read_email_patch
+from sora.servers.jmap.email_patches import EmailPatchReader
 from sora.storage.interfaces.identities import StoredIdentity
 from sora.storage.interfaces.model import BodyRef, FetchWant, FlagChange
 from sora.storage.interfaces.outbox import DsnOptions
@@ -199,7 +199,8 @@ async def _plan_filing(
         return None
     else:
         try:
-            change = read_email_patch(context, await context.get_view(), write_id(ObjectKind.EMAIL, email), patch)
+            view, id = await context.get_view(), write_id(ObjectKind.EMAIL, email)
+            change = await EmailPatchReader(context).read_patch(view, id, patch)
         except SetError:
             return None
     return _make_filing(plan_operations(copies, change))

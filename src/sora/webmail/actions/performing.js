@@ -1,5 +1,6 @@
 // Applies an operation to what the user has chosen, tells what became of it, and offers to undo it.
 
+import { accountOf } from "../jmap/connection.js";
 import { describeFailure, reportFailure } from "../mail/changes.js";
 import { chosenThreads, emailsHere, isHere, isSelectionLoaded, listedMailbox } from "../mail/conversations.js";
 import { isShownIn } from "../mail/emails.js";
@@ -62,10 +63,12 @@ function isBusy() {
 }
 
 /** Return a function that reads the Emails for a part of the ids of a choice, and counts the ids that still have any. */
-async function makeReader(bulk, { source, rows, filter, areMessages }, scope) {
+async function makeReader(bulk, { source, rows, filter, areMessages }, scope, target) {
   if (!rows || areMessages || scope === "row") {
+    const movesList = !rows && source && target && filter.inMailbox === source.id && accountOf(source.id) === accountOf(target.id);
     return async (ids) => {
-      const emails = (await bulk.readEmails(ids)).filter((email) => !source || email.mailboxIds[source.id]);
+      const confirmed = movesList ? await bulk.confirmEmails(ids, filter, source, target) : undefined;
+      const emails = confirmed ?? (await bulk.readEmails(ids)).filter((email) => !source || email.mailboxIds[source.id]);
       return { emails, count: emails.length };
     };
   }
@@ -85,7 +88,7 @@ async function makeReader(bulk, { source, rows, filter, areMessages }, scope) {
  * @param {(count: number) => string} options.describe returns what the user is told at the end
  * @param {"here" | "row" | "thread"} [options.scope] which Emails of a conversation: those in the list's mailbox, the one that
  *   stands for it, or all that it shows
- * @param {import("../jmap/types.js").Mailbox} [options.target]
+ * @param {import("../jmap/types.js").Mailbox} [options.target] where the operation moves them
  */
 export async function performOnMany(choice, operation, { describe, scope = "here", target }) {
   const bulk = await import("../mail/bulk.js").catch(() => notify({ text: t("error.unreachable") }));
@@ -96,7 +99,7 @@ export async function performOnMany(choice, operation, { describe, scope = "here
   const steps = [];
   let read;
   const findIds = async () => {
-    read = await makeReader(bulk, choice, scope);
+    read = await makeReader(bulk, choice, scope, target);
     return choice.rows ?? bulk.findEmailIds(choice.filter);
   };
   const change = (emails) => operation(emails, steps);

@@ -32,6 +32,24 @@ export async function readEmails(ids) {
   return emails;
 }
 
+/**
+ * Return neighbours in a list as a move from `source` to `target` needs them, without reading them: only with these two
+ * mailboxes. Returns undefined if another program has changed that part of the list.
+ */
+export async function confirmEmails(ids, filter, source, target) {
+  const inBoth = { operator: "AND", conditions: [{ inMailbox: source.id }, { inMailbox: target.id }] };
+  let answers;
+  try {
+    answers = await call(["Email/query", { filter, anchor: ids[0], limit: ids.length }], ["Email/query", { filter: inBoth }]);
+  } catch (error) {
+    if (error instanceof MethodError && error.type === "anchorNotFound") return undefined;
+    throw error;
+  }
+  if (answers[0].ids.join() !== ids.join()) return undefined;
+  const copied = new Set(answers[1].ids);
+  return ids.map((id) => ({ id, keywords: {}, mailboxIds: { [source.id]: true, ...(copied.has(id) && { [target.id]: true }) } }));
+}
+
 /** Return all Emails of the conversations for which some Emails stand. */
 export async function readConversations(ids) {
   const [, threads] = await call(

@@ -17,6 +17,37 @@ END $$;
 COMMENT ON FUNCTION delete_unused_thread_links IS
     'Delete the links of threads without messages, and the moves from before the oldest state that clients can continue.';
 
+CREATE OR REPLACE FUNCTION keep_messages_linked(source mailboxes, source_uid bigint, target mailboxes, n bigint)
+RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    linked_uid bigint;
+BEGIN
+    IF NOT EXISTS (SELECT FROM linked_mailboxes AS l WHERE l.mailbox_id = source.id
+                      AND l.uid_validity = source.uid_validity AND l.last_uid >= source_uid) THEN
+        RETURN;
+    END IF;
+    linked_uid := coalesce((SELECT l.last_uid FROM linked_mailboxes AS l
+                             WHERE l.mailbox_id = target.id AND l.uid_validity = target.uid_validity), 0);
+    IF linked_uid + 1 < target.uid_next AND EXISTS (
+        SELECT FROM messages WHERE mailbox_id = target.id AND uid > linked_uid AND uid < target.uid_next
+    ) THEN
+        RETURN;
+    END IF;
+    -- A running `save_thread_links` may join the threads of these messages and miss them, so they must be linked again
+    -- then. It holds this row and may wait for the mailboxes, so the row must not be waited for here.
+    UPDATE linked_accounts SET version = version
+     WHERE account_id = (SELECT account_id FROM linked_accounts WHERE account_id = target.account_id
+                            FOR NO KEY UPDATE SKIP LOCKED);
+    IF FOUND THEN
+        INSERT INTO linked_mailboxes (mailbox_id, uid_validity, last_uid)
+        VALUES (target.id, target.uid_validity, target.uid_next + n - 1)
+            ON CONFLICT (mailbox_id) DO UPDATE SET uid_validity = excluded.uid_validity, last_uid = excluded.last_uid;
+    END IF;
+END $$;
+COMMENT ON FUNCTION keep_messages_linked IS
+    'Count `n` copied or moved messages of one account as linked in the target, if they (up to `source_uid`) and all '
+    'earlier messages of the target are. The arguments are the locked mailboxes before the transfer.';
+
 CREATE OR REPLACE FUNCTION save_thread_links(
     account bigint, read_version bigint, keys bigint[], key_threads bigint[], losers bigint[], winners bigint[],
     boxes bigint[], uids bigint[], threads bigint[]

@@ -71,7 +71,7 @@ BEGIN
            coalesce(sum((flags & 1 = 0)::integer), 0) AS unseen, coalesce(sum((flags & 8 <> 0)::integer), 0) AS deleted,
            coalesce(sum(size), 0) AS size, coalesce(sum(size) FILTER (WHERE flags & 8 <> 0), 0) AS deleted_size,
            coalesce(sum((uid >= source.recent_from)::integer), 0) AS recent, bool_or(keywords IS NOT NULL) AS worded,
-           array_agg(body_id) AS bodies
+           array_agg(body_id) AS bodies, max(uid) AS last_uid
       INTO total FROM messages WHERE ctid = ANY (find_message_rows(source_id, runs));
     uid_validity := target.uid_validity;
     source_octets := total.octets;
@@ -138,6 +138,10 @@ BEGIN
 
     IF NOT moving OR source.account_id <> target.account_id THEN
         PERFORM note_unlabelled(ARRAY[target.account_id], total.bodies);
+    END IF;
+
+    IF source.account_id = target.account_id THEN
+        PERFORM keep_messages_linked(source, total.last_uid, target, total.n);
     END IF;
 
     -- Step 5: update the counters of the mailboxes.
