@@ -24,12 +24,13 @@ from bench.report import (
 from bench.rounds import measure_workloads
 from bench.servers.selection import SERVER_NAMES, ServerSelection, start_servers
 from bench.soak import run_soak_test
-from bench.workloads.table import WORKLOADS
+from bench.workloads.table import WORKLOAD_GROUPS, WORKLOADS
 
 _QUICK_SIZES = BenchmarkSizes(
     big_mailbox=2_000,
     bulk_mailbox=500,
     searched_account=5_000,
+    clicked_inbox=5_000,
     select_again_mailbox=20_000,
     large_mailbox=20_000,
     idle_sessions=1_000,
@@ -45,12 +46,15 @@ _SYNC_MS_MAX = 1_000
 
 def _parse_arguments(arguments: Sequence[str] | None) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m bench", description="Measure sora beside other mail servers.")
-    parser.add_argument("--only", action="append", metavar="WORKLOAD", help="name, or beginning of names; repeatable")
+    parser.add_argument(
+        "--only", action="append", metavar="WORKLOAD", help="name, beginning of names, or everyday; repeatable"
+    )
     parser.add_argument("--servers", default=",".join(SERVER_NAMES), help="comma-separated (default: %(default)s)")
     parser.add_argument("--rounds", type=int, help="rounds of each workload (default: 5, with --quick 1)")
     parser.add_argument("--quick", action="store_true", help="use small mailboxes and short rounds")
     parser.add_argument("--messages", type=int, help="messages in the big mailbox (default: 10000, with --quick 2000)")
     parser.add_argument("--searched", type=int, help="messages in the searched account (default: 50000)")
+    parser.add_argument("--clicked", type=int, help="messages in the inbox of the click workloads (default: 100000)")
     parser.add_argument("--seconds", type=float, help="duration of each measurement (default: 3, with --quick 1.5)")
     parser.add_argument(
         "--sync-ms", type=float, default=0.0, metavar="MS", help="let each sync of all servers take at least so long"
@@ -81,6 +85,7 @@ def _select_workloads(patterns: Sequence[str] | None) -> list[str]:
     selected: set[str] = set()
     for pattern in patterns:
         names = [pattern] if pattern in WORKLOADS else [name for name in WORKLOADS if name.startswith(pattern)]
+        names = WORKLOAD_GROUPS.get(pattern, names)
         if not names:
             raise SystemExit(f"unknown workload {pattern}; choose from {', '.join(WORKLOADS)}")
         selected.update(names)
@@ -93,6 +98,7 @@ def _make_sizes(options: argparse.Namespace) -> BenchmarkSizes:
         smallest, largest = _BIG_MAILBOX_LIMITS
         sizes = attrs.evolve(sizes, big_mailbox=max(smallest, min(options.messages, largest)))
     sizes = attrs.evolve(sizes, searched_account=options.searched or sizes.searched_account)
+    sizes = attrs.evolve(sizes, clicked_inbox=options.clicked or sizes.clicked_inbox)
     return attrs.evolve(sizes, seconds=options.seconds or sizes.seconds)
 
 

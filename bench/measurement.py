@@ -44,6 +44,7 @@ class BenchmarkSizes:
     select_again_mailbox: int = 100_000
     large_mailbox: int = 500_000
     searched_account: int = 50_000
+    clicked_inbox: int = 100_000
     idle_sessions: int = 10_000
     repetitions: int = 8
     """How often a bulk command is measured."""

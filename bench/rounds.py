@@ -26,7 +26,6 @@ def measure_workloads(
     """Return the rounds of each workload on each server. Ctrl-C ends the measurement with the results so far."""
     driver = LoadDriver()
     results: dict[str, WorkloadRounds] = {}
-    wait_for_background_work(servers)
     for name in names:
         results[name] = {}
         start = time.monotonic()
@@ -57,6 +56,7 @@ def _measure_workload(
     ]
     for _ in range(min(round_count, workload.round_count_max)):
         for server in tuple(remaining):
+            wait_for_background_work([each for each in servers if each.is_running])
             _wait_for_quiet_machine()
             figures = _measure_round(name, server, sizes, driver)
             if figures is None:

@@ -51,9 +51,10 @@ def make_idle(seconds: float = 0.0) -> list[Step]:
     ]
 
 
-def make_append(mailbox: str, message: bytes) -> Step:
-    """Return the step that appends a message with a non-synchronizing literal (RFC 7888)."""
-    return make_command(b"APPEND %s {%d+}\r\n%s" % (mailbox.encode(), len(message), message))
+def make_append(mailbox: str, *messages: bytes) -> Step:
+    """Return the step that appends messages with non-synchronizing literals (RFC 7888, RFC 3502)."""
+    literals = b"".join(b" {%d+}\r\n%s" % (len(message), message) for message in messages)
+    return make_command(b"APPEND " + mailbox.encode() + literals)
 
 
 def make_phone_session(user: str, newest: int) -> ClientScript:

@@ -15,7 +15,7 @@ from bench.slow_sync import SlowSync
 
 HOST = "127.0.0.1"
 PASSWORD = "correct-horse"  # noqa: S105  of temporary accounts
-USER_COUNT = 64
+USER_COUNT = 81
 """The users that each server has from the start. Workloads with many clients create more."""
 FILTER_SCRIPT = 'require "fileinto";\n' + "".join(
     f'if anyof (header :contains ["subject", "list-id"] "word{number}", address :is "from" "user{number}@example.net") '

@@ -1,19 +1,18 @@
 """Searches over all folders of a large account: by JMAP in sora, and by IMAP, folder by folder, in other servers."""
 
-import base64
 import itertools
-import json
 import time
 from collections.abc import Iterator
 from datetime import timedelta
 from functools import cache
 from random import Random
 
-from bench.driver import ANSWER_TIMEOUT, ClientScript, ScriptedConnection, Step
+from bench.driver import ANSWER_TIMEOUT, ClientScript, ScriptedConnection
+from bench.jmap_client import JmapClient
 from bench.measurement import Measurement
 from bench.messages import FIRST_DATE, NAMES
 from bench.scripts import make_command, make_delivery
-from bench.servers.server import HOST, PASSWORD, RestartCaches, make_address
+from bench.servers.server import HOST, RestartCaches, make_address
 from bench.servers.sora import SoraServer
 from bench.workloads.users import SEARCHED_ACCOUNT_USER
 
@@ -71,13 +70,8 @@ def _make_search(measurement: Measurement, text: str, *, is_week: bool = False) 
         search = f'UID SEARCH CHARSET UTF-8 TEXT "{text}"' + f" SINCE {since:%d-%b-%Y}" * is_week
         return [make_command(command) for folder in _FOLDERS for command in (f"EXAMINE {folder}", search)]
     condition = {"text": f'"{text}"'} | ({"after": f"{since:%Y-%m-%dT%H:%M:%SZ}"} if is_week else {})
-    call = ["Email/query", {"accountId": server.find_jmap_account(_ADDRESS), "filter": condition, "limit": 50}, "q"]
-    body = json.dumps({"using": ["urn:ietf:params:jmap:core", "urn:ietf:params:jmap:mail"], "methodCalls": [call]})
-    head = (
-        f"POST {server.jmap_path} HTTP/1.1\r\nHost: {HOST}\r\nContent-Type: application/json\r\n"
-        f"Authorization: Basic {base64.b64encode(f'{_ADDRESS}:{PASSWORD}'.encode()).decode()}\r\n"
-    )
-    return [Step(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode(), b"", http_content=b'"ids"')]
+    call = "Email/query", {"filter": condition, "limit": 50}
+    return [JmapClient(server, _ADDRESS).make_step(call, expected=b'"ids"')]
 
 
 def _connect(measurement: Measurement) -> ScriptedConnection:

@@ -14,25 +14,30 @@ _STORE_MAILBOX_SIZE = 100
 _mailbox_numbers = itertools.count(1)
 
 
-def append(measurement: Measurement) -> None:
-    """APPEND 2 KB on eight connections, each to a mailbox of its own."""
-    connections = measurement.open_imap(len(CHANGE_USERS), first_user=CHANGE_USERS[0], mailbox="INBOX")
-    count = measurement.sizes.count_requests(1500) // len(connections)
+def append(measurement: Measurement, *, connection_count: int = 8, batch_size: int = 1) -> None:
+    """APPEND 2 KB on connections with a mailbox each; with a `batch_size`, so many messages in one command."""
+    connections = measurement.open_imap(connection_count, first_user=CHANGE_USERS[0], mailbox="INBOX")
+    count = max(1, measurement.sizes.count_requests(1500) // connection_count // batch_size)
     steps = [
-        [make_append("Archive", make_message(next(message_numbers), SMALL)) for _ in range(count)] for _ in connections
+        [
+            make_append("Archive", *(make_message(next(message_numbers), SMALL) for _ in range(batch_size)))
+            for _ in range(count)
+        ]
+        for _ in connections
     ]
     measurement.measure(
         [
             (connection, [[step] for step in connection_steps])
             for connection, connection_steps in zip(connections, steps, strict=True)
-        ]
+        ],
+        items=batch_size,
     )
 
 
-def store_single_flags(measurement: Measurement) -> None:
-    """STORE a flag of one message after the other on eight connections, each in a mailbox of its own."""
+def store_single_flags(measurement: Measurement, *, connection_count: int = 8) -> None:
+    """STORE a flag of one message after the other on some connections, each in a mailbox of its own."""
     measurement.fill_inboxes(CHANGE_USERS, _STORE_MAILBOX_SIZE)
-    connections = measurement.open_imap(len(CHANGE_USERS), first_user=CHANGE_USERS[0], mailbox="INBOX")
+    connections = measurement.open_imap(connection_count, first_user=CHANGE_USERS[0], mailbox="INBOX")
 
     def make_scripts() -> Iterator[list[Step]]:
         for sign in itertools.cycle("+-"):

@@ -51,11 +51,11 @@ def deliver_filtered(measurement: Measurement) -> None:
     deliver(measurement, octets=LARGE, connection_count=32, users=FILTER_USERS)
 
 
-def deliver_to_many(measurement: Measurement) -> None:
-    """Deliver 2 KB to 20 recipients at once over 8 connections. The message for each recipient counts as an item."""
-    connections = measurement.open_lmtp(8)
+def deliver_to_many(measurement: Measurement, *, octets: int = SMALL, connection_count: int = 8) -> None:
+    """Deliver to 20 recipients at once. The message for each recipient counts as an item."""
+    connections = measurement.open_lmtp(connection_count)
     recipients = [make_address(user) for user in DELIVERY_USERS[:_MULTIPLE_RECIPIENTS]]
-    messages = [make_message(next(message_numbers), SMALL) for _ in range(measurement.sizes.count_requests(600))]
+    messages = [make_message(next(message_numbers), octets) for _ in range(measurement.sizes.count_requests(600))]
     measurement.prepare(
         (connection, [make_delivery(make_message(next(message_numbers), SMALL), *recipients)])
         for connection in connections

@@ -7,9 +7,10 @@ from bench.driver import ClientScript, ConnectionScripts
 from bench.measurement import Measurement
 from bench.scripts import make_login_session, make_phone_session, make_pop3_session, make_reconnect_session
 from bench.servers.server import make_address
-from bench.workloads.users import DELIVERY_USERS, PHONE_USERS
+from bench.workloads.users import DELIVERY_USERS, LARGE_PHONE_USERS, PHONE_USERS
 
 _PHONE_INBOX_SIZE = 200
+_COPIED_COUNT = 1_000
 _FIRST_SESSION_COUNT = 8
 """Sessions of each user that are not measured: each worker of sora remembers by itself which passwords it verified."""
 _SESSION_COUNT_MAX = 20_000
@@ -57,6 +58,23 @@ def synchronize_phones(measurement: Measurement) -> None:
     )
 
 
+def synchronize_large_inbox(measurement: Measurement, *, message_count: int, connection_count: int) -> None:
+    """Run the phone's session for users with larger inboxes, which are filled by copies of 1,000 messages."""
+    users = LARGE_PHONE_USERS[message_count][:connection_count]
+    measurement.fill_inboxes(users, _COPIED_COUNT)
+    for user in users:
+        if f"copies of {user}" not in measurement.server.prepared:
+            (connection,) = measurement.open_imap(first_user=user, mailbox="INBOX")
+            measurement.run_commands(
+                connection, *[f"COPY 1:{_COPIED_COUNT} INBOX"] * (message_count // _COPIED_COUNT - 1)
+            )
+            measurement.server.prepared.add(f"copies of {user}")
+    measurement.close_connections()
+    _measure_sessions(
+        measurement, measurement.server.imap, users, lambda user: make_phone_session(make_address(user), message_count)
+    )
+
+
 def reconnect_phones(measurement: Measurement, *, tls: bool = False) -> None:
     """Reconnect as a phone does: select the inbox with QRESYNC, in which nothing is new, and start and end IDLE."""
     measurement.require_capability("QRESYNC")
@@ -76,11 +94,13 @@ def reconnect_phones(measurement: Measurement, *, tls: bool = False) -> None:
     )
 
 
-def fetch_with_pop3(measurement: Measurement, *, listings: Sequence[str], message_count: int = 0) -> None:
+def fetch_with_pop3(
+    measurement: Measurement, *, listings: Sequence[str], message_count: int = 0, connection_count: int = 8
+) -> None:
     """Sign in to POP3, list the inbox with the given commands, fetch its first messages, and leave."""
     address = measurement.server.pop3
     measurement.fill_inboxes(PHONE_USERS, _PHONE_INBOX_SIZE)
     scripts = {
         user: make_pop3_session(make_address(user), *listings, message_count=message_count) for user in PHONE_USERS
     }
-    _measure_sessions(measurement, address, PHONE_USERS, scripts.__getitem__)
+    _measure_sessions(measurement, address, PHONE_USERS[:connection_count], scripts.__getitem__)

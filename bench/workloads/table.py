@@ -9,13 +9,20 @@ from bench.measurement import Measurement
 from bench.servers.server import RestartCaches
 from bench.workloads.account_search import KINDS, search_account
 from bench.workloads.changes import append, copy_all, expunge_all, move_all, store_all, store_single_flags
+from bench.workloads.clicks import IMAP_KINDS, JMAP_KINDS, click_by_imap, click_by_jmap
 from bench.workloads.deliveries import LARGE, SMALL, deliver, deliver_filtered, deliver_to_many
 from bench.workloads.fetches import fetch_mailbox, fetch_new_mailbox, select_again, select_mailbox
 from bench.workloads.idle import hold_idle_sessions, notify_listeners
 from bench.workloads.large_mailbox import COMMANDS, run_on_large_mailbox
 from bench.workloads.mixed import mix_reads_and_changes
 from bench.workloads.searches import QUERIES, search_flags, search_new_mailboxes, search_repeatedly
-from bench.workloads.sessions import fetch_with_pop3, reconnect_phones, sign_in, synchronize_phones
+from bench.workloads.sessions import (
+    fetch_with_pop3,
+    reconnect_phones,
+    sign_in,
+    synchronize_large_inbox,
+    synchronize_phones,
+)
 from bench.workloads.stored_size import measure_stored_size
 from bench.workloads.users import DELIVERY_USERS
 
@@ -36,6 +43,8 @@ class Workload:
     uses_text_index: bool = False
 
 
+_LARGE_PHONES = (1, 1), (1, 8), (10, 1), (10, 8), (100, 1)
+"""Thousands of messages in an inbox, and connections."""
 _FLAGS = "(UID FLAGS)"
 _ENVELOPES = "(UID FLAGS INTERNALDATE RFC822.SIZE ENVELOPE BODYSTRUCTURE)"
 _fetch_flags = partial(fetch_mailbox, attributes=_FLAGS)
@@ -57,13 +66,25 @@ WORKLOADS: dict[str, Workload] = {
         "message", partial(deliver, octets=LARGE, connection_count=32, users=DELIVERY_USERS[:8])
     ),
     "deliver-to-20": Workload("message", deliver_to_many),
+    "deliver-to-20-2k-1": Workload("message", partial(deliver_to_many, connection_count=1)),
+    "deliver-to-20-30k-8": Workload("message", partial(deliver_to_many, octets=LARGE)),
     "mixed": Workload("command", mix_reads_and_changes),
     "login": Workload("session", partial(sign_in, connection_count=16), includes_proxies=True),
+    **{f"login-{count}": Workload("session", partial(sign_in, connection_count=count)) for count in (1, 8)},
     "tls-login": Workload("session", partial(sign_in, connection_count=16, tls=True), includes_proxies=True),
     "phone": Workload("session", synchronize_phones),
+    **{
+        f"phone-{thousands}k-{count}": Workload(
+            "session", partial(synchronize_large_inbox, message_count=1_000 * thousands, connection_count=count)
+        )
+        for thousands, count in _LARGE_PHONES
+    },
     "reconnect": Workload("session", reconnect_phones, is_repeated=True),
     "reconnect-tls": Workload("session", partial(reconnect_phones, tls=True), is_repeated=True),
     "pop3-fetch": Workload("session", partial(fetch_with_pop3, listings=["LIST"], message_count=100), is_repeated=True),
+    "pop3-fetch-1": Workload(
+        "session", partial(fetch_with_pop3, listings=["LIST"], message_count=100, connection_count=1), is_repeated=True
+    ),
     "pop3-nothing-new": Workload("session", partial(fetch_with_pop3, listings=["LIST", "UIDL"]), is_repeated=True),
     "select": Workload("command", select_mailbox, is_repeated=True),
     "select-again": Workload("command", select_again, is_repeated=True),
@@ -81,7 +102,10 @@ WORKLOADS: dict[str, Workload] = {
         for name, query in QUERIES.items()
     },
     "append": Workload("message", append),
+    "append-1": Workload("message", partial(append, connection_count=1)),
+    "multiappend": Workload("message", partial(append, connection_count=1, batch_size=25)),
     "store": Workload("command", store_single_flags),
+    "store-1": Workload("command", partial(store_single_flags, connection_count=1)),
     "store-all": Workload("message", store_all),
     "copy": Workload("message", copy_all),
     "move": Workload("message", move_all),
@@ -105,9 +129,27 @@ WORKLOADS: dict[str, Workload] = {
         for kind in KINDS
     },
     **{
+        f"click-{kind}": Workload(
+            "message" if kind in ("move", "destroy") else "command", partial(click, kind=kind), only_by_name=True
+        )
+        for click, kinds in ((click_by_jmap, JMAP_KINDS), (click_by_imap, IMAP_KINDS))
+        for kind in kinds
+    },
+    **{
         f"large-{name}": Workload(
             "message", partial(run_on_large_mailbox, name=name), round_count_max=3, only_by_name=True
         )
         for name in COMMANDS
     },
 }
+
+WORKLOAD_GROUPS: dict[str, list[str]] = {
+    "everyday": [
+        *(f"deliver-{size}-{count}" for size in ("2k", "30k") for count in (1, 8, 32)),
+        *("deliver-to-20-2k-1", "deliver-to-20-30k-8", "login-1", "login-8"),
+        *(f"phone-{thousands}k-{count}" for thousands, count in _LARGE_PHONES),
+        *("append-1", "append", "multiappend", "copy", "move", "store-all", "expunge", "store-1", "store"),
+        *("pop3-fetch-1", "pop3-fetch", "mixed"),
+    ]
+}
+"""Further names for `--only`. `everyday` has the 27 workloads of deliveries, changes and sessions."""

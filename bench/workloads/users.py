@@ -13,5 +13,8 @@ PING_USER = 61
 """Sends NOOPs while a command on the large mailbox runs."""
 STORED_SIZE_USER = 62
 SEARCHED_ACCOUNT_USER = 64
+CLICKING_USER = 63
+LARGE_PHONE_USERS = {1_000: range(65, 73), 10_000: range(73, 81), 100_000: range(81, 82)}
+"""By the number of messages in their inboxes."""
 FIRST_IDLE_USER = 1001
 """The first of the users with idle sessions, who are created for that workload."""
