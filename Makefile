@@ -200,6 +200,9 @@ LONG_MODULES = $(subst /,.,$(basename $(shell grep -rl --include='test_*.py' SKI
 test-long: venv  ## run each test once that is too slow for `make test`, and `make test-docs`
 	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
 	@$(MAKE) --no-print-directory test-docs
+.PHONY: system
+system: venv  ## take random steps through the whole system, and compare it with a model (SEEDS='1 2', ARGS=--help)
+	@exec $(CONTAINED) $(BIN)/python -m tests.system $(or $(SEEDS),1 2) $(ARGS)
 
 .PHONY: faults
 # These tests need a real disk, and more room than memory has.
@@ -213,4 +216,5 @@ faults: venv  ## run the long tests: costly inputs, kills in both layouts, and t
 	$(BIN)/python -m tests.faults.kill --seed $(or $(SEED),1) --kills $(or $(KILLS),200) --minutes 15 --workers 0
 	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
 	$(BIN)/python -m tests.faults.hostile
+	$(CONTAINED) $(BIN)/python -m tests.system $$(seq $(or $(SEED),1)01 $(or $(SEED),1)20)
 	$(CONTAINED) $(BIN)/python -m tests.cluster.faults --seed $(or $(SEED),1) --minutes $(or $(CLUSTER_MINUTES),15)

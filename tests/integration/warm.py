@@ -26,6 +26,12 @@ LIMIT = 300.0
 _CONNECTING = threading.Lock()
 _ENVIRONMENT = dict(os.environ)
 """The environment of the template process, without the changes of the test that happens to start it."""
+_template = {"name": "template", "python": sys.executable}
+
+
+def use_own_template(python: Path) -> None:
+    """Fork this process's programs from a template of its own, which has its environment and the sora of a Python."""
+    _template.update(name=f"template-{os.getpid()}", python=str(python))
 
 
 class Program:
@@ -131,7 +137,7 @@ def connect_to_template() -> socket.socket:
 
 @functools.cache
 def _connect_once() -> socket.socket:
-    with lock_shared_path("template") as path:
+    with lock_shared_path(_template["name"]) as path:
         if (connection := _try_to_connect(path)) is not None:
             return connection
         path.unlink(missing_ok=True)
@@ -141,7 +147,7 @@ def _connect_once() -> socket.socket:
             path.chmod(0o600)
             listener.listen()
             subprocess.Popen(
-                [sys.executable, "-m", "tests.integration.warm_process", str(listener.fileno())],
+                [_template["python"], "-m", "tests.integration.warm_process", str(listener.fileno())],
                 cwd=CHECKOUT,
                 env=_ENVIRONMENT,
                 stdin=subprocess.DEVNULL,

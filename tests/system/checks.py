@@ -1,0 +1,265 @@
+"""Compares the system with the model. Each check raises `BrokenPromise`."""
+
+import contextlib
+import re
+from collections import Counter
+from collections.abc import Callable, Iterator
+from functools import partial
+from typing import Any
+
+import zstandard
+
+from sora.storage.seal import KeyRing, open_sealed_object
+from tests.faults.oracle import compute_digest
+from tests.model.account import SEEN
+from tests.model.qresync_cache import QresyncCache, parse_uid_and_flags
+from tests.system import letters
+from tests.system.clients import BlockingImapClient, BlockingJmapClient, eventually, expect
+from tests.system.model import OUTSIDE, MailCopy, Person
+from tests.system.world import ClientMemory, World
+
+KEYWORDS = {SEEN: "$seen", "\\Flagged": "$flagged", "work": "work"}
+_STATUS = re.compile(r'\* STATUS "?(.*?)"? \(MESSAGES (\d+) UNSEEN (\d+)\)')
+_ZSTANDARD = re.compile(rb"\x28\xb5\x2f\xfd")
+_WORDS = re.compile(rb"(?:secret|attached)(\d+)x", re.IGNORECASE)
+
+
+def list_checks(world: World, *, is_complete: bool) -> Iterator[Callable[[], None]]:
+    """Yield the checks that are due: cheap ones for everybody, and the clients of some people or of all."""
+    yield partial(eventually, partial(check_accounts, world))
+    for person in world.model.list_present():
+        yield partial(eventually, partial(check_mail, world, person))
+    yield partial(eventually, partial(check_relay, world))
+    yield partial(eventually, partial(check_sign_ins, world), 4)
+    users = [person for person in world.model.list_present() if person.can_sign_in]
+    for person in users if is_complete else [person for person in users if person.name in world.touched][:2]:
+        memory = world.memories.setdefault(person.name, ClientMemory())
+        yield partial(check_imap, world, person, memory)
+        yield partial(check_jmap, world, person, memory)
+        yield partial(check_usage, world, person)
+    world.touched.clear()
+    if is_complete:
+        yield partial(check_storage, world)
+
+
+def compare(kind: str, subject: str, actual: Any, expected: Any) -> None:
+    """Compare two collections, and name what only one of them has."""
+    extra, missing = Counter(actual) - Counter(expected), Counter(expected) - Counter(actual)
+    word = "differ" if extra and missing else "has too much" if extra else "lacks something"
+    text = f"{kind} {word}: {subject}: unexpected {list(extra.elements())}, missing {list(missing.elements())}"
+    expect(not extra and not missing, text)
+
+
+def check_accounts(world: World) -> None:
+    """Each present person is one account, with the addresses and the status of the model."""
+    accounts = [one for one in world.call_api("GET /accounts")["accounts"] if one["status"] != "deleted"]
+    actual = [(one["email"], *sorted(one["aliases"]), one["status"]) for one in accounts]
+    expected = [
+        (person.address, *sorted(person.addresses[1:]), "suspended" if person.is_suspended else "active")
+        for person in world.model.list_present()
+    ]
+    compare("the list of accounts", "all", actual, expected)
+
+
+def read_copies(world: World, person: Person) -> list[MailCopy]:
+    """Return the messages of an account, as the operator sees them."""
+    found = world.call_api("GET /accounts/{email}/messages", person.cell, email=person.address, limit=1_000)
+    return sorted(
+        (one["mailbox_path"], letters.parse_number(one["subject"]), tuple(sorted(one["flags"])))
+        for one in found["messages"]
+    )
+
+
+def check_mail(world: World, person: Person) -> None:
+    """Acknowledged mail is with the right person, once, in its mailbox and with its flags."""
+    compare("the mail of an account", person.address, read_copies(world, person), person.list_copies())
+
+
+def list_relayed(world: World, recipient: str) -> list[int]:
+    """Return the letters that the relay has taken for a recipient, or that its reports are about."""
+    taken = [data for address, data in world.installation.relay.taken if address == recipient]
+    return [letters.parse_number(data.decode(errors="replace")) for data in taken]
+
+
+def check_relay(world: World) -> None:
+    """Only forwarded letters leave. The relay may get one twice, if sora was stopped while it sent it."""
+    compare("the mail for outside", OUTSIDE, set(list_relayed(world, OUTSIDE)), set(world.model.sent_outside))
+
+
+def check_sign_ins(world: World) -> None:
+    """Nobody gets in with a sign-in that has ended."""
+    for sign_in in world.sign_ins:
+        with contextlib.suppress(OSError):
+            is_wrong = sign_in.has_ended and sign_in.is_accepted()
+            expect(not is_wrong, f"an ended sign-in works ({sign_in.kind}): {sign_in.person}")
+
+
+def check_usage(world: World, person: Person) -> None:
+    """The quota counts the messages of the model, and the user API finds them."""
+    copies, topic = person.list_copies(), world.pick(letters.TOPICS)
+    account = world.call_user_api(person, "GET /account")
+    actual, expected = (account["messages"], account["messages_max"]), (len(copies), person.quota)
+    expect(actual == expected, f"usage and quota differ: {person.address}: {actual}, not {expected}")
+    readable = [
+        message.text_number
+        for owner, name in world.model.list_readable(person)
+        for message in owner.mail.mailboxes[name].messages.values()
+    ]
+    numbers = [number for number in (*person.count_letters().elements(), *readable) if letters.choose_topic(number) == topic]
+    found = world.call_user_api(person, "GET /search", q=topic, limit=1_000)["messages"]
+    compare("a search by the user API", person.address, [letters.parse_number(one["subject"]) for one in found], numbers)
+
+
+# ---------------------------------------------------------------- IMAP
+
+
+def make_shared_name(owner: Person, mailbox: str) -> str:
+    return f"Other Users/{owner.address.partition('@')[0]}/{mailbox}"
+
+
+def check_imap(world: World, person: Person, memory: ClientMemory) -> None:
+    """A client sees exactly its own and the shared mailboxes, and QRESYNC brings its cache up to date."""
+    mailboxes = dict(person.mail.mailboxes)
+    for owner, name in world.model.list_readable(person):
+        mailboxes[make_shared_name(owner, name)] = owner.mail.mailboxes[name]
+    expected = [
+        (name, len(mailbox.messages), sum(SEEN not in message.flags for message in mailbox.messages.values()))
+        for name, mailbox in mailboxes.items()
+    ]
+    with world.open_imap(person) as client:
+
+        def check_counts() -> None:
+            lines = client.run('LIST "" * RETURN (STATUS (MESSAGES UNSEEN))')
+            counts = [(one[1], int(one[2]), int(one[3])) for line in lines if (one := _STATUS.match(line.decode()))]
+            compare("the list of mailboxes", person.address, counts, expected)
+
+        client.run("ENABLE QRESYNC")
+        eventually(check_counts, 3)
+        for name, mailbox in mailboxes.items():
+            if mailbox.messages or name in memory.mailboxes:
+                held = _resynchronize(client, name, memory)
+                messages = [(one.text_number, *sorted(one.flags)) for one in mailbox.messages.values()]
+                compare("the cache of a QRESYNC client", f"{person.address} {name}", held.values(), messages)
+                _check_imap_search(world, client, f"{person.address} {name}", {uid: held[uid][0] for uid in held})
+
+
+def _resynchronize(client: BlockingImapClient, name: str, memory: ClientMemory) -> dict[int, tuple[Any, ...]]:
+    """Update the cache of a mailbox, and return its letters and flags by UID."""
+    cache = memory.mailboxes.pop(name, None)
+    lines = client.run(f'EXAMINE "{name}"' + (f" {cache.make_parameter(0)[0]}" if cache else ""))
+    validity = int(re.findall(rb"\[UIDVALIDITY (\d+)", b"".join(lines))[0])
+    is_new = cache is None or cache.uid_validity != validity
+    cache = QresyncCache(validity) if cache is None or is_new else cache
+    cache.update(lines)
+    present = []
+    for line in client.run("UID FETCH 1:* (UID FLAGS BODY.PEEK[])"):
+        head, _, data = line.partition(b"}\r\n")
+        if data and (message := parse_uid_and_flags(head + data[data.rfind(b"\r\n") :])):
+            uid, number = message[0], letters.parse_number(data[:2_000].decode())
+            is_intact = compute_digest(data[: data.rfind(b"\r\n") + 2]) == compute_digest(letters.write_letter(number))
+            expect(is_intact, f"a message has other octets: {name} UID {uid}")
+            former = memory.letters.setdefault((name, validity, uid), number)
+            expect(former == number, f"a UID is used again: {name} UID {uid}: letter {former}, then {number}")
+            # A restore brings messages back under their former UIDs, which no response of QRESYNC can announce.
+            cache.flags.setdefault(uid, message[1])
+            present.append(uid)
+    compare("the UIDs of a QRESYNC client", name, list(cache.flags), present)
+    memory.mailboxes[name] = cache
+    return {uid: (memory.letters[name, validity, uid], *sorted(flags)) for uid, flags in cache.flags.items()}
+
+
+def _check_imap_search(world: World, client: BlockingImapClient, place: str, numbers: dict[int, int]) -> None:
+    if not numbers:
+        return
+    sought, key = world.pick(numbers.values()), world.pick(("SUBJECT", "BODY", "TEXT"))
+    topic = letters.choose_topic(sought)
+    with_topic = [uid for uid, number in numbers.items() if letters.choose_topic(number) == topic]
+    compare("an IMAP search", f"{place} {key} {topic}", client.search(f"{key} {topic}"), with_topic)
+    copies = [uid for uid, number in numbers.items() if number == sought]
+    compare("an IMAP search", f"{place} letter {sought}", client.search(f"BODY {letters.make_secret(sought)}"), copies)
+    if (word := letters.make_attached_word(sought)) and world.installation.reads_attachments:
+        eventually(lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 40)
+
+
+# ---------------------------------------------------------------- JMAP
+
+
+def _fetch_emails(client: BlockingJmapClient, ids: list[str]) -> tuple[str, dict[str, Any]]:
+    answer = client.call("Email/get", ids=ids, properties=["subject", "mailboxIds", "keywords"])
+    return answer["state"], {email["id"]: email for email in answer["list"]}
+
+
+def check_jmap(world: World, person: Person, memory: ClientMemory) -> None:
+    """JMAP shows the mail of the model, and a client that follows Email/changes has the same."""
+    client, copies = world.open_jmap(person), person.list_copies()
+    state, emails = _fetch_emails(client, client.call("Email/query")["ids"])
+    mailboxes = client.list_mailboxes()
+    paths = {mailbox["id"]: path for path, mailbox in mailboxes.items()}
+    numbers = {key: letters.parse_number(email["subject"]) for key, email in emails.items()}
+    places = [(paths[mailbox], numbers[key]) for key, email in emails.items() for mailbox in email["mailboxIds"]]
+    compare("the mail in JMAP", person.address, set(places), {copy[:2] for copy in copies})
+    counts = [(path, mailbox["totalEmails"]) for path, mailbox in mailboxes.items()]
+    expected = [(name, sum(path == name for path, _ in places)) for name in person.mail.mailboxes]
+    compare("the counts of JMAP", person.address, counts, expected)
+    single = {number for number, count in person.count_letters().items() if count == 1}
+    keywords = [(numbers[key], *sorted(email["keywords"])) for key, email in emails.items() if numbers[key] in single]
+    flagged = [(number, *sorted(KEYWORDS[flag] for flag in flags)) for _, number, flags in copies if number in single]
+    compare("the keywords in JMAP", person.address, keywords, flagged)
+    for path, mailbox in mailboxes.items():
+        inside = [copy for copy in copies if copy[0] == path]
+        if all(number in single for _, number, _ in inside):
+            unread = sum(SEEN not in flags for _, _, flags in inside)
+            expect(mailbox["unreadEmails"] == unread, f"JMAP's count of unread mail differs: {person.address} {mailbox}")
+    topic = world.pick(letters.TOPICS)
+    found = client.call("Email/query", filter={world.pick(("text", "body", "subject")): topic})["ids"]
+    compare("a JMAP search", person.address, found, [key for key in emails if letters.choose_topic(numbers[key]) == topic])
+
+    known_state, known = memory.jmap_state if memory.jmap_account == client.account else "", memory.emails
+    memory.jmap_account, memory.jmap_state, memory.emails = client.account, state, emails
+    while known_state and "type" not in (changes := client.call("Email/changes", sinceState=known_state)):
+        known = {key: email for key, email in known.items() if key not in changes["destroyed"]}
+        known |= _fetch_emails(client, changes["created"] + changes["updated"])[1]
+        known_state = changes["newState"]
+        if not changes["hasMoreChanges"]:
+            wrong = [(known.get(key), emails.get(key)) for key in known | emails if known.get(key) != emails.get(key)]
+            expect(not wrong, f"Email/changes misleads a client: {person.address}: (cached, true) {wrong}")
+            break
+
+
+# ---------------------------------------------------------------- the stores
+
+
+def check_storage(world: World) -> None:
+    """`check` finds nothing but the orphans that restores and kills leave, and no node has logged a bug."""
+    for cell in world.settings.cells:
+        after: dict[str, str] | None = {}
+        while after is not None:
+            part = world.call_api("GET /check", cell, contents="true", **after)
+            findings = [one for one in part["findings"] if "object-orphan" not in one.values()]
+            expect(not findings, f"`check` has findings: {cell}: {findings}")
+            after = part["next_after"] and {"after": part["next_after"]}
+        log = world.installation.read_log(cell)
+        expect("Traceback" not in log, f"a node has logged a bug: {log[log.find('Traceback') - 300 :][:4_000]}")
+
+
+def list_stored_texts(world: World) -> dict[int, str]:
+    """Return the letters of which a word is in a database or a bucket, each with one such place."""
+    installation, places = world.installation, {}
+    for name in (*world.settings.cells, "directory"):
+        tables = installation.query(name, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
+        selects = [f"SELECT '{table}', string_agg(t::text, ' ') FROM \"{table}\" t" for (table,) in tables]  # noqa: S608
+        for table, text in installation.query(name, " UNION ALL ".join(selects)) if tables else ():
+            values = re.findall(r"\\x((?:[0-9a-f]{2})+)", text or "")
+            places[f"the table {table} of {name}"] = (text or "").encode() + b" ".join(map(bytes.fromhex, values))
+    for cell, bucket in installation.buckets.items():
+        for key, (data, _) in list(bucket.s3.objects.items()):
+            opened = open_sealed_object(KeyRing(installation.keys), key.removeprefix(f"{cell}/"), data)
+            places[f"the object {key}"] = opened or data
+    found = {}
+    for place, data in places.items():
+        texts = [data]
+        for frame in _ZSTANDARD.finditer(data):
+            with contextlib.suppress(zstandard.ZstdError):
+                texts.append(zstandard.ZstdDecompressor().decompressobj().decompress(data[frame.start() :]))
+        found |= {int(number): place for text in texts for number in _WORDS.findall(text)}
+    return found

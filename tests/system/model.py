@@ -1,0 +1,175 @@
+"""What the system must contain, as the documentation says. The model knows nothing of how sora works.
+
+People and groups have names that never change, and everything refers to them by these names (P13). The mailboxes of a
+person are those of `tests.model`.
+"""
+
+from collections import Counter
+from collections.abc import Iterator
+
+import attrs
+
+from tests.model.account import DELETED, ModelAccount, ModelMailbox
+from tests.system.letters import choose_topic
+
+DOMAIN = "example.org"
+CATCH_ALL = f"*@{DOMAIN}"
+OUTSIDE = "friend@example.net"
+DEFAULT_MAILBOXES = ("INBOX", "Archive", "Drafts", "Junk", "Sent", "Trash")
+GRACE_DAYS = 14
+MailCopy = tuple[str, int, tuple[str, ...]]
+"""A message as its mailbox, the number of its letter, and its flags."""
+
+
+def _make_default_mailboxes() -> ModelAccount:
+    return ModelAccount({name: ModelMailbox() for name in DEFAULT_MAILBOXES})
+
+
+@attrs.define(eq=False)
+class Person:
+    """An account or a list."""
+
+    name: str
+    addresses: list[str]
+    """The first one is the primary address. A deleted person may have none."""
+    cell: str
+    password: str | None = None
+    is_list: bool = False
+    is_from_directory: bool = False
+    is_suspended: bool = False
+    deleted_on: int | None = None
+    is_held: bool = False
+    quota: int | None = None
+    app_passwords: dict[str, str] = attrs.field(factory=dict)
+    targets: list[str] = attrs.field(factory=list)
+    """Where the mail is forwarded: names of people and groups, and `OUTSIDE`."""
+    keeps_copy: bool = True
+    filed_topic: str | None = None
+    """The active script files letters with this topic into Archive."""
+    mail: ModelAccount = attrs.field(factory=_make_default_mailboxes)
+    readers: dict[ModelMailbox, set[str]] = attrs.field(factory=dict)
+    """The names of the people and groups that may read a mailbox."""
+    expunged: list[tuple[int, str, MailCopy]] = attrs.field(factory=list)
+    """The day, the mailbox and the message of each deletion that can be undone."""
+
+    @property
+    def address(self) -> str:
+        return self.addresses[0]
+
+    @property
+    def is_deleted(self) -> bool:
+        return self.deleted_on is not None
+
+    @property
+    def can_sign_in(self) -> bool:
+        return self.password is not None and not self.is_suspended and not self.is_deleted
+
+    def list_copies(self) -> list[MailCopy]:
+        contents = self.mail.list_contents()
+        return sorted((name, number, tuple(sorted(flags))) for name in contents for _, number, flags in contents[name])
+
+    def count_letters(self) -> Counter[int]:
+        return Counter(number for _, number, _ in self.list_copies())
+
+    def find_uids(self, mailbox: str, number: int) -> list[int]:
+        return [uid for uid, message in self.mail.mailboxes[mailbox].messages.items() if message.text_number == number]
+
+    def add_copy(self, mailbox: str, number: int, flags: tuple[str, ...] = ()) -> None:
+        self.mail.create(mailbox)
+        self.mail.mailboxes[mailbox].add(number, flags)
+
+    def expunge(self, mailbox: str, number: int, day: int) -> None:
+        for uid in self.find_uids(mailbox, number):
+            flags = self.mail.mailboxes[mailbox].messages.pop(uid).flags - {DELETED}
+            self.expunged.append((day, mailbox, (mailbox, number, tuple(sorted(flags)))))
+
+    def replace_copies(self, copies: list[MailCopy]) -> None:
+        for mailbox in self.mail.mailboxes.values():
+            mailbox.messages.clear()
+        for copy in copies:
+            self.add_copy(*copy)
+
+
+@attrs.define(eq=False)
+class Team:
+    """A group."""
+
+    name: str
+    title: str
+    members: set[str] = attrs.field(factory=set)
+    is_from_directory: bool = False
+
+    @property
+    def address(self) -> str:
+        return f"${self.title}@{DOMAIN}"
+
+
+@attrs.define
+class SystemModel:
+    """All people and groups. What is gone for good is not here."""
+
+    people: dict[str, Person] = attrs.field(factory=dict)
+    teams: dict[str, Team] = attrs.field(factory=dict)
+    day: int = 0
+    home: str = "one"
+    """The cell for new accounts."""
+    sent_outside: Counter[int] = attrs.field(factory=Counter)
+
+    def list_present(self) -> list[Person]:
+        return [person for person in self.people.values() if not person.is_deleted]
+
+    def find_holder(self, address: str) -> Person | None:
+        return next((person for person in self.list_present() if address in person.addresses), None)
+
+    def find_recipient(self, address: str) -> Person | None:
+        return self.find_holder(address) or (self.find_holder(CATCH_ALL) if address.endswith(DOMAIN) else None)
+
+    def take_address(self, address: str) -> None:
+        """A deleted person loses all addresses when somebody else gets one of them."""
+        for person in self.people.values():
+            if person.is_deleted and address in person.addresses:
+                person.addresses = []
+
+    def list_members(self, person: Person) -> Iterator[Person]:
+        """Yield the present people that a forward names, directly or by a group."""
+        for target in person.targets:
+            for name in sorted(self.teams[target].members) if target in self.teams else [target]:
+                if name in self.people and not self.people[name].is_deleted:
+                    yield self.people[name]
+
+    def list_reached(self, person: Person) -> list[Person]:
+        """Return a person, and all people to whom forwards lead from there."""
+        reached = [person]
+        for one in reached:
+            reached += [member for member in dict.fromkeys(self.list_members(one)) if member not in reached]
+        return reached
+
+    def deliver(self, address: str, number: int) -> bool:
+        """Give a letter to all who must get it. Returns False if the sender must be told that nobody gets it."""
+        recipient = self.find_recipient(address)
+        reached = self.list_reached(recipient) if recipient is not None else []
+        keepers = [person for person in reached if not person.is_list and (person.keeps_copy or not person.targets)]
+        for person in keepers:
+            person.add_copy("Archive" if person.filed_topic == choose_topic(number) else "INBOX", number)
+        if any(OUTSIDE in person.targets for person in reached):
+            self.sent_outside[number] += 1
+        return bool(keepers) or number in self.sent_outside
+
+    def list_readable(self, reader: Person) -> list[tuple[Person, str]]:
+        """Return the mailboxes of others that a person may read, each with its owner."""
+        names = {reader.name, *(team.name for team in self.teams.values() if reader.name in team.members)}
+        return [
+            (owner, name)
+            for owner in self.list_present()
+            for name, mailbox in owner.mail.mailboxes.items()
+            if owner is not reader and owner.cell == reader.cell and names & owner.readers.get(mailbox, set())
+        ]
+
+    def pass_days(self, days: int) -> None:
+        """Remove for good what was deleted more than the grace period ago, except under a hold."""
+        self.day += days
+        for person in list(self.people.values()):
+            if not person.is_held:
+                person.expunged = [one for one in person.expunged if self.day - one[0] < GRACE_DAYS]
+                if person.deleted_on is not None and self.day - person.deleted_on > GRACE_DAYS:
+                    del self.people[person.name]

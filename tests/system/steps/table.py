@@ -1,0 +1,31 @@
+"""The table of steps, which the decorator `step` fills."""
+
+from collections.abc import Callable
+
+import attrs
+
+from tests.system.world import World
+
+StepFunction = Callable[[World], None]
+
+
+@attrs.frozen
+class StepKind:
+    """A step, how often it is drawn, and whether all checks follow it at once."""
+
+    run: StepFunction
+    weight: float
+    is_drastic: bool
+
+
+STEPS: dict[str, StepKind] = {}
+
+
+def step(weight: float, *, is_drastic: bool = False) -> Callable[[StepFunction], StepFunction]:
+    """Add a function to the steps."""
+
+    def register(function: StepFunction) -> StepFunction:
+        STEPS[function.__name__] = StepKind(function, weight, is_drastic)
+        return function
+
+    return register
