@@ -50,7 +50,7 @@ def main() -> int:
     restart_with_movable_clock()
     sys.stdout.reconfigure(line_buffering=True)
     warm.use_own_template(options.checkout / ".venv/bin/python" if options.checkout else Path(sys.executable))
-    Installation.reads_attachments = "attachments" in warm.run("sora-admin", "--help").stdout
+    Installation.reads_attachments = "extract" in warm.run("sora-admin", "--help").stdout
     results = [_run_seed(seed, options) for seed in options.seeds]
     return 0 if all(results) else 1
 

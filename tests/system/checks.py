@@ -53,6 +53,7 @@ def compare(kind: str, subject: str, actual: Any, expected: Any) -> None:
 def check_accounts(world: World) -> None:
     """Each present person is one account, with the addresses and the status of the model."""
     accounts = [one for one in world.call_api("GET /accounts")["accounts"] if one["status"] != "deleted"]
+    accounts = [one for one in accounts if not one["email"].startswith("(shared)")]
     actual = [(one["email"], *sorted(one["aliases"]), one["status"]) for one in accounts]
     expected = [
         (person.address, *sorted(person.addresses[1:]), "suspended" if person.is_suspended else "active")
@@ -105,9 +106,13 @@ def check_usage(world: World, person: Person) -> None:
         for owner, name in world.model.list_readable(person)
         for message in owner.mail.mailboxes[name].messages.values()
     ]
-    numbers = [number for number in (*person.count_letters().elements(), *readable) if letters.choose_topic(number) == topic]
+    numbers = [
+        number for number in (*person.count_letters().elements(), *readable) if letters.choose_topic(number) == topic
+    ]
     found = world.call_user_api(person, "GET /search", q=topic, limit=1_000)["messages"]
-    compare("a search by the user API", person.address, [letters.parse_number(one["subject"]) for one in found], numbers)
+    compare(
+        "a search by the user API", person.address, [letters.parse_number(one["subject"]) for one in found], numbers
+    )
 
 
 # ---------------------------------------------------------------- IMAP
@@ -178,7 +183,9 @@ def _check_imap_search(world: World, client: BlockingImapClient, place: str, num
     copies = [uid for uid, number in numbers.items() if number == sought]
     compare("an IMAP search", f"{place} letter {sought}", client.search(f"BODY {letters.make_secret(sought)}"), copies)
     if (word := letters.make_attached_word(sought)) and world.installation.reads_attachments:
-        eventually(lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 40)
+        eventually(
+            lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 40
+        )
 
 
 # ---------------------------------------------------------------- JMAP
@@ -209,10 +216,14 @@ def check_jmap(world: World, person: Person, memory: ClientMemory) -> None:
         inside = [copy for copy in copies if copy[0] == path]
         if all(number in single for _, number, _ in inside):
             unread = sum(SEEN not in flags for _, _, flags in inside)
-            expect(mailbox["unreadEmails"] == unread, f"JMAP's count of unread mail differs: {person.address} {mailbox}")
+            expect(
+                mailbox["unreadEmails"] == unread, f"JMAP's count of unread mail differs: {person.address} {mailbox}"
+            )
     topic = world.pick(letters.TOPICS)
     found = client.call("Email/query", filter={world.pick(("text", "body", "subject")): topic})["ids"]
-    compare("a JMAP search", person.address, found, [key for key in emails if letters.choose_topic(numbers[key]) == topic])
+    compare(
+        "a JMAP search", person.address, found, [key for key in emails if letters.choose_topic(numbers[key]) == topic]
+    )
 
     known_state, known = memory.jmap_state if memory.jmap_account == client.account else "", memory.emails
     memory.jmap_account, memory.jmap_state, memory.emails = client.account, state, emails

@@ -123,8 +123,10 @@ class BlockingImapClient(LineClient):
 def request(
     address: tuple[str, int], method: str, path: str, headers: dict[str, str], body: Any = None
 ) -> tuple[int, Any, Any]:
-    """Return status, content and header of the answer to a request with JSON or a message."""
-    kind = "message/rfc822" if isinstance(body, bytes) else "application/json"
+    """Return status, content and header of the answer to a request with JSON, a script or a message."""
+    kind = "application/json"
+    if isinstance(body, bytes):
+        kind = "application/sieve" if body.startswith(b"require") else "message/rfc822"
     data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     with contextlib.closing(http.client.HTTPConnection(*address, timeout=TIMEOUT)) as connection:
         connection.request(method, path, data, {"Content-Type": kind, **headers})

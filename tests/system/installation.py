@@ -1,6 +1,5 @@
 """The servers of one run: a node or two cells behind a proxy, PostgreSQL, buckets, a relay, and perhaps slapd."""
 
-import contextlib
 import functools
 import itertools
 import json
@@ -98,6 +97,7 @@ class Installation:
         self.keys = [bytes([1]) * 32]
         """The sealing keys. The last one is active."""
         self.slapd = ldap_server.get_slapd() if settings.has_directory else None
+        self._connections: dict[str, Any] = {}
         self._nodes: dict[str, warm.Program] = {}
 
     def start(self) -> None:
@@ -114,7 +114,7 @@ class Installation:
 
     def stop(self) -> None:
         for name in list(self._nodes):
-            self.stop_node(name)
+            self.stop_node(name, kills=True)
         for bucket in self.buckets.values():
             blockingCallFromThread(reactor, bucket.stop)
         self.relay.shutdown()
@@ -125,9 +125,15 @@ class Installation:
         self.postgres.drop(name)
         self.postgres.execute("postgres", f"CREATE DATABASE {name}")
 
+    def forget_backups(self, cell: str) -> None:
+        """Begin a new place for backups, because a place belongs to one database."""
+        shutil.rmtree(self.folder / f"backups-{cell}", ignore_errors=True)
+
     def query(self, name: str, sql: str) -> list[tuple[Any, ...]]:
         """Read from a database. The test does so only to wait for background jobs, and to look for leftovers."""
-        with contextlib.closing(self.postgres.connect(name)) as connection, connection.cursor() as cursor:
+        if name not in self._connections:
+            self._connections[name] = self.postgres.connect(name)
+        with self._connections[name].cursor() as cursor:
             cursor.execute(sql)
             return list(cursor.fetchall())
 
@@ -165,21 +171,31 @@ class Installation:
 
     def _is_listening(self, name: str) -> bool:
         with socket.socket() as probe:
-            return probe.connect_ex((_HOSTS[name], self._ports["http_user_api" if name == "proxy" else "http_api"])) == 0
+            return (
+                probe.connect_ex((_HOSTS[name], self._ports["http_user_api" if name == "proxy" else "http_api"])) == 0
+            )
 
     def stop_node(self, name: str, *, kills: bool = False) -> None:
         node = self._nodes.pop(name)
+        # A restore refuses a database that has other connections.
+        while self._connections:
+            self._connections.popitem()[1].close()
         node.kill() if kills else node.terminate()
         node.wait(warm.LIMIT)
         eventually(lambda: expect(not self._is_listening(name), f"a node does not stop: {name}"), 60)
 
     def read_log(self, name: str) -> str:
-        return (self.folder / f"{name}.log").read_text(errors="replace")
+        path = self.folder / f"{name}.log"
+        return path.read_text(errors="replace") if path.exists() else ""
 
     def write_configurations(self) -> None:
         for cell in self.settings.cells:
             (self.folder / f"{cell}.toml").write_text(_write_toml(list(self._list_node_tables(cell))))
-        tables = [("process", {"workers": 0}), ("auth", {"throttle": False}), *self._list_cell_tables(has_storage=False)]
+        tables = [
+            ("process", {"workers": 0}),
+            ("auth", {"throttle": False}),
+            *self._list_cell_tables(has_storage=False),
+        ]
         for kind, proxy in _PROXIES.items():
             port = self._ports[kind]
             tables.append((f"servers.{proxy}", {"addr": f"{_HOSTS['proxy']}:{port}", "remote_port": port}))
@@ -217,7 +233,7 @@ class Installation:
         yield "local_cache", {} if chosen.has_cache else {"enabled": False, "memory": "1kb"}
         yield "uploader", {"wake_delay": "300ms", "wake_interval": "1s", "retry_max": "1s"}
         yield "cleanup", {"wake_interval": "1s"}
-        yield "cleanup.mailbox_max_age", {"Trash": "31d"} if chosen.expires_trash else {}
+        yield "cleanup.mailbox_max_age", {"Trash": "1d"} if chosen.expires_trash else {}
         yield "catalogue", {"interval": "1s"}
         yield "backup", {"place": str(self.folder / f"backups-{cell}")}
         yield "shared_mailboxes", {"enabled": True}
@@ -229,7 +245,7 @@ class Installation:
         if self.has_cells:
             yield from self._list_cell_tables(has_storage=True)
         if self.slapd is not None:
-            yield "directory", {"domains": [DOMAIN], "sync_interval": "1d", "create_all": True, "unknown_ttl": 0}
+            yield "directory", {"domains": [DOMAIN], "sync_interval": "1d", "create_all": True, "unknown_ttl": "0s"}
             searcher = {"bind_dn": ldap_server.SEARCHER, "bind_password": ldap_server.SECRET}
             places = {"urls": [self.slapd.url], "base": PEOPLE, "group_base": GROUPS}
             yield "directory.ldap", {**places, **searcher, "password_time_attribute": "description"}

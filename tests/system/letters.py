@@ -39,9 +39,13 @@ def parse_number(subject: str) -> int:
 def write_letter(number: int) -> bytes:
     """Return a letter. Its size decides whether it is packed, staged, or uploaded at once."""
     dice, topic = random.Random(number), choose_topic(number)
-    header = f"X-Letter: {number}\nFrom: {SENDER}\nMessage-ID: <{number}@example.net>\nSubject: letter {number} {topic}\n"
+    header = (
+        f"X-Letter: {number}\nFrom: {SENDER}\nMessage-ID: <{number}@example.net>\nSubject: letter {number} {topic}\n"
+    )
     lines = dice.choices((1, 30, 1_100, 1_700), (10, 6, 1, 1))[0]
-    text = f"The {topic} is {make_secret(number)}.\n.\n" + "".join(dice.randbytes(32).hex() + "\n" for _ in range(lines))
+    text = f"The {topic} is {make_secret(number)}.\n.\n" + "".join(
+        dice.randbytes(32).hex() + "\n" for _ in range(lines)
+    )
     if word := make_attached_word(number):
         header += "MIME-Version: 1.0\nContent-Type: multipart/mixed; boundary=part\n"
         fields = f"Content-Type: {_DOCX}; name=notes.docx\nContent-Transfer-Encoding: base64\n"

@@ -120,7 +120,9 @@ class SeededRun:
         for number, commands in outcome.commands.items():
             lines += [f"# {number}: {choose_step(self.seed, number)}", *commands]
         only = ",".join(map(str, outcome.commands))
-        return "\n".join([*lines, f"FOUND {outcome.finding}", f"again: make system SEEDS={self.seed} ARGS='--only {only}'"])
+        return "\n".join(
+            [*lines, f"FOUND {outcome.finding}", f"again: make system SEEDS={self.seed} ARGS='--only {only}'"]
+        )
 
 
 def shrink_steps(numbers: list[int], try_steps: Callable[[list[int]], list[int] | None]) -> list[int]:

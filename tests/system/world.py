@@ -5,6 +5,7 @@ import hashlib
 import json
 import shlex
 import string
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any, TypeVar
 from urllib.parse import quote, urlencode
@@ -73,8 +74,10 @@ class World:
         """The model at the last backup of each cell."""
         self.departures: dict[str, tuple[int, Person]] = {}
         """The day of each person's last move, and the person at that time."""
-        self.entries: dict[str, Any] = {}
-        """The people of the user directory, by name."""
+        self.left_out: dict[str, Counter[int]] = {}
+        """The letters of each person that a restore has left in the bucket, where a later one may find them."""
+        self.has_orphans = False
+        """Whether a restore or a kill may have left objects that only the operator removes."""
         self.sign_ins: list[OpenSignIn] = []
         self.memories: dict[str, ClientMemory] = {}
         self.letters: list[int] = []

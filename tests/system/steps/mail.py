@@ -29,7 +29,9 @@ def deliver(world: World, address: str, *, door: str = "LMTP") -> int:
             problem = f"mail for nobody is accepted, and its sender is not told: {address}"
             eventually(lambda: expect(number in checks.list_relayed(world, letters.SENDER), problem))
     elif door == "API":
-        world.call_api("POST /mail/deliver", recipient.cell, message=text, recipients=[address], **{"from": letters.SENDER})
+        world.call_api(
+            "POST /mail/deliver", recipient.cell, message=text, recipients=[address], **{"from": letters.SENDER}
+        )
     else:
         world.run_command("deliver --to {to} --from {sender}", recipient.cell, text, to=address, sender=letters.SENDER)
     if recipient is not None and recipient.is_list and world.installation.has_cells:
@@ -57,7 +59,9 @@ def deliver_to_list(world: World) -> None:
 @step(4)
 def deliver_to_unused_address(world: World) -> None:
     catch_all = world.model.find_holder("*@" + ADDRESSES[0].partition("@")[2])
-    deleted = [one for one in world.model.people.values() if one.is_deleted and catch_all and one.cell != catch_all.cell]
+    deleted = [
+        one for one in world.model.people.values() if one.is_deleted and catch_all and one.cell != catch_all.cell
+    ]
     # cells.md: mail for a deleted account is refused if the catch-all account is in another cell.
     unused = set(ADDRESSES).difference(*(one.addresses for one in (*world.model.list_present(), *deleted)))
     deliver(world, world.pick(unused))
@@ -139,7 +143,9 @@ def _find_email(world: World, person: Person, number: int) -> tuple[BlockingJmap
 
 
 def _find_message(world: World, person: Person, mailbox: str, number: int) -> Any:
-    found = world.call_user_api(person, "GET /mailboxes/{mailbox}/messages", mailbox=mailbox, q=letters.make_secret(number))
+    found = world.call_user_api(
+        person, "GET /mailboxes/{mailbox}/messages", mailbox=mailbox, q=letters.make_secret(number)
+    )
     (message,) = found["messages"]
     return message["id"]
 
@@ -168,7 +174,10 @@ def change_flag(world: World) -> None:
 @step(6)
 def move_or_copy_letter(world: World) -> None:
     person, source, number, door = _pick_message(world)
-    target, moves = world.pick(name for name in person.mail.mailboxes if not person.find_uids(name, number)), world.chance(60)
+    target, moves = (
+        world.pick(name for name in person.mail.mailboxes if not person.find_uids(name, number)),
+        world.chance(60),
+    )
     if door == "IMAP":
         _run_on_letter(world, person, source, number, f"UID {'MOVE' if moves else 'COPY'} {{}} {target}")
     elif door == "JMAP":
@@ -201,9 +210,13 @@ def delete_letter(world: World) -> None:
         jmap, key = _find_email(world, person, number)
         world.call_jmap(person, jmap, "Email/set", destroy=[key])
     elif world.chance(50):
-        world.call_user_api(person, "DELETE /messages/{id}", id=_find_message(world, person, mailbox, number), permanently="true")
+        world.call_user_api(
+            person, "DELETE /messages/{id}", id=_find_message(world, person, mailbox, number), permanently="true"
+        )
     else:
-        world.call_user_api(person, "POST /messages/delete", ids=[_find_message(world, person, mailbox, number)], permanently=True)
+        world.call_user_api(
+            person, "POST /messages/delete", ids=[_find_message(world, person, mailbox, number)], permanently=True
+        )
     person.expunge(mailbox, number, world.model.day)
 
 
@@ -230,13 +243,17 @@ def restore_letter(world: World) -> None:
     mailbox, number = world.pick({copy[:2] for _, _, copy in person.expunged})
     restored = [one for one in person.expunged if one[2][:2] == (mailbox, number)]
     require(len(restored) == 1)
-    listed = world.call_api("GET /accounts/{email}/messages/deleted", person.cell, email=person.address, mailbox=mailbox)
+    listed = world.call_api(
+        "GET /accounts/{email}/messages/deleted", person.cell, email=person.address, mailbox=mailbox
+    )
     keys = [one["id"] for one in listed["messages"] if letters.parse_number(one["subject"]) == number]
     expect(keys, f"deleted mail cannot be restored: {person.address} {mailbox}: letter {number}")
     if world.chance(40):
         world.call_user_api(person, "POST /deleted/messages/restore", ids=keys[:1])
     else:
-        world.operate(person, "messages restore {email} {ids[0]}", "POST /accounts/{email}/messages/restore", ids=keys[:1])
+        world.operate(
+            person, "messages restore {email} {ids[0]}", "POST /accounts/{email}/messages/restore", ids=keys[:1]
+        )
     person.expunged.remove(restored[0])
     person.add_copy(*restored[0][2])
 
@@ -253,7 +270,9 @@ def create_mailbox(world: World) -> None:
     elif door == "user API":
         world.call_user_api(person, "POST /mailboxes", name=name)
     else:
-        world.operate(person, "mailboxes create --email {email} --mailbox {name}", "POST /accounts/{email}/mailboxes", name=name)
+        world.operate(
+            person, "mailboxes create --email {email} --mailbox {name}", "POST /accounts/{email}/mailboxes", name=name
+        )
     person.mail.create(name)
 
 
@@ -284,7 +303,10 @@ def rename_mailbox(world: World) -> None:
 def delete_mailbox(world: World) -> None:
     """A mailbox is deleted, and perhaps restored, without its rights."""
     person, name = _pick_folder(world)
-    copies, door = [copy for copy in person.list_copies() if copy[0] == name], world.pick(("IMAP", "user API", "operator"))
+    copies, door = (
+        [copy for copy in person.list_copies() if copy[0] == name],
+        world.pick(("IMAP", "user API", "operator")),
+    )
     if door == "IMAP":
         with world.open_imap(person) as client:
             world.run_imap(person, client, f"DELETE {name}")
@@ -298,7 +320,12 @@ def delete_mailbox(world: World) -> None:
         if door == "user API":
             world.call_user_api(person, "POST /deleted/mailboxes/restore", mailbox=name)
         else:
-            world.operate(person, "mailboxes restore {email} {mailbox}", "POST /accounts/{email}/deleted-mailboxes/restore", mailbox=name)
+            world.operate(
+                person,
+                "mailboxes restore {email} {mailbox}",
+                "POST /accounts/{email}/deleted-mailboxes/restore",
+                mailbox=name,
+            )
         for copy in copies:
             person.add_copy(*copy)
 
@@ -307,11 +334,16 @@ def delete_mailbox(world: World) -> None:
 def change_filter(world: World) -> None:
     person, door = world.pick_user(), world.pick(("ManageSieve", "user API", "operator"))
     topic = None if person.filed_topic and world.chance(60) else world.pick(letters.TOPICS)
-    script = f'require "fileinto"; if body :contains "{topic}" {{ fileinto "Archive"; }}'.replace('"fileinto";', '["fileinto", "body"];')
+    script = f'require ["fileinto", "body"]; if body :contains "{topic}" {{ fileinto "Archive"; }}'
     if door == "ManageSieve":
-        commands = [f'PUTSCRIPT "main" {{{len(script)}+}}\r\n{script}', 'SETACTIVE "main"'] if topic else ['SETACTIVE ""']
+        commands = (
+            [f'PUTSCRIPT "main" {{{len(script)}+}}\r\n{script}', 'SETACTIVE "main"'] if topic else ['SETACTIVE ""']
+        )
         secret = base64.b64encode(f"\0{person.address}\0{person.password}".encode()).decode()
-        with world.open_imap(person), contextlib.closing(LineClient(world.installation.find_door("managesieve"))) as client:
+        with (
+            world.open_imap(person),
+            contextlib.closing(LineClient(world.installation.find_door("managesieve"))) as client,
+        ):
             client.read_until(b"OK")
             for command in (f'AUTHENTICATE "PLAIN" "{secret}"', *commands):
                 world.record(f"ManageSieve as {person.address}: {command!r}")
@@ -326,10 +358,14 @@ def change_filter(world: World) -> None:
         if world.chance(30):
             world.run_command("sieve put --email {email} --name main -", person.cell, script, email=person.address)
         else:
-            world.call_api("PUT /accounts/{email}/scripts/{name}", person.cell, email=person.address, name="main", script=script)
+            world.call_api(
+                "PUT /accounts/{email}/scripts/{name}", person.cell, email=person.address, name="main", raw=script.encode()
+            )
         command = "sieve activate --email {email} --name {name}"
         world.operate(person, command, "POST /accounts/{email}/scripts/{name}/activate", name="main")
     else:
         world.operate(person, "sieve deactivate --email {email}", "DELETE /accounts/{email}/active-script")
-        world.operate(person, "sieve delete --email {email} --name {name}", "DELETE /accounts/{email}/scripts/{name}", name="main")
+        world.operate(
+            person, "sieve delete --email {email} --name {name}", "DELETE /accounts/{email}/scripts/{name}", name="main"
+        )
     person.filed_topic = topic

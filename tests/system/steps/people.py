@@ -49,7 +49,9 @@ def _give_alias(world: World, person: Person, alias: str) -> None:
 
 def _take_alias(world: World, person: Person, alias: str) -> None:
     if world.chance(20):
-        world.operate(person, "credentials delete --email {email} --confirm", "DELETE /credentials/{email}", email=alias)
+        world.operate(
+            person, "credentials delete --email {email} --confirm", "DELETE /credentials/{email}", email=alias
+        )
     else:
         command = "accounts update --email {email} --remove-alias {alias}"
         world.operate(person, command, "DELETE /accounts/{email}/aliases/{alias}", alias=alias)
@@ -69,7 +71,11 @@ def _rename(world: World, person: Person, address: str, *, keeps_former: bool = 
 @step(2)
 def add_alias(world: World) -> None:
     person = world.pick_person(lambda one: is_local(one) and len(one.addresses) < 3)
-    _give_alias(world, person, CATCH_ALL if world.chance(40) and not world.model.find_holder(CATCH_ALL) else pick_free_address(world))
+    _give_alias(
+        world,
+        person,
+        CATCH_ALL if world.chance(40) and not world.model.find_holder(CATCH_ALL) else pick_free_address(world),
+    )
 
 
 @step(1.5)
@@ -180,7 +186,9 @@ def add_app_password(world: World) -> None:
     else:
         person.app_passwords[name] = f"app-password-{world.number}"
         command = "credentials add {email} --name {name} --password {password}"
-        world.operate(person, command, "POST /accounts/{email}/credentials", name=name, password=person.app_passwords[name])
+        world.operate(
+            person, command, "POST /accounts/{email}/credentials", name=name, password=person.app_passwords[name]
+        )
 
 
 @step(1)
@@ -246,7 +254,9 @@ def change_hold(world: World) -> None:
     if person.is_held:
         world.operate(person, "accounts unhold --email {email}", "DELETE /accounts/{email}/hold")
     else:
-        world.operate(person, "accounts hold --email {email} --reason {reason}", "PUT /accounts/{email}/hold", reason="x")
+        world.operate(
+            person, "accounts hold --email {email} --reason {reason}", "PUT /accounts/{email}/hold", reason="x"
+        )
     person.is_held = not person.is_held
     world.model.pass_days(0)
 
@@ -277,11 +287,16 @@ def _pick_targets(world: World) -> dict[str, str]:
 
 @step(3)
 def set_list(world: World) -> None:
-    lists, targets = [one for one in world.model.list_present() if one.is_list], _pick_targets(world)
-    if len(lists) < 2:
-        person = _add_person(world, pick_free_address(world), is_list=True)
-    else:
-        person = world.pick(lists)
+    lists = [one for one in world.model.list_present() if one.is_list]
+    world.pick_person(is_local)
+    replace_targets(
+        world, world.pick(lists) if lists[1:] else _add_person(world, pick_free_address(world), is_list=True)
+    )
+
+
+def replace_targets(world: World, person: Person) -> None:
+    targets = _pick_targets(world)
+    if person.targets:
         # A name that the list has for a deleted member stays dead until it is removed (forwards.md).
         world.call_api("PUT /forwards/{email}", person.cell, email=person.address, targets=[OUTSIDE])
     command = "forwards set {email} " + " ".join(targets.values())
@@ -349,7 +364,9 @@ def change_group_member(world: World) -> None:
 @step(0.5)
 def delete_group(world: World) -> None:
     team, person = _pick_local_team(world), world.pick_person()
-    world.operate(person, "groups delete --group {group} --confirm", "DELETE /groups/{group}", group=team.address, email=None)
+    world.operate(
+        person, "groups delete --group {group} --confirm", "DELETE /groups/{group}", group=team.address, email=None
+    )
     del world.model.teams[team.name]
 
 
@@ -357,19 +374,27 @@ def delete_group(world: World) -> None:
 def change_right(world: World) -> None:
     owner = world.pick_user()
     name = world.pick(name for name, mailbox in owner.mail.mailboxes.items() if mailbox.messages or name == "INBOX")
-    colleagues = [one for one in world.model.list_present() if one.cell == owner.cell and one is not owner and not one.is_list]
+    colleagues = [
+        one for one in world.model.list_present() if one.cell == owner.cell and one is not owner and not one.is_list
+    ]
     teams = [one for one in world.model.teams.values() if owner.cell == world.model.home]
     reader = world.pick(teams if teams and world.chance(50) else colleagues)
     readers = owner.readers.setdefault(owner.mail.mailboxes[name], set())
     fields, is_revoked = {"mailbox": name, "identifier": reader.address}, reader.name in readers
     if world.chance(40):
         with world.open_imap(owner) as client:
-            world.run_imap(owner, client, f"DELETEACL {name} {reader.address}" if is_revoked else f"SETACL {name} {reader.address} lr")
+            world.run_imap(
+                owner,
+                client,
+                f"DELETEACL {name} {reader.address}" if is_revoked else f"SETACL {name} {reader.address} lr",
+            )
     elif is_revoked:
         command = "acl revoke --email {email} --mailbox {mailbox} --identifier {identifier}"
         world.operate(owner, command, "DELETE /accounts/{email}/mailboxes/{mailbox}/acl/{identifier}", **fields)
     else:
         command = "acl grant --email {email} --mailbox {mailbox} --identifier {identifier} --rights {rights}"
-        world.operate(owner, command, "PUT /accounts/{email}/mailboxes/{mailbox}/acl/{identifier}", rights="lr", **fields)
+        world.operate(
+            owner, command, "PUT /accounts/{email}/mailboxes/{mailbox}/acl/{identifier}", rights="lr", **fields
+        )
     readers ^= {reader.name}
     world.touched = dict.fromkeys([*getattr(reader, "members", [reader.name]), *world.touched])

@@ -1,0 +1,237 @@
+"""Backups, restores and rebuilds, as docs/operate/backup-and-restore.md and recovery.md describe them."""
+
+import contextlib
+import copy
+import time
+from collections import Counter
+from collections.abc import Callable
+from functools import partial
+
+from tests.model.account import ModelMailbox
+from tests.system import checks
+from tests.system.clients import eventually, expect
+from tests.system.model import GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
+from tests.system.steps import mail, people
+from tests.system.steps.cells import kill_command
+from tests.system.steps.directory import sync_directory
+from tests.system.steps.table import step
+from tests.system.steps.years import refuse_requests, wait_for_catalogue, wait_for_none, wait_for_uploads
+from tests.system.world import NotPossible, World, require
+
+
+def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
+    """Run a command that may be killed after some requests to the bucket, and is then repeated."""
+    if world.chance(25):
+        requests = world.installation.buckets[cell].s3.requests
+        last = len(requests) + world.pick(range(1, 40))
+        kill_command(world, command, cell, lambda: len(requests) >= last)
+    world.run_command(command, cell)
+
+
+@step(2.5)
+def back_up(world: World) -> None:
+    for cell in world.settings.cells:
+        wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
+        _run_perhaps_twice(world, "backup", cell)
+        world.backups[cell] = copy.deepcopy(world.model)
+
+
+def _adopt_mail(world: World, person: Person, fixed: list[MailCopy], needed: Counter[int], most: Counter[int]) -> None:
+    """Check mail whose place the documentation leaves open, and take that place into the model.
+
+    The account must have the `fixed` messages as they are, each `needed` letter, and no letter more often than `most`.
+    """
+
+    def read() -> list[MailCopy]:
+        copies = checks.read_copies(world, person)
+        counts = Counter(number for _, number, _ in copies)
+        lost = [*(Counter(fixed) - Counter(copies)), *(set(needed) - set(counts))]
+        expect(not lost, f"mail does not come back: {person.address} lacks {lost}, has {copies}")
+        expect(
+            not counts - most, f"mail comes back that must not: {person.address} has {list(counts - most)}: {copies}"
+        )
+        return copies
+
+    person.replace_copies(eventually(read, 5))
+    names = [
+        one["name"]
+        for one in world.call_api("GET /accounts/{email}/mailboxes", person.cell, email=person.address)["mailboxes"]
+    ]
+    person.mail.mailboxes = {name: person.mail.mailboxes.get(name) or ModelMailbox() for name in names}
+
+
+def _forget_secrets(world: World, person: Person) -> None:
+    """The object store has neither passwords, rights, groups nor deleted mail (what-comes-back.md)."""
+    person.password = person.password if person.is_from_directory else None
+    person.app_passwords = {}
+    _forget_relations(world, person)
+
+
+def _forget_relations(world: World, person: Person) -> None:
+    person.readers, person.expunged = {}, []
+    for other in world.model.people.values():
+        for names in other.readers.values():
+            names.discard(person.name)
+    for team in world.model.teams.values():
+        if not team.is_from_directory:
+            team.members.discard(person.name)
+
+
+def _set_missing_passwords(world: World) -> None:
+    for person in world.model.list_present():
+        if person.password is None and not person.is_list:
+            people.set_password(world, person)
+
+
+def _predict_restore(world: World, cell: str) -> SystemModel:
+    """Return the model after a restore of a cell, without the later mail. The model knows no clash of addresses."""
+    present, restored = world.model, copy.deepcopy(world.backups[cell])
+    earlier = restored.people
+    # The clean-up would remove them while the step runs.
+    require(not any(one.is_deleted and present.day - one.deleted_on > GRACE_DAYS for one in earlier.values()))
+    restored.day = present.day
+    restored.home, restored.sent_outside = present.home, present.sent_outside
+    # A person of the backup who has been in another cell may be gone there.
+    restored.people = {name: one for name, one in earlier.items() if one.cell == cell}
+    require(all(name in present.people or name not in world.departures for name in restored.people))
+    for name, person in present.people.items():
+        if person.cell != cell or name not in restored.people:
+            restored.people[name] = copy.deepcopy(person)
+        if person.cell == cell and (name not in earlier or earlier[name].cell != cell) and name in world.departures:
+            # It has arrived since. Its former cell serves it again, as it was then (move-accounts.md).
+            day, departed = world.departures[name]
+            require(present.day - day < GRACE_DAYS and not person.is_deleted and not departed.is_deleted)
+            require(_describe_access(departed) == _describe_access(person) and not person.is_from_directory)
+            restored.people[name] = copy.deepcopy(departed)
+            restored.people[name].addresses = list(person.addresses)
+    if cell != present.home:
+        restored.teams = copy.deepcopy(present.teams)
+    addresses = [address for person in restored.people.values() for address in person.addresses]
+    require(len(addresses) == len(set(addresses)))
+    return restored
+
+
+def _describe_access(person: Person) -> object:
+    return person.password, person.app_passwords, person.is_suspended
+
+
+def _describe_directory(model: SystemModel) -> object:
+    staff = [
+        (one.name, one.addresses, one.password, one.is_suspended)
+        for one in model.people.values()
+        if one.is_from_directory
+    ]
+    return staff, [(team.name, team.title, team.members) for team in model.teams.values() if team.is_from_directory]
+
+
+def _describe_teams(model: SystemModel) -> object:
+    return [(team.name, team.members) for team in model.teams.values()]
+
+
+@step(2.5, is_drastic=True)
+def restore_everything(world: World) -> None:
+    """A cell returns to its backup, and keeps the mail that has arrived since."""
+    cell, present = world.pick(world.backups), world.model
+    backup, restored = world.backups[cell], _predict_restore(world, cell)
+    require(_describe_directory(backup) == _describe_directory(present))
+    require(not world.installation.has_cells or _describe_teams(backup) == _describe_teams(present))
+    is_exact = set(present.people) <= set(backup.people) and not world.installation.has_cells and world.chance(25)
+    wait_for_catalogue(world, cell)
+    world.record(f"stop the node {cell}, and start it after the restore")
+    world.installation.stop_node(cell)
+    _run_perhaps_twice(world, "restore --replace" + " --without-later-mail" * is_exact, cell)
+    if world.installation.has_cells:
+        world.try_command("cells sync", cell)
+    world.installation.start_nodes(cell)
+    if not is_exact and (world.installation.has_cells or world.chance(60)):
+        time.sleep(world.pick((0, 0, 2.5)))
+        world.run_command("import-s3", cell)
+    world.model, world.has_orphans = restored, True
+    for person in restored.people.values():
+        now = present.people.get(person.name)
+        if now is None or now.cell == cell:
+            _note_restored_person(world, person, is_new=person.name not in backup.people and person.cell == cell)
+    eventually(partial(checks.check_accounts, world))
+    for person in restored.list_present():
+        now = present.people.get(person.name)
+        if now is None or now.cell == cell:
+            fixed = [] if person.name not in backup.people else person.list_copies()
+            later = Counter() if is_exact or now is None else now.count_letters()
+            most = person.count_letters() + later + world.left_out.get(person.name, Counter())
+            if is_exact and now is not None:
+                world.left_out[person.name] = world.left_out.get(person.name, Counter()) | now.count_letters()
+            _adopt_mail(world, person, fixed, Counter() if now is None or now.is_deleted else later, most)
+    _set_missing_passwords(world)
+
+
+def _note_restored_person(world: World, person: Person, *, is_new: bool) -> None:
+    world.end_sign_ins(person)
+    world.departures.pop(person.name, None)
+    person.expunged = []
+    if is_new:
+        _forget_secrets(world, person)
+
+
+@step(1.5, is_drastic=True)
+def restore_one_account(world: World) -> None:
+    """An account gets back the mail of the backup that it lacks. If it is gone, it returns."""
+    cell, model = world.pick(world.backups), world.model
+    gone = [one for one in world.backups[cell].list_present() if one.name not in model.people and one.cell == cell]
+    saved = world.pick(gone or [one for one in world.backups[cell].list_present() if one.cell == cell])
+    person = model.people.get(saved.name)
+    if person is None:
+        taken = {address for one in model.people.values() for address in one.addresses}
+        require(cell == model.home and taken.isdisjoint(saved.addresses))
+        # The next round of the clean-up removes what is purged.
+        time.sleep(1.5)
+    else:
+        require(not person.is_deleted and person.cell == cell and saved.address in person.addresses)
+        require(not any(person.readers.values()))
+    world.run_command("restore --email {email}", cell, email=saved.address)
+    if person is None:
+        person = model.people[saved.name] = copy.deepcopy(saved)
+        _forget_relations(world, person)
+    else:
+        most = person.count_letters() | saved.count_letters()
+        _adopt_mail(world, person, person.list_copies(), most, most)
+        person.expunged = []
+    world.touched[person.name] = None
+
+
+@step(1.2, is_drastic=True)
+def rebuild_database(world: World) -> None:
+    """The database is lost without a backup, some time after the last catalogue."""
+    model, installation = world.model, world.installation
+    require(not installation.has_cells and not world.left_out)
+    wait_for_catalogue(world, "one")
+    earlier = {person.name: person.list_copies() for person in model.list_present()}
+    world.record("the catalogue is written for the last time")
+    with refuse_requests(world, "one", lambda method, path: method == "PUT" and "/accounts/" in path):
+        later_steps: list[Callable[[World], None]] = [mail.deliver_letter, mail.deliver_to_list, mail.store_letter]
+        for _ in range(world.pick((0, 0, 2, 4))):
+            with contextlib.suppress(NotPossible):
+                later_steps[world.pick(range(len(later_steps)))](world)
+        eventually(partial(checks.check_relay, world))
+        wait_for_uploads(world, "one")
+        time.sleep(2.5 if earlier != {one.name: one.list_copies() for one in model.list_present()} else 0)
+        world.record("kill -9 the node, empty its database, and start it")
+        installation.stop_node("one", kills=True)
+    installation.empty_database("one")
+    installation.forget_backups("one")
+    installation.start_nodes("one")
+    _run_perhaps_twice(world, "import-s3", "one")
+    world.backups.clear()
+    world.has_orphans = True
+    model.teams = {name: team for name, team in model.teams.items() if team.is_from_directory}
+    model.people = {person.name: person for person in model.list_present()}
+    for person in model.people.values():
+        world.end_sign_ins(person)
+        _forget_secrets(world, person)
+    if world.settings.has_directory:
+        sync_directory(world)
+    eventually(partial(checks.check_accounts, world))
+    for person in model.people.values():
+        _adopt_mail(world, person, earlier[person.name], person.count_letters(), person.count_letters())
+        if person.is_list and not all(target in model.people or target == OUTSIDE for target in person.targets):
+            people.replace_targets(world, person)
+    _set_missing_passwords(world)

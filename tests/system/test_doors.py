@@ -1,0 +1,92 @@
+"""Each command and each operation that changes data is used by a step, or is listed here with a reason."""
+
+import ast
+from pathlib import Path
+
+import click
+from twisted.trial import unittest
+
+from sora.admin.cli import main
+from sora.admin.command_audit import READ_ONLY_WORDS
+from sora.admin.manual import NAME, iterate_commands
+from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
+from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
+
+NOT_STEPS = {
+    "changes nothing, although its name does not say so": (
+        "affinity get; cache metrics; cluster members; completion; config grants; directory test; dns; manual; "
+        "messages search; migrate down; relay destinations"
+    ),
+    "sets a host up or probes it; tests/documentation runs it with Postfix": "quickstart; doctor",
+    "changes the schema, which is always the newest here; tests/faults/test_case_migration.py has upgrades": (
+        "migrate force; migrate up"
+    ),
+    "routes connections among several nodes of a cell, and a cell has one node here": (
+        "affinity delete; affinity set; backends drain; backends maintenance; backends undrain; cluster leave; "
+        "POST /affinity; DELETE /affinity; POST /cluster/leave; POST /proxy/backends/{backend}/drain; "
+        "POST /proxy/backends/{backend}/maintenance; POST /proxy/backends/{backend}/undrain"
+    ),
+    "concerns certificates, which no account owns": (
+        "tls delete; tls import; tls renew; POST /certificates/{name}/renew; DELETE /certificates/{name}; "
+        "PUT /certificates/{name}"
+    ),
+    "needs another mail server or its files; tests/integration/clients has them": (
+        "import-files; import-maildir; migrate-dovecot; pull; mailboxes fix-utf7"
+    ),
+    "needs an OpenID provider or an authenticator app, which the installation lacks": (
+        "providers main-passwords; providers release; second-factor require; POST /provider-links/release; "
+        "DELETE /accounts/{email}/provider-links; PUT /domains/{domain}/main-passwords; "
+        "PUT /domains/{domain}/second-factor"
+    ),
+    "gives rights to operators, and the model has one operator with all rights": (
+        "administrators remove; administrators set; api-keys create; api-keys revoke; masters add; masters remove; "
+        "POST /masters; DELETE /masters/{name}; POST /api-keys; DELETE /api-keys/{name}; "
+        "PUT /administrators/{email}; DELETE /administrators/{email}"
+    ),
+    "concerns a domain as a whole; the model has one domain, without mailboxes or a quota of its own": (
+        "accounts purge-domain; cells close; cells open; shared create; shared delete; DELETE /domains/{domain}; "
+        "POST /domains/{domain}/mailboxes; PATCH /domains/{domain}/quota; DELETE /domains/{domain}/quota"
+    ),
+    "passes an account or a group to or from the directory; in the model each keeps its origin": (
+        "directory link; directory link-group; directory unlink; directory unlink-group"
+    ),
+    "changes what the model does not have: subscriptions, automatic replies, names of scripts": (
+        "mailboxes subscribe; mailboxes unsubscribe; sieve rename; PUT /vacation; DELETE /vacation; "
+        "POST /accounts/{email}/mailboxes/{mailbox}/subscribe; POST /accounts/{email}/mailboxes/{mailbox}/unsubscribe; "
+        "POST /mailboxes/{mailbox}/subscribe; POST /mailboxes/{mailbox}/unsubscribe"
+    ),
+    "acts on one queued message, and the test's relay takes all at once": (
+        "relay delete; POST /relay/queue/{id}/retry; DELETE /relay/queue/{id}"
+    ),
+    "is another form of a command or an operation that is a step": (
+        "POST /check; POST /mailboxes/acl/grant; POST /mailboxes/acl/revoke; PUT /accounts/{email}/quota"
+    ),
+    "ends one token; the steps end sign-ins by password or by account": "POST /auth/logout; DELETE /auth/sessions/{id}",
+}
+
+
+def list_changing_doors() -> set[str]:
+    commands = [
+        typed.removeprefix(f"{NAME} ") for typed, one in iterate_commands(main) if not isinstance(one, click.Group)
+    ]
+    changing = {name for name in commands if READ_ONLY_WORDS.isdisjoint(name.replace("-", " ").split())}
+    return changing | {f"{one.method} {one.path}" for one in (*ADMIN_OPERATIONS, *USER_OPERATIONS) if one.changes}
+
+
+def list_used_doors() -> set[str]:
+    """Return the doors with which a string in the steps or in the set-up begins."""
+    folder = Path(__file__).parent
+    trees = [ast.parse(path.read_text()) for path in (folder / "installation.py", *folder.glob("steps/*.py"))]
+    texts = {node.value for tree in trees for node in ast.walk(tree) if isinstance(node, ast.Constant)}
+    return {door for door in list_changing_doors() if any(f"{text} ".startswith(f"{door} ") for text in texts)}
+
+
+class DoorTests(unittest.SynchronousTestCase):
+    listed = frozenset(door for doors in NOT_STEPS.values() for door in doors.split("; "))
+
+    def test_each_changing_command_and_operation_is_a_step_or_has_a_reason(self) -> None:
+        outside = list_changing_doors() - list_used_doors() - self.listed
+        self.assertEqual(sorted(outside), [], "add a step (docs/develop/system-test.md), or a reason to NOT_STEPS")
+
+    def test_no_reason_is_given_for_a_step_or_for_something_that_does_not_exist(self) -> None:
+        self.assertEqual(sorted(self.listed - (list_changing_doors() - list_used_doors())), [])

@@ -1,0 +1,32 @@
+"""Two short seeds of the test of the whole system. `make faults` runs long ones."""
+
+import importlib.util
+import shutil
+import subprocess
+import sys
+
+from twisted.trial import unittest
+
+from tests.integration.clients.programs import CHECKOUT
+from tests.integration.servers.ldap_server import SLAPD
+from tests.system.run import shrink_steps
+
+SEEDS = ("1", "2")
+"""One with two cells, and one with a single database."""
+STEP_COUNT = 60
+
+
+class SeedTests(unittest.SynchronousTestCase):
+    def test_two_short_seeds_find_nothing(self) -> None:
+        if not (shutil.which("cc") and SLAPD.exists() and importlib.util.find_spec("ldap")):
+            raise unittest.SkipTest("needs a C compiler, slapd and python-ldap")
+        command = [sys.executable, "-m", "tests.system", *SEEDS, f"--steps={STEP_COUNT}", "--shrink=0"]
+        done = subprocess.run(command, cwd=CHECKOUT, capture_output=True, text=True, timeout=1_200, check=False)
+        self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+
+class ShrinkingTests(unittest.SynchronousTestCase):
+    def test_only_the_steps_that_a_failure_needs_remain(self) -> None:
+        needed = {3, 41, 42, 100}
+        shrunk = shrink_steps(list(range(1, 101)), lambda numbers: numbers if needed <= set(numbers) else None)
+        self.assertEqual(shrunk, sorted(needed))
