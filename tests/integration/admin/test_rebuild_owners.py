@@ -13,6 +13,7 @@ from sora.mail import catalogue, object_labels
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, SMALL, RebuildCase, make_message
 
@@ -121,6 +122,18 @@ class RebuildOwnerTests(OwnerCase):
             await self.catalogue()
             await self.rebuild(only=frozenset({address}))
             self.assertEqual(await self.count_messages(), {})
+
+    async def test_account_made_in_advance_stays_a_member_of_its_lists(self) -> None:
+        accounts = self.store.accounts
+        member = ForwardTarget(ANNA, (await accounts.read_account(ANNA)).permanent_id)
+        await accounts.set_forward(self.bob, ForwardRow(targets=(member,)))
+        await self.catalogue()
+        self.lose_database()
+        heir = await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES)
+        total, _ = await self.rebuild()
+        forward = await self.store.accounts.find_forward((await self.store.accounts.read_account(BOB)).id)
+        assert forward is not None
+        self.assertEqual(([target.account for target in forward.targets], total.notices), ([heir], []))
 
     async def test_account_made_in_advance_for_another_person_gets_nothing(self) -> None:
         async def link(address: str, subject: str) -> None:

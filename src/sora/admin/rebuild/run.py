@@ -14,13 +14,14 @@ from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.admin.rebuild.stray_bodies import StrayBodyRestorer
 from sora.admin.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.core.errors import OverQuota, SoraError
+from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.account_settings import list_missing_members
 from sora.mail.catalogue import CatalogueWriter
 from sora.mail.catalogue_supplements import SUPPLEMENTS_PART
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
-from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 
 LATER_CHANGES: Final = (
     "later flags, moves, deletions and names of mailboxes",
@@ -162,6 +163,7 @@ async def _rebuild_all(
     # Only now are all members of lists here.
     for row in filter(None, tools.accounts.values()):
         if row.permanent_id not in tools.tools_of_other_cells:
+            await _pass_memberships_to_heirs(tools, row)
             missing = await list_missing_members(tools.store, row.id)
             total.notices += [f"{row.address}: {problem}" for problem in missing]
     if options.dry_run or not strays:
@@ -176,6 +178,22 @@ async def _rebuild_all(
     total.complete = total.complete and not work.unclaimed_count and not work.is_quota_full
     total.problems += report.problems
     return total
+
+
+async def _pass_memberships_to_heirs(tools: RebuildTools, row: AccountRow) -> None:
+    """Let an account's forward lead to the accounts that were created in advance for its members."""
+    accounts = tools.store.accounts
+    if (forward := await accounts.find_forward(row.id)) is None:
+        return
+    targets = []
+    for target in forward.targets:
+        if target.permanent_id and not target.is_group and target.account is None:
+            heir = await tools.objects.get(catalogue.HEIR_PREFIX + target.permanent_id)
+            if heir is not None and await accounts.find_account(PermanentId(heir.decode())) is not None:
+                target = attrs.evolve(target, permanent_id=PermanentId(heir.decode()))
+        targets.append(target)
+    if tuple(targets) != forward.targets:
+        await accounts.set_forward(row.id, attrs.evolve(forward, targets=tuple(targets)))
 
 
 async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, report: AccountReport) -> bool:
