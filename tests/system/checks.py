@@ -258,7 +258,7 @@ def list_stored_texts(world: World) -> dict[int, str]:
     installation, places = world.installation, {}
     for name in (*world.settings.cells, "directory"):
         tables = installation.query(name, "SELECT tablename FROM pg_tables WHERE schemaname = 'public'")
-        selects = [f"SELECT '{table}', string_agg(t::text, ' ') FROM \"{table}\" t" for (table,) in tables]  # noqa: S608
+        selects = [f"SELECT '{table}', string_agg(t::text, ' ') FROM \"{table}\" t" for (table,) in tables]
         for table, text in installation.query(name, " UNION ALL ".join(selects)) if tables else ():
             values = re.findall(r"\\x((?:[0-9a-f]{2})+)", text or "")
             places[f"the table {table} of {name}"] = (text or "").encode() + b" ".join(map(bytes.fromhex, values))

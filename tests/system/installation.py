@@ -46,6 +46,7 @@ class SystemSettings:
     has_text_packs: bool
     has_cache: bool
     expires_trash: bool
+    text_pack_delay: str
 
     @classmethod
     def draw(cls, seed: int) -> Self:
@@ -62,6 +63,7 @@ class SystemSettings:
             has_text_packs=dice.random() < 0.8,
             has_cache=dice.random() < 0.5,
             expires_trash=dice.random() < 0.3,
+            text_pack_delay=dice.choice(("2s", "30m")),
         )
 
 
@@ -225,7 +227,7 @@ class Installation:
         yield "embedded", {"state": str(self.folder / cell)}
         yield "database", self._describe_database(cell)
         yield "s3", self._describe_bucket(cell)
-        packs = {"packs": chosen.has_packs, "text_packs": chosen.has_text_packs, "text_pack_delay": "1h"}
+        packs = {"packs": chosen.has_packs, "text_packs": chosen.has_text_packs, "text_pack_delay": chosen.text_pack_delay}
         yield "storage", {"dedup_scope": chosen.dedup_scope, "staging_max": chosen.staging_max, **packs}
         if chosen.is_sealed:
             yield "storage.sealing", {"enabled": True, "active": f"key{len(self.keys)}"}

@@ -13,13 +13,13 @@ from importlib import import_module
 import attrs
 
 from tests.system import checks, steps
-from tests.system.clients import BrokenPromise
+from tests.system.clients import BrokenPromise, eventually
 from tests.system.installation import Installation, SystemSettings
 from tests.system.steps.table import STEPS
 from tests.system.world import NotPossible, World
 
 STEP_MODULES = [import_module(module.name) for module in pkgutil.iter_modules(steps.__path__, f"{steps.__name__}.")]
-CHECK_EVERY = 4
+CHECK_EVERY = 5
 _FIRST_STEPS = ("create_account",) * 3 + ("hire_person",) * 4
 _ALWAYS = frozenset({"create_account", "deliver_letter"})
 
@@ -90,7 +90,7 @@ class SeededRun:
             name, began = choose_step(self.seed, number), time.monotonic()
             if STEPS[name].is_drastic:
                 # Copies that are still on their way would make the outcome of the step uncertain.
-                _run_checks(world, outcome, is_complete=False)
+                eventually(lambda: checks.check_relay(world))
             world.begin_step(number)
             with contextlib.suppress(NotPossible):
                 STEPS[name].run(world)

@@ -23,6 +23,7 @@ from tests.system.clients import (
     request,
     send_by_lmtp,
 )
+from tests.system.clock import advance_clock
 from tests.system.installation import Installation
 from tests.system.letters import SENDER, write_letter
 from tests.system.model import Person, SystemModel
@@ -84,11 +85,17 @@ class World:
         self.touched: dict[str, None] = {}
         """The people that steps have chosen since the last check."""
         self.connections = contextlib.ExitStack()
-        self.number = 0
+        self.number = self.hours = 0
         self._seed, self._throws, self._letter_count = seed, 0, 0
 
     def begin_step(self, number: int) -> None:
         self.number, self._throws, self._letter_count = number, 0, 0
+
+    def pass_hour(self) -> None:
+        """Move the clock. The next days that pass are so much shorter."""
+        self.record("an hour passes")
+        advance_clock(3_600)
+        self.hours += 1
 
     # ------------------------------------------------------------ dice
 

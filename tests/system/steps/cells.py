@@ -8,7 +8,6 @@ from functools import partial
 from tests.integration import warm
 from tests.system import checks
 from tests.system.clients import eventually
-from tests.system.clock import advance_clock
 from tests.system.model import DOMAIN, Person
 from tests.system.steps.table import step
 from tests.system.world import World, require
@@ -60,8 +59,7 @@ def move_account(world: World) -> None:
     if remedy == "abort":
         world.try_command("accounts move --email {email} --abort", email=person.address)
     if remedy in ("abort", "wait"):
-        world.record("an hour passes")
-        advance_clock(3_600)
+        world.pass_hour()
         unsettled = partial(
             world.installation.query, "directory", "SELECT FROM moves WHERE phase NOT IN ('done', 'undone')"
         )

@@ -57,7 +57,8 @@ def restart(world: World, cell: str, *, kills: bool = False) -> None:
 
 def _pass_days(world: World, days: int) -> None:
     world.record(f"{days} days pass")
-    advance_clock(days * DAY)
+    advance_clock(days * DAY - world.hours * 3_600)
+    world.hours = 0
     world.model.pass_days(days)
     time.sleep(_JOB_ROUND)
 
@@ -150,10 +151,10 @@ def refuse_one_object(world: World) -> None:
             if person.cell == cell and not person.targets:
                 deliver(world, person.address)
         wait_for_uploads(world, cell)
-        world.record("two hours pass")
-        advance_clock(7_200)
-        rows = "waiting_texts HAVING count(DISTINCT account_id) > 1"
-        wait_for_none(world, cell, rows, "one object stops the work for other accounts")
+        problem = "one object stops the work for other accounts"
+        wait_for_none(world, cell, "waiting_texts WHERE account_id IS NULL", problem)
+        world.pass_hour()
+        wait_for_none(world, cell, "waiting_texts HAVING count(DISTINCT account_id) > 1", problem)
 
 
 @step(0.7)
