@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.integration import warm
 from tests.system.clock import restart_with_movable_clock
 from tests.system.installation import PORT_COUNT, Installation
-from tests.system.run import SeededRun
+from tests.system.run import FIRST_STEPS, SeededRun
 
 
 def _parse_options() -> argparse.Namespace:
@@ -41,6 +41,9 @@ def _run_seed(seed: int, options: argparse.Namespace) -> bool:
         print(run.describe(run.shrink(outcome, 0 if options.only else options.shrink * 60)))
         if not options.keep_going or options.only or not outcome.commands or taken >= options.steps:
             break
+        numbers = itertools.chain(
+            range(1, len(FIRST_STEPS) + 1), itertools.count(max(*outcome.commands, len(FIRST_STEPS)) + 1)
+        )
     print(f"seed {seed}: {taken} steps in {time.monotonic() - began:.0f} s, {finding_count} findings")
     return not finding_count
 

@@ -203,14 +203,27 @@ class JmapSocket:
 
 
 class RecordingRelay(socketserver.ThreadingTCPServer):
-    """An SMTP server. `taken` has the recipient and the octets of each message."""
+    """An SMTP server. `taken` has the recipient and the octets of each message.
+
+    Like Postfix, it hands mail for the own domain to sora by LMTP, again after temporary failures.
+    """
 
     daemon_threads = True
 
-    def __init__(self) -> None:
+    def __init__(self, domain: str, lmtp: tuple[str, int]) -> None:
+        self._domain, self._lmtp = domain, lmtp
         super().__init__(("127.0.0.1", 0), _RelaySession)
         self.taken: list[tuple[str, bytes]] = []
         threading.Thread(target=self.serve_forever, args=[0.1], daemon=True).start()
+
+    def take(self, recipient: str, data: bytes) -> None:
+        def hand_on() -> None:
+            with contextlib.suppress(BrokenPromise, OSError):
+                eventually(lambda: expect(send_by_lmtp(self._lmtp, "", recipient, data)[0] != "4", "deferred"))
+
+        self.taken.append((recipient, data))
+        if recipient.endswith(self._domain):
+            threading.Thread(target=hand_on, daemon=True).start()
 
 
 class _RelaySession(socketserver.StreamRequestHandler):
@@ -227,7 +240,8 @@ class _RelaySession(socketserver.StreamRequestHandler):
                     self.wfile.write(b"354 go on\r\n")
                     data = b""
                     while (line := self.rfile.readline()) not in (b".\r\n", b""):
-                        data += line
-                    self.server.taken += [(recipient, data) for recipient in recipients if line]
+                        data += line.removeprefix(b".")
+                    for recipient in recipients if line else ():
+                        self.server.take(recipient, data)
                     recipients = []
                 self.wfile.write(b"250 fine\r\n")

@@ -95,7 +95,7 @@ class Installation:
         self._ports = dict(zip((*_PROXIES, "http_api"), ports, strict=False))
         self.has_cells = len(settings.cells) > 1
         self.buckets = {cell: blockingCallFromThread(reactor, fake_s3.Server, reactor) for cell in settings.cells}
-        self.relay = RecordingRelay()
+        self.relay = RecordingRelay(DOMAIN, self.find_door("lmtp"))
         self.keys = [bytes([1]) * 32]
         """The sealing keys. The last one is active."""
         self.slapd = ldap_server.get_slapd() if settings.has_directory else None
@@ -227,7 +227,11 @@ class Installation:
         yield "embedded", {"state": str(self.folder / cell)}
         yield "database", self._describe_database(cell)
         yield "s3", self._describe_bucket(cell)
-        packs = {"packs": chosen.has_packs, "text_packs": chosen.has_text_packs, "text_pack_delay": chosen.text_pack_delay}
+        packs = {
+            "packs": chosen.has_packs,
+            "text_packs": chosen.has_text_packs,
+            "text_pack_delay": chosen.text_pack_delay,
+        }
         yield "storage", {"dedup_scope": chosen.dedup_scope, "staging_max": chosen.staging_max, **packs}
         if chosen.is_sealed:
             yield "storage.sealing", {"enabled": True, "active": f"key{len(self.keys)}"}

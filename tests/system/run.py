@@ -20,14 +20,14 @@ from tests.system.world import NotPossible, World
 
 STEP_MODULES = [import_module(module.name) for module in pkgutil.iter_modules(steps.__path__, f"{steps.__name__}.")]
 CHECK_EVERY = 5
-_FIRST_STEPS = ("create_account",) * 3 + ("hire_person",) * 4
+FIRST_STEPS = ("create_account",) * 3 + ("hire_person",) * 4
 _ALWAYS = frozenset({"create_account", "deliver_letter"})
 
 
 def choose_step(seed: int, number: int) -> str:
     """Return the name of a step. Each seed has favourite steps and lacks others, so rare combinations occur."""
-    if number <= len(_FIRST_STEPS):
-        return _FIRST_STEPS[number - 1]
+    if number <= len(FIRST_STEPS):
+        return FIRST_STEPS[number - 1]
 
     def draw_time(name: str) -> float:
         liking = 1 if name in _ALWAYS else random.Random(f"{seed}/{name}").choice((0.001, 1, 1, 1, 3))

@@ -25,7 +25,9 @@ def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
         requests = world.installation.buckets[cell].s3.requests
         last = len(requests) + world.pick(range(1, 40))
         kill_command(world, command, cell, lambda: len(requests) >= last)
-    world.run_command(command, cell)
+    code, output = world.try_command(command, cell)
+    # A body that no message has used, such as that of a forwarded letter, is left to the operator (recovery.md).
+    expect(code == 0 or "no known owner" in output, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
 
 
 @step(2.5)
@@ -145,7 +147,7 @@ def restore_everything(world: World) -> None:
     world.installation.start_nodes(cell)
     if not is_exact and (world.installation.has_cells or world.chance(60)):
         time.sleep(world.pick((0, 0, 2.5)))
-        world.run_command("import-s3", cell)
+        _run_perhaps_twice(world, "import-s3", cell)
     world.model, world.has_orphans = restored, True
     for person in restored.people.values():
         now = present.people.get(person.name)

@@ -359,7 +359,11 @@ def change_filter(world: World) -> None:
             world.run_command("sieve put --email {email} --name main -", person.cell, script, email=person.address)
         else:
             world.call_api(
-                "PUT /accounts/{email}/scripts/{name}", person.cell, email=person.address, name="main", raw=script.encode()
+                "PUT /accounts/{email}/scripts/{name}",
+                person.cell,
+                email=person.address,
+                name="main",
+                raw=script.encode(),
             )
         command = "sieve activate --email {email} --name {name}"
         world.operate(person, command, "POST /accounts/{email}/scripts/{name}/activate", name="main")
