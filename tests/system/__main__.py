@@ -10,6 +10,7 @@ from tests.integration import warm
 from tests.system.clock import restart_with_movable_clock
 from tests.system.installation import PORT_COUNT, Installation
 from tests.system.run import FIRST_STEPS, SeededRun
+from tests.system.world import World
 
 
 def _parse_options() -> argparse.Namespace:
@@ -41,6 +42,7 @@ def _run_seed(seed: int, options: argparse.Namespace) -> bool:
         print(run.describe(run.shrink(outcome, 0 if options.only else options.shrink * 60)))
         if not options.keep_going or options.only or not outcome.commands or taken >= options.steps:
             break
+        World.reported.add(outcome.kind)
         numbers = itertools.chain(
             range(1, len(FIRST_STEPS) + 1), itertools.count(max(*outcome.commands, len(FIRST_STEPS)) + 1)
         )

@@ -91,8 +91,9 @@ def check_sign_ins(world: World) -> None:
     """Nobody gets in with a sign-in that has ended."""
     for sign_in in world.sign_ins:
         with contextlib.suppress(OSError):
-            is_wrong = sign_in.has_ended and sign_in.is_accepted()
-            expect(not is_wrong, f"an ended sign-in works ({sign_in.kind}): {sign_in.person}")
+            kind = f"an ended sign-in works ({sign_in.kind})"
+            is_wrong = sign_in.has_ended and kind not in world.reported and sign_in.is_accepted()
+            expect(not is_wrong, f"{kind}: {sign_in.person}")
 
 
 def check_usage(world: World, person: Person) -> None:

@@ -68,6 +68,9 @@ class ClientMemory:
 class World:
     """One installation with its model."""
 
+    reported: set[str] = set()
+    """The kinds of findings after which this process has gone on. Those about sign-ins are not reported again."""
+
     def __init__(self, installation: Installation, seed: int, record: Callable[[str], None]) -> None:
         self.installation, self.settings, self.record = installation, installation.settings, record
         self.model = SystemModel()
@@ -185,7 +188,7 @@ class World:
     def operate(self, person: Person, command: str, operation: str, /, **fields: Any) -> None:
         """Change an account by a command or by the operation that does the same. `{email}` is its address."""
         fields = {name: value for name, value in {"email": person.address, **fields}.items() if value is not None}
-        if self.chance(25):
+        if self.chance(10):
             self.run_command(command, person.cell, **fields)
         else:
             self.call_api(operation, person.cell, **fields)

@@ -25,12 +25,13 @@ def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
         requests = world.installation.buckets[cell].s3.requests
         last = len(requests) + world.pick(range(1, 40))
         kill_command(world, command, cell, lambda: len(requests) >= last)
+        world.pass_hour()
     code, output = world.try_command(command, cell)
     # A body that no message has used, such as that of a forwarded letter, is left to the operator (recovery.md).
     expect(code == 0 or "no known owner" in output, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
 
 
-@step(2.5)
+@step(1.5)
 def back_up(world: World) -> None:
     for cell in world.settings.cells:
         wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")

@@ -43,7 +43,7 @@ def _note_move(world: World, person: Person, cell: str) -> None:
     person.cell = cell
 
 
-@step(3, is_drastic=True)
+@step(2.5, is_drastic=True)
 def move_account(world: World) -> None:
     """The command may be killed in any phase. It is then repeated or undone, or the nodes settle the move."""
     require(world.installation.has_cells)

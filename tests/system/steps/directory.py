@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 from tests.system.clients import eventually, expect
 from tests.system.installation import GROUPS, PEOPLE
 from tests.system.model import DOMAIN, Person, Team
+from tests.system.steps.mail import deliver
 from tests.system.steps.people import expect_refusal, is_local
 from tests.system.steps.table import step
 from tests.system.world import World, require
@@ -67,7 +68,10 @@ def hire_person(world: World) -> None:
     mail = {"mail": addresses[0], "mailLocalAddress": addresses[1]}
     _add_entry(world, person, objectClass=_CLASSES, cn=name, sn=name, **mail, **_describe_password(person))
     world.model.people[name] = person
-    sync_directory(world)
+    if world.chance(30):
+        sync_directory(world)
+    else:
+        deliver(world, person.address)
 
 
 @step(0.5)

@@ -48,7 +48,7 @@ def _list_addresses(person: Person) -> list[str]:
 @step(16)
 def deliver_letter(world: World) -> None:
     address = world.pick(_list_addresses(world.pick_person()))
-    deliver(world, address, door=world.pick(("API", "command")) if world.chance(20) else "LMTP")
+    deliver(world, address, door=world.pick(("API", "command")) if world.chance(10) else "LMTP")
 
 
 @step(4)

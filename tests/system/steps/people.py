@@ -304,7 +304,7 @@ def replace_targets(world: World, person: Person) -> None:
     person.targets = list(targets)
 
 
-@step(2)
+@step(1)
 def change_member(world: World) -> None:
     person = world.pick_person(lambda one: one.is_list and all(target in world.model.people for target in one.targets))
     require(not any(world.model.people[target].is_deleted for target in person.targets))
