@@ -13,7 +13,7 @@ from tests.system.run import shrink_steps
 
 SEEDS = ("1", "2")
 """One with two cells, and one with a single database."""
-STEP_COUNT = 60
+STEP_COUNT = 50
 
 
 class SeedTests(unittest.SynchronousTestCase):

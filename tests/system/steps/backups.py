@@ -140,12 +140,14 @@ def restore_everything(world: World) -> None:
     require(not world.installation.has_cells or _describe_teams(backup) == _describe_teams(present))
     is_exact = set(present.people) <= set(backup.people) and not world.installation.has_cells and world.chance(25)
     wait_for_catalogue(world, cell)
-    world.record(f"stop the node {cell}, and start it after the restore")
-    world.installation.stop_node(cell)
+    stopped = world.settings.cells if world.chance(50) else (cell,)
+    world.record(f"stop the nodes of {' and '.join(stopped)}, and start them after the restore")
+    for name in stopped:
+        world.installation.stop_node(name)
     _run_perhaps_twice(world, "restore --replace" + " --without-later-mail" * is_exact, cell)
     if world.installation.has_cells:
         world.try_command("cells sync", cell)
-    world.installation.start_nodes(cell)
+    world.installation.start_nodes(*stopped)
     if not is_exact and (world.installation.has_cells or world.chance(60)):
         time.sleep(world.pick((0, 0, 2.5)))
         _run_perhaps_twice(world, "import-s3", cell)
