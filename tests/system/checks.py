@@ -9,6 +9,7 @@ from typing import Any
 
 import zstandard
 
+from sora.core.errors import Corrupt
 from sora.storage.seal import KeyRing, open_sealed_object
 from tests.faults.oracle import compute_digest
 from tests.model.account import SEEN
@@ -265,8 +266,11 @@ def list_stored_texts(world: World) -> dict[int, str]:
             places[f"the table {table} of {name}"] = (text or "").encode() + b" ".join(map(bytes.fromhex, values))
     for cell, bucket in installation.buckets.items():
         for key, (data, _) in list(bucket.s3.objects.items()):
-            opened = open_sealed_object(KeyRing(installation.keys), key.removeprefix(f"{cell}/"), data)
-            places[f"the object {key}"] = opened or data
+            places[f"the object {key}"] = data
+            # A pack of sealed bodies stays closed. Seeds without sealing search these packs.
+            with contextlib.suppress(Corrupt):
+                opened = open_sealed_object(KeyRing(installation.keys), key.removeprefix(f"{cell}/"), data)
+                places[f"the object {key}"] = opened or data
     found = {}
     for place, data in places.items():
         texts = [data]

@@ -237,14 +237,14 @@ class Installation:
             yield "storage.sealing", {"enabled": True, "active": f"key{len(self.keys)}"}
             yield "storage.sealing.keys", {f"key{number}": key.hex() for number, key in enumerate(self.keys, 1)}
         yield "local_cache", {} if chosen.has_cache else {"enabled": False, "memory": "1kb"}
-        yield "uploader", {"wake_delay": "300ms", "wake_interval": "1s", "retry_max": "1s"}
+        yield "uploader", {"wake_delay": "300ms", "wake_interval": "1s", "retry_max": "1s", "lease": "5s"}
         yield "cleanup", {"wake_interval": "1s"}
         yield "cleanup.mailbox_max_age", {"Trash": "1d"} if chosen.expires_trash else {}
         yield "catalogue", {"interval": "1s"}
         yield "backup", {"place": str(self.folder / f"backups-{cell}")}
         yield "shared_mailboxes", {"enabled": True}
         yield "relay", {"type": "smtp", "smtp_host": f"127.0.0.1:{self.relay.server_address[1]}", "smtp_tls": False}
-        yield "relay_queue", {"worker_interval": "1s", "retry_backoff": ["1s"], "max_attempts": 1_000}
+        yield "relay_queue", {"worker_interval": "1s", "retry_backoff": ["1s"], "max_attempts": 1_000, "lease": "5s"}
         extras = {"http_user_api": {"webmail": True}, "http_api": {"api_key": API_KEY}}
         for kind, port in self._ports.items():
             yield f"servers.{kind}", {"addr": f"{_HOSTS[cell]}:{port}", **extras.get(kind, {})}
