@@ -3,7 +3,6 @@
 import contextlib
 import re
 from collections import Counter
-from collections.abc import Callable, Iterator
 from functools import partial
 from typing import Any
 
@@ -25,22 +24,28 @@ _ZSTANDARD = re.compile(rb"\x28\xb5\x2f\xfd")
 _WORDS = re.compile(rb"(?:secret|attached)(\d+)x", re.IGNORECASE)
 
 
-def list_checks(world: World, *, is_complete: bool) -> Iterator[Callable[[], None]]:
-    """Yield the checks that are due: cheap ones for everybody, and the clients of some people or of all."""
-    yield partial(eventually, partial(check_accounts, world))
+def run_checks(world: World, client_count: int | None, *, is_complete: bool) -> None:
+    """Check everybody's mail, and the clients of so many people (None: all), preferably of those that steps chose."""
+    counts = eventually(partial(check_accounts, world))
     for person in world.model.list_present():
-        yield partial(eventually, partial(check_mail, world, person))
-    yield partial(eventually, partial(check_relay, world))
-    yield partial(eventually, partial(check_sign_ins, world), 4)
+        copies = person.list_copies()
+        # Mail that has reached the wrong person shows in the count.
+        if is_complete or counts[person.address] != len(copies) or world.verified.get(person.name, []) != copies:
+            eventually(partial(check_mail, world, person))
+            world.verified[person.name] = copies
+    eventually(partial(check_relay, world))
+    eventually(partial(check_sign_ins, world), 4)
     users = [person for person in world.model.list_present() if person.can_sign_in]
-    for person in users if is_complete else [person for person in users if person.name in world.touched][:2]:
+    for _ in users[:client_count]:
+        person = world.pick([person for person in users if person.name in world.touched] or users)
+        users = [other for other in users if other is not person]
         memory = world.memories.setdefault(person.name, ClientMemory())
-        yield partial(check_imap, world, person, memory)
-        yield partial(check_jmap, world, person, memory)
-        yield partial(check_usage, world, person)
+        check_imap(world, person, memory)
+        check_jmap(world, person, memory)
+        check_usage(world, person)
     world.touched.clear()
     if is_complete:
-        yield partial(check_storage, world)
+        check_storage(world)
 
 
 def compare(kind: str, subject: str, actual: Any, expected: Any) -> None:
@@ -51,8 +56,8 @@ def compare(kind: str, subject: str, actual: Any, expected: Any) -> None:
     expect(not extra and not missing, text)
 
 
-def check_accounts(world: World) -> None:
-    """Each present person is one account, with the addresses and the status of the model."""
+def check_accounts(world: World) -> dict[str, int]:
+    """Each present person is one account, with the addresses and the status of the model. Returns message counts."""
     accounts = [one for one in world.call_api("GET /accounts")["accounts"] if one["status"] != "deleted"]
     accounts = [one for one in accounts if not one["email"].startswith("(shared)")]
     actual = [(one["email"], *sorted(one["aliases"]), one["status"]) for one in accounts]
@@ -61,6 +66,7 @@ def check_accounts(world: World) -> None:
         for person in world.model.list_present()
     ]
     compare("the list of accounts", "all", actual, expected)
+    return {one["email"]: one["messages"] for one in accounts}
 
 
 def read_copies(world: World, person: Person) -> list[MailCopy]:

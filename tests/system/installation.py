@@ -55,7 +55,7 @@ class SystemSettings:
         return cls(
             cells=("one", "two") if seed % 2 else ("one",),
             has_directory=dice.random() < 0.5,
-            workers=2 if dice.random() < 0.2 and not seed % 2 else 0,
+            workers=2 if dice.random() < 0.15 and not seed % 2 else 0,
             dedup_scope=dice.choice(("account", "domain", "global")),
             staging_max=dice.choice(("100kb", "100kb", "1mb")),
             is_sealed=dice.random() < 0.5,
@@ -212,7 +212,6 @@ class Installation:
         return {**place, **access, "disable_tls": True, "path_style": True, "attempts_max": 2}
 
     def _list_cell_tables(self, *, has_storage: bool) -> Iterator[tuple[str, dict[str, Any]]]:
-        yield "cells", {"refresh_interval": "300ms"}
         yield "cells.directory", self._describe_database("directory")
         for cell in self.settings.cells:
             yield "[pool]", {"name": cell, "backends": [_HOSTS[cell]]}
@@ -237,14 +236,14 @@ class Installation:
             yield "storage.sealing", {"enabled": True, "active": f"key{len(self.keys)}"}
             yield "storage.sealing.keys", {f"key{number}": key.hex() for number, key in enumerate(self.keys, 1)}
         yield "local_cache", {} if chosen.has_cache else {"enabled": False, "memory": "1kb"}
-        yield "uploader", {"wake_delay": "300ms", "wake_interval": "1s", "retry_max": "1s", "lease": "5s"}
+        yield "uploader", {"wake_delay": "300ms", "wake_interval": "3s", "retry_max": "1s", "lease": "5s"}
         yield "cleanup", {"wake_interval": "1s"}
         yield "cleanup.mailbox_max_age", {"Trash": "1d"} if chosen.expires_trash else {}
-        yield "catalogue", {"interval": "1s"}
+        yield "catalogue", {"interval": "3s"}
         yield "backup", {"place": str(self.folder / f"backups-{cell}")}
         yield "shared_mailboxes", {"enabled": True}
         yield "relay", {"type": "smtp", "smtp_host": f"127.0.0.1:{self.relay.server_address[1]}", "smtp_tls": False}
-        yield "relay_queue", {"worker_interval": "1s", "retry_backoff": ["1s"], "max_attempts": 1_000, "lease": "5s"}
+        yield "relay_queue", {"worker_interval": "3s", "retry_backoff": ["1s"], "max_attempts": 1_000, "lease": "5s"}
         extras = {"http_user_api": {"webmail": True}, "http_api": {"api_key": API_KEY}}
         for kind, port in self._ports.items():
             yield f"servers.{kind}", {"addr": f"{_HOSTS[cell]}:{port}", **extras.get(kind, {})}

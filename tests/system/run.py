@@ -74,7 +74,7 @@ class SeededRun:
                 installation.start()
                 for _ in itertools.islice(self._take_steps(world, numbers, outcome), count):
                     pass
-                _run_checks(world, outcome, is_complete=True)
+                _run_checks(world, outcome, None, is_complete=True)
             except BrokenPromise as error:
                 outcome.finding = str(error)
             except Exception as error:  # noqa: BLE001  also an answer of an unknown form is a finding
@@ -97,7 +97,8 @@ class SeededRun:
             outcome.seconds[name] += time.monotonic() - began
             if number in outcome.commands:
                 if STEPS[name].is_drastic or len(outcome.commands) % CHECK_EVERY == 0:
-                    _run_checks(world, outcome, is_complete=STEPS[name].is_drastic)
+                    is_drastic = STEPS[name].is_drastic
+                    _run_checks(world, outcome, 4 if is_drastic else 1, is_complete=is_drastic)
                 yield
 
     def shrink(self, outcome: RunOutcome, seconds: float) -> RunOutcome:
@@ -137,8 +138,7 @@ def shrink_steps(numbers: list[int], try_steps: Callable[[list[int]], list[int] 
     return numbers
 
 
-def _run_checks(world: World, outcome: RunOutcome, *, is_complete: bool) -> None:
+def _run_checks(world: World, outcome: RunOutcome, client_count: int | None, *, is_complete: bool) -> None:
     began = time.monotonic()
-    for check in checks.list_checks(world, is_complete=is_complete):
-        check()
+    checks.run_checks(world, client_count, is_complete=is_complete)
     outcome.seconds["all checks" if is_complete else "checks"] += time.monotonic() - began

@@ -26,7 +26,7 @@ from tests.system.clients import (
 from tests.system.clock import advance_clock
 from tests.system.installation import Installation
 from tests.system.letters import SENDER, write_letter
-from tests.system.model import Person, SystemModel
+from tests.system.model import MailCopy, Person, SystemModel
 
 T = TypeVar("T")
 _TRY_AGAIN = 75
@@ -84,6 +84,8 @@ class World:
         """Whether a restore or a kill may have left objects that only the operator removes."""
         self.sign_ins: list[OpenSignIn] = []
         self.memories: dict[str, ClientMemory] = {}
+        self.verified: dict[str, list[MailCopy]] = {}
+        """The mail of each person at its last comparison."""
         self.letters: list[int] = []
         self.touched: dict[str, None] = {}
         """The people that steps have chosen since the last check."""

@@ -31,7 +31,7 @@ def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
     expect(code == 0 or "no known owner" in output, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
 
 
-@step(1.5)
+@step(0.9)
 def back_up(world: World) -> None:
     for cell in world.settings.cells:
         wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
@@ -131,7 +131,7 @@ def _describe_teams(model: SystemModel) -> object:
     return [(team.name, team.members) for team in model.teams.values()]
 
 
-@step(2.5, is_drastic=True)
+@step(1.5, is_drastic=True)
 def restore_everything(world: World) -> None:
     """A cell returns to its backup, and keeps the mail that has arrived since."""
     cell, present = world.pick(world.backups), world.model
@@ -149,7 +149,7 @@ def restore_everything(world: World) -> None:
         world.try_command("cells sync", cell)
     world.installation.start_nodes(*stopped)
     if not is_exact and (world.installation.has_cells or world.chance(60)):
-        time.sleep(world.pick((0, 0, 2.5)))
+        time.sleep(world.pick((0, 0, 7)))
         _run_perhaps_twice(world, "import-s3", cell)
     world.model, world.has_orphans = restored, True
     for person in restored.people.values():
@@ -177,7 +177,7 @@ def _note_restored_person(world: World, person: Person, *, is_new: bool) -> None
         _forget_secrets(world, person)
 
 
-@step(1.5, is_drastic=True)
+@step(0.9, is_drastic=True)
 def restore_one_account(world: World) -> None:
     """An account gets back the mail of the backup that it lacks. If it is gone, it returns."""
     cell, model = world.pick(world.backups), world.model
@@ -203,7 +203,7 @@ def restore_one_account(world: World) -> None:
     world.touched[person.name] = None
 
 
-@step(1.2, is_drastic=True)
+@step(0.7, is_drastic=True)
 def rebuild_database(world: World) -> None:
     """The database is lost without a backup, some time after the last catalogue."""
     model, installation = world.model, world.installation
@@ -218,7 +218,7 @@ def rebuild_database(world: World) -> None:
                 later_steps[world.pick(range(len(later_steps)))](world)
         eventually(partial(checks.check_relay, world))
         wait_for_uploads(world, "one")
-        time.sleep(2.5 if earlier != {one.name: one.list_copies() for one in model.list_present()} else 0)
+        time.sleep(7 if earlier != {one.name: one.list_copies() for one in model.list_present()} else 0)
         world.record("kill -9 the node, empty its database, and start it")
         installation.stop_node("one", kills=True)
     installation.empty_database("one")

@@ -43,7 +43,7 @@ def _note_move(world: World, person: Person, cell: str) -> None:
     person.cell = cell
 
 
-@step(2.5, is_drastic=True)
+@step(1.5, is_drastic=True)
 def move_account(world: World) -> None:
     """The command may be killed in any phase. It is then repeated or undone, or the nodes settle the move."""
     require(world.installation.has_cells)
@@ -71,7 +71,7 @@ def move_account(world: World) -> None:
     _note_move(world, person, target)
 
 
-@step(0.7, is_drastic=True)
+@step(0.4, is_drastic=True)
 def move_domain(world: World) -> None:
     model = world.model
     require(world.installation.has_cells and all(one.cell == model.home for one in model.people.values()))
@@ -83,11 +83,11 @@ def move_domain(world: World) -> None:
     world.backups.clear()
 
 
-@step(0.7)
+@step(0.4)
 def place_domain(world: World) -> None:
     """New accounts go to the other cell. The test's local groups work only within the cell that made them."""
     require(world.installation.has_cells and all(team.is_from_directory for team in world.model.teams.values()))
     world.model.home = _find_other_cell(world.model.home)
     world.run_command("cells place {domain} {cell_name}", domain=DOMAIN, cell_name=world.model.home)
     # Each process learns the new route within cells.refresh_interval.
-    time.sleep(0.5)
+    time.sleep(1.5)

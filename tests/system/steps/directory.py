@@ -59,7 +59,7 @@ def _pick_free_address(world: World) -> str:
     return world.pick(address for address in _ADDRESSES if world.model.find_holder(address) is None)
 
 
-@step(2)
+@step(1.2)
 def hire_person(world: World) -> None:
     require(len(_list_staff(world)) < 5)
     name, password = f"person{world.number}", f"password-{world.number}"
@@ -74,7 +74,7 @@ def hire_person(world: World) -> None:
         deliver(world, person.address)
 
 
-@step(0.5)
+@step(0.3)
 def hire_person_with_taken_address(world: World) -> None:
     """The sync must name the conflict, or the newcomer's mail would go to somebody else unnoticed."""
     require(world.settings.has_directory)
@@ -86,7 +86,7 @@ def hire_person_with_taken_address(world: World) -> None:
     world.installation.slapd.admin.delete_s(_make_name(person))
 
 
-@step(1.5)
+@step(0.9)
 def change_directory_address(world: World) -> None:
     """A person gets a new address, or two people of a cell swap theirs."""
     person = _pick_staff(world)
@@ -101,7 +101,7 @@ def change_directory_address(world: World) -> None:
     sync_directory(world, "--force")
 
 
-@step(1)
+@step(0.6)
 def change_directory_password(world: World) -> None:
     person = _pick_staff(world)
     former, person.password = person.password, f"password-{world.number}"
@@ -122,13 +122,13 @@ def _set_disabled(world: World, person: Person, *, is_disabled: bool) -> None:
         expect_refusal(world, person.address, world.pick([person.password, *person.app_passwords.values()]))
 
 
-@step(1.5)
+@step(0.9)
 def dismiss_or_reinstate_person(world: World) -> None:
     person = world.pick_person(lambda one: one.is_from_directory)
     _set_disabled(world, person, is_disabled=not person.is_suspended)
 
 
-@step(0.6)
+@step(0.4)
 def lose_directory_attribute(world: World) -> None:
     """A wrong access rule hides everybody's aliases for a while. That must not delay a dismissal."""
     person, staff = _pick_staff(world), _list_staff(world)
@@ -150,7 +150,7 @@ def _pick_team(world: World) -> Team:
     return world.pick(team for team in world.model.teams.values() if team.is_from_directory)
 
 
-@step(1.5)
+@step(0.9)
 def create_directory_group(world: World) -> None:
     person = world.pick_person(lambda one: one.is_from_directory and one.cell == world.model.home)
     require(sum(team.is_from_directory for team in world.model.teams.values()) < 2)
@@ -160,7 +160,7 @@ def create_directory_group(world: World) -> None:
     sync_directory(world)
 
 
-@step(2)
+@step(1.2)
 def change_directory_group_member(world: World) -> None:
     team = _pick_team(world)
     team.members ^= {world.pick_person(lambda one: one.is_from_directory and {one.name} != team.members).name}
@@ -168,7 +168,7 @@ def change_directory_group_member(world: World) -> None:
     sync_directory(world, "--force")
 
 
-@step(1.5)
+@step(0.9)
 def rename_directory_group(world: World) -> None:
     team, title = _pick_team(world), _pick_free_title(world)
     world.record(f"ldapmodrdn -r {_make_name(team)} cn={title}")

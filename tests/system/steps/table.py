@@ -11,7 +11,7 @@ StepFunction = Callable[[World], None]
 
 @attrs.frozen
 class StepKind:
-    """A step, how often it is drawn, and whether all checks follow it at once."""
+    """A step, how often it is drawn, and whether the larger checks follow it at once."""
 
     run: StepFunction
     weight: float

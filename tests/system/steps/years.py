@@ -63,7 +63,7 @@ def _pass_days(world: World, days: int) -> None:
     time.sleep(_JOB_ROUND)
 
 
-@step(1.5)
+@step(0.9)
 def pass_days(world: World) -> None:
     """Multiples of three never end on the last day of the grace period."""
     for cell in world.settings.cells:
@@ -85,7 +85,7 @@ def _expire_trash(world: World) -> None:
         eventually(partial(checks.check_mail, world, person))
 
 
-@step(0.6, is_drastic=True)
+@step(0.4, is_drastic=True)
 def pass_months(world: World) -> None:
     """After all periods of P5, neither a database nor a bucket has a word of mail that is gone for good."""
     pass_days(world)
@@ -106,7 +106,7 @@ def pass_months(world: World) -> None:
     expect(not left, f"mail that is gone for good leaves text: {left}")
 
 
-@step(0.8, is_drastic=True)
+@step(0.5, is_drastic=True)
 def restart_node(world: World) -> None:
     """A node stops or is killed, perhaps while it stores a letter, whose sender then tries again."""
     person, number = world.pick_person(lambda one: not one.targets), world.make_letter()
@@ -126,7 +126,7 @@ def restart_node(world: World) -> None:
     world.has_orphans |= kills
 
 
-@step(0.4, is_drastic=True)
+@step(0.2, is_drastic=True)
 def change_sealing_key(world: World) -> None:
     installation = world.installation
     require(world.settings.is_sealed)
@@ -138,7 +138,7 @@ def change_sealing_key(world: World) -> None:
     installation.start_nodes(*world.settings.cells)
 
 
-@step(0.7, is_drastic=True)
+@step(0.4, is_drastic=True)
 def refuse_one_object(world: World) -> None:
     """The store cannot deliver one text pack. Mail still arrives, and the texts of other accounts are packed."""
     cell = world.pick_person().cell
@@ -157,7 +157,7 @@ def refuse_one_object(world: World) -> None:
         wait_for_none(world, cell, "waiting_texts HAVING count(DISTINCT account_id) > 1", problem)
 
 
-@step(0.7)
+@step(0.4)
 def refuse_uploads(world: World) -> None:
     """The store takes no bodies for a moment. What was acknowledged meanwhile is kept."""
     person, number = world.pick_person(lambda one: not one.targets), world.make_letter()
@@ -172,7 +172,7 @@ def refuse_uploads(world: World) -> None:
     world.model.deliver(person.address, number)
 
 
-@step(1.5)
+@step(0.9)
 def maintain_stores(world: World) -> None:
     """These operations change nothing that anybody can see."""
     person = world.pick_person()
