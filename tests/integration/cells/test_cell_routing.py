@@ -186,6 +186,12 @@ class CellRoutingTests(CellTests):
         self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/{BEN}")[0], 409)
 
     @returns_deferred
+    async def test_address_of_a_deleted_account_in_another_cell_can_become_an_alias_at_once(self) -> None:
+        await in_thread(self.call_api, "DELETE", f"/accounts/{BEN}")
+        status, account = await in_thread(self.call_api, "PUT", f"/accounts/{ANN}/aliases/{BEN}")
+        self.assertEqual((status, account.get("aliases")), (200, [BEN]))
+
+    @returns_deferred
     async def test_outage_of_one_cell_defers_mail_only_for_the_recipients_in_that_cell(self) -> None:
         self.assertEqual(await in_thread(self.deliver, ANN, BEN), [250, 250])
         self.assertEqual(await in_thread(self.look_up, f"recipients {BEN}"), f"OK {BEN}")

@@ -14,9 +14,9 @@ import attrs
 
 from sora.core.address import make_released_name
 from sora.core.errors import Impossible, NotPermitted
-from sora.mail.address_directory import assign_addresses, reload_account
+from sora.mail.address_directory import reload_account
 from sora.servers.admin_api.caller import ADDRESS, DOMAIN, NEW_ADDRESS, AdministrationCaller, OneAccount, page_size
-from sora.servers.admin_api.cell_routing import list_all_accounts, list_all_domains
+from sora.servers.admin_api.cell_routing import assign_in_cells, list_all_accounts, list_all_domains
 from sora.servers.admin_api.domains import NEW_DOMAIN_HELP, refuse_new_domains
 from sora.servers.http.operation import OperationList, RequiredMembers, body, path, query
 from sora.servers.http.problem import InvalidValue, make_value_problem
@@ -177,7 +177,7 @@ async def create_account(caller: AdministrationCaller, command: CreateAccount) -
     aliases = command.aliases
     await _check_aliases(caller, command.email, aliases)
     create = partial(accounts.create, command.email, hash, DEFAULT_MAILBOXES, aliases=aliases, scram=scram)
-    freed = await assign_addresses(accounts, (command.email, *aliases), create)
+    freed = await assign_in_cells(caller, (command.email, *aliases), create)
     return make_account_answer(caller, await accounts.read_account(command.email), freed)
 
 
@@ -332,7 +332,7 @@ async def add_alias(caller: AdministrationCaller, command: AddAlias) -> Account:
         if not command.new_domain:
             await refuse_new_domains(caller, [command.alias])
         await _check_aliases(caller, row.address, [command.alias])
-        freed = await assign_addresses(accounts, [command.alias], partial(accounts.add_alias, row.id, command.alias))
+        freed = await assign_in_cells(caller, [command.alias], partial(accounts.add_alias, row.id, command.alias))
     return make_account_answer(caller, await reload_account(accounts, row, [command.alias]), freed)
 
 

@@ -8,8 +8,9 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 import attrs
 
 from sora.core.address import parse_recipient
-from sora.core.errors import AddressInvalid, NoSuchAccount, SoraError
+from sora.core.errors import AccountExists, AddressInvalid, NoSuchAccount, SoraError
 from sora.core.ids import PermanentId
+from sora.mail.address_directory import assign_addresses
 from sora.servers.admin_api.caller import AdministrationCaller, ApiServices
 from sora.servers.http.operation import Operation
 
@@ -42,6 +43,26 @@ async def route_caller(caller: AdministrationCaller, operation: Operation[Any], 
         return caller
     is_new = operation.name in ("create_account", "set_forward") or (operation.changes and "@" not in name)
     return attrs.evolve(caller, services=await cells.find_services(name, is_new=is_new))
+
+
+async def assign_in_cells(
+    caller: AdministrationCaller, addresses: Sequence[str], give: Callable[[], Awaitable[Any]]
+) -> list[str]:
+    """Do as `assign_addresses`, also with addresses that a deleted account of another cell still has."""
+    accounts, cells = caller.services.store.accounts, caller.services.cells
+    try:
+        return await assign_addresses(accounts, addresses, give)
+    except AccountExists:
+        if cells is None:
+            raise
+        released = []
+        for address in addresses:
+            holder = await cells.find_services(address, is_new=True)
+            released += await holder.store.accounts.release_addresses([address])
+        if not released:
+            raise
+    await give()
+    return released
 
 
 async def find_recipient_services(caller: AdministrationCaller, recipient: str) -> ApiServices:
