@@ -9,7 +9,7 @@ from pathlib import Path
 from tests.integration import warm
 from tests.system.clock import restart_with_movable_clock
 from tests.system.installation import PORT_COUNT, Installation
-from tests.system.run import FIRST_STEPS, SeededRun
+from tests.system.run import ESSENTIAL_STEPS, FIRST_STEPS, SeededRun
 from tests.system.world import World
 
 
@@ -31,6 +31,7 @@ def _run_seed(seed: int, options: argparse.Namespace) -> bool:
     run = SeededRun(seed, options.port, print if options.verbose else lambda _: None)
     numbers = map(int, options.only.split(",")) if options.only else itertools.count(1)
     began, taken, finding_count = time.monotonic(), 0, 0
+    World.reported = set()
     while True:
         outcome = run.run(numbers, options.steps - taken)
         taken += len(outcome.commands)
@@ -42,7 +43,7 @@ def _run_seed(seed: int, options: argparse.Namespace) -> bool:
         print(run.describe(run.shrink(outcome, 0 if options.only else options.shrink * 60)))
         if not options.keep_going or options.only or not outcome.commands or taken >= options.steps:
             break
-        World.reported.add(outcome.kind)
+        World.reported |= {outcome.kind, outcome.failed_step} - ESSENTIAL_STEPS
         numbers = itertools.chain(
             range(1, len(FIRST_STEPS) + 1), itertools.count(max(*outcome.commands, len(FIRST_STEPS)) + 1)
         )
@@ -55,7 +56,7 @@ def main() -> int:
     restart_with_movable_clock()
     sys.stdout.reconfigure(line_buffering=True)
     warm.use_own_template(options.checkout / ".venv/bin/python" if options.checkout else Path(sys.executable))
-    Installation.reads_attachments = "extract" in warm.run("sora-admin", "--help").stdout
+    Installation.is_newest = "extract" in warm.run("sora-admin", "--help").stdout
     results = [_run_seed(seed, options) for seed in options.seeds]
     return 0 if all(results) else 1
 

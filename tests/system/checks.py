@@ -190,7 +190,7 @@ def _check_imap_search(world: World, client: BlockingImapClient, place: str, num
     compare("an IMAP search", f"{place} {key} {topic}", client.search(f"{key} {topic}"), with_topic)
     copies = [uid for uid, number in numbers.items() if number == sought]
     compare("an IMAP search", f"{place} letter {sought}", client.search(f"BODY {letters.make_secret(sought)}"), copies)
-    if (word := letters.make_attached_word(sought)) and world.installation.reads_attachments:
+    if (word := letters.make_attached_word(sought)) and world.installation.is_newest:
         eventually(
             lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 40
         )

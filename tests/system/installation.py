@@ -84,8 +84,8 @@ def _write_toml(tables: list[tuple[str, dict[str, Any]]]) -> str:
 class Installation:
     """Starts and stops the servers, and knows their addresses."""
 
-    reads_attachments = True
-    """False for a checkout from before the search in attachments."""
+    is_newest = True
+    """False for a checkout from before the search in attachments, which lacks some other doors too."""
 
     def __init__(self, settings: SystemSettings, first_port: int | None) -> None:
         self.settings = settings

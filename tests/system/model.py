@@ -38,6 +38,7 @@ class Person:
     is_from_directory: bool = False
     is_suspended: bool = False
     deleted_on: int | None = None
+    has_lost_address: bool = False
     is_held: bool = False
     quota: int | None = None
     app_passwords: dict[str, str] = attrs.field(factory=dict)
@@ -125,10 +126,11 @@ class SystemModel:
         return self.find_holder(address) or (self.find_holder(CATCH_ALL) if address.endswith(DOMAIN) else None)
 
     def take_address(self, address: str) -> None:
-        """A deleted person loses all addresses when somebody else gets one of them."""
+        """A deleted person loses an address when somebody else gets it."""
         for person in self.people.values():
             if person.is_deleted and address in person.addresses:
-                person.addresses = []
+                person.addresses.remove(address)
+                person.has_lost_address = True
 
     def list_members(self, person: Person) -> Iterator[Person]:
         """Yield the present people that a forward names, directly or by a group."""

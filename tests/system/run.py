@@ -21,7 +21,7 @@ from tests.system.world import NotPossible, World
 STEP_MODULES = [import_module(module.name) for module in pkgutil.iter_modules(steps.__path__, f"{steps.__name__}.")]
 CHECK_EVERY = 5
 FIRST_STEPS = ("create_account",) * 3 + ("hire_person",) * 4
-_ALWAYS = frozenset({"create_account", "deliver_letter"})
+ESSENTIAL_STEPS = frozenset({"create_account", "deliver_letter"})
 
 
 def choose_step(seed: int, number: int) -> str:
@@ -30,7 +30,7 @@ def choose_step(seed: int, number: int) -> str:
         return FIRST_STEPS[number - 1]
 
     def draw_time(name: str) -> float:
-        liking = 1 if name in _ALWAYS else random.Random(f"{seed}/{name}").choice((0.001, 1, 1, 1, 3))
+        liking = 1 if name in ESSENTIAL_STEPS else random.Random(f"{seed}/{name}").choice((0.001, 1, 1, 1, 3))
         return random.Random(f"{seed}/{number}/{name}").expovariate(STEPS[name].weight * liking)
 
     # The step whose time comes first wins. So a new kind of step leaves most steps of a seed as they were.
@@ -43,6 +43,8 @@ class RunOutcome:
 
     commands: dict[int, list[str]] = attrs.field(factory=dict)
     finding: str = ""
+    failed_step: str = ""
+    """The name of the step that has found it; empty for a check."""
     seconds: Counter[str] = attrs.field(factory=Counter)
 
     @property
@@ -88,12 +90,16 @@ class SeededRun:
     def _take_steps(self, world: World, numbers: Iterable[int], outcome: RunOutcome) -> Iterator[None]:
         for number in numbers:
             name, began = choose_step(self.seed, number), time.monotonic()
+            if name in World.reported:
+                continue
             if STEPS[name].is_drastic:
                 # Copies that are still on their way would make the outcome of the step uncertain.
                 eventually(lambda: checks.check_relay(world))
             world.begin_step(number)
+            outcome.failed_step = name
             with contextlib.suppress(NotPossible):
                 STEPS[name].run(world)
+            outcome.failed_step = ""
             outcome.seconds[name] += time.monotonic() - began
             if number in outcome.commands:
                 if STEPS[name].is_drastic or len(outcome.commands) % CHECK_EVERY == 0:

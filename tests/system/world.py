@@ -69,7 +69,7 @@ class World:
     """One installation with its model."""
 
     reported: set[str] = set()
-    """The kinds of findings after which this process has gone on. Those about sign-ins are not reported again."""
+    """With `--keep-going`: the steps that have failed, and kinds of findings. A seed does not try them again."""
 
     def __init__(self, installation: Installation, seed: int, record: Callable[[str], None]) -> None:
         self.installation, self.settings, self.record = installation, installation.settings, record
@@ -101,6 +101,14 @@ class World:
         self.record("an hour passes")
         advance_clock(3_600)
         self.hours += 1
+
+    def wait_for_removal(self, cell: str) -> None:
+        """Wait until the clean-up has removed the accounts that are gone for good, and other cells know it."""
+        sql = "SELECT FROM accounts WHERE deleted_at < now() - interval '14 days'"
+        sql += " AND id NOT IN (SELECT account_id FROM holds UNION SELECT account_id FROM move_marks)"
+        eventually(lambda: expect(not self.installation.query(cell, sql), f"a deleted account is not removed: {cell}"))
+        if self.installation.has_cells:
+            self.try_command("cells sync", cell)
 
     # ------------------------------------------------------------ dice
 

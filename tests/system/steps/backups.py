@@ -139,6 +139,7 @@ def restore_everything(world: World) -> None:
     require(_describe_directory(backup) == _describe_directory(present))
     require(not world.installation.has_cells or _describe_teams(backup) == _describe_teams(present))
     is_exact = set(present.people) <= set(backup.people) and not world.installation.has_cells and world.chance(25)
+    is_exact &= world.installation.is_newest
     wait_for_catalogue(world, cell)
     stopped = world.settings.cells if world.chance(50) else (cell,)
     world.record(f"stop the nodes of {' and '.join(stopped)}, and start them after the restore")
@@ -187,8 +188,6 @@ def restore_one_account(world: World) -> None:
     if person is None:
         taken = {address for one in model.people.values() for address in one.addresses}
         require(cell == model.home and taken.isdisjoint(saved.addresses))
-        # The next round of the clean-up removes what is purged.
-        time.sleep(1.5)
     else:
         require(not person.is_deleted and person.cell == cell and saved.address in person.addresses)
         require(not any(person.readers.values()))

@@ -43,13 +43,21 @@ def _note_move(world: World, person: Person, cell: str) -> None:
     person.cell = cell
 
 
-@step(1.5, is_drastic=True)
+@step(1.3, is_drastic=True)
 def move_account(world: World) -> None:
-    """The command may be killed in any phase. It is then repeated or undone, or the nodes settle the move."""
+    _move_account(world, None)
+
+
+@step(0.5, is_drastic=True)
+def kill_move(world: World) -> None:
+    """The command is killed in some phase. It is then repeated or undone, or the nodes settle the move."""
+    _move_account(world, world.pick(("repeat", "abort", "wait")))
+
+
+def _move_account(world: World, remedy: str | None) -> None:
     require(world.installation.has_cells)
     person = world.pick_person(lambda one: not _is_tied(world, one))
     command, target = "accounts move --email {email} --to {to}", _find_other_cell(person.cell)
-    remedy = world.pick(("repeat", "abort", "wait")) if world.chance(35) else None
     if remedy:
         moments = [("directory", f"moves WHERE phase = '{phase}'") for phase in ("copying", "switching", "settling")]
         name, rows = world.pick([*moments, (person.cell, "move_marks WHERE state = 'left'")])

@@ -21,8 +21,10 @@ def is_local(person: Person) -> bool:
 
 
 def _add_person(world: World, address: str, **fields: object) -> Person:
+    # cells.md: the account is created in the cell of a deleted one that still has the address.
+    cell = next((one.cell for one in world.model.people.values() if address in one.addresses), world.model.home)
     world.model.take_address(address)
-    person = Person(f"person{world.number}", [address], world.model.home, **fields)
+    person = Person(f"person{world.number}", [address], cell, **fields)
     world.model.people[person.name] = person
     return person
 
@@ -32,9 +34,13 @@ def create_account(world: World) -> None:
     require(sum(map(is_local, world.model.list_present())) < _PEOPLE_MAX)
     person = _add_person(world, pick_free_address(world), password=f"password-{world.number}")
     if world.chance(10):
-        world.run_command("accounts import -", stdin=f"email,password\n{person.address},{person.password}\n")
+        world.run_command(
+            "accounts import -", person.cell, stdin=f"email,password\n{person.address},{person.password}\n"
+        )
     elif world.chance(10):
-        world.run_command("accounts import-passwd -", stdin=f"{person.address}:{{PLAIN}}{person.password}\n")
+        world.run_command(
+            "accounts import-passwd -", person.cell, stdin=f"{person.address}:{{PLAIN}}{person.password}\n"
+        )
     else:
         command = "accounts create --email {email} --password {password}"
         world.operate(person, command, "POST /accounts", password=person.password)
@@ -149,11 +155,16 @@ def delete_account(world: World) -> None:
         person.addresses = []
     if how == "purge":
         del world.model.people[person.name]
+        world.wait_for_removal(person.cell)
+
+
+def _can_be_restored(person: Person) -> bool:
+    return person.is_deleted and bool(person.addresses) and not person.has_lost_address
 
 
 @step(2)
 def restore_account(world: World) -> None:
-    person = world.pick(one for one in world.model.people.values() if one.is_deleted and one.addresses)
+    person = world.pick(one for one in world.model.people.values() if _can_be_restored(one))
     world.operate(person, "accounts restore --email {email}", "POST /accounts/{email}/restore")
     person.deleted_on, person.is_suspended = None, False
 

@@ -59,8 +59,11 @@ def _pass_days(world: World, days: int) -> None:
     world.record(f"{days} days pass")
     advance_clock(days * DAY - world.hours * 3_600)
     world.hours = 0
+    people = list(world.model.people.values())
     world.model.pass_days(days)
     time.sleep(_JOB_ROUND)
+    for cell in sorted({person.cell for person in people if person.name not in world.model.people}):
+        world.wait_for_removal(cell)
 
 
 @step(0.9)
@@ -179,10 +182,10 @@ def maintain_stores(world: World) -> None:
     doors = [
         ("cache purge --confirm", "POST /cache/purge"),
         ("describe --all", "POST /describe"),
-        ("extract", "POST /attachments"),
         ("uploader retry", "POST /uploader/retry"),
         ("uploader resolve", "POST /uploader/resolve"),
         ("relay retry --all", "POST /relay/retry"),
         ("throttle clear", "DELETE /throttle"),
     ]
+    doors += [("extract", "POST /attachments")] * world.installation.is_newest
     world.operate(person, *world.pick(doors), email=None)
