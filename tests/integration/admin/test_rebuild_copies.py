@@ -1,15 +1,19 @@
 """`sora-admin import-s3` brings back the newer messages that the label of their body cannot describe."""
 
 import time
+from unittest import mock
 
 from twisted.internet.task import Clock
 
+from sora import aio
 from sora.admin.rebuild import label_reading
+from sora.core.errors import Busy
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.mail.catalogue import PREFIX, CatalogueWriter
+from sora.mail.importing import LostMailbox, MailboxImporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.storage.interfaces.model import NewMessage
+from sora.storage.interfaces.model import MailboxRow, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message
@@ -128,6 +132,27 @@ class RebuildCopyTests(SupplementCase):
         self.patch(label_reading, "UPLOAD_MARGIN", -WEEK)
         await self.objects.delete([key for key, _, _ in await self.objects.list_keys(limit=99) if "/whole" in key])
         self.assertEqual(await self.rebuild_places(), ["anna INBOX", "bob INBOX"])
+
+    async def test_mail_that_an_interrupted_rebuild_has_uploaded_is_no_further_mailbox(self) -> None:
+        await self.catalogue()
+        for number in range(4):
+            await self.deliver(make_message(f"Number {number}"), self.account)
+        await self.upload()
+        self.lose_database()
+
+        async def stop_at_inbox(importer: MailboxImporter, row: MailboxRow, lost: LostMailbox) -> bool:
+            if row.name == "INBOX":
+                raise Busy("killed")
+            return await finish(importer, row, lost)
+
+        finish = MailboxImporter.finish_recovery
+        with mock.patch.object(MailboxImporter, "finish_recovery", autospec=True, side_effect=stop_at_inbox):
+            await self.assertFailure(aio.start(self.rebuild(only=frozenset({ANNA}))), Busy)
+        await self.upload()
+        _, reports = await self.rebuild()
+        self.assertEqual(
+            (reports[ANNA].mailboxes, await self.count_messages()), (len(DEFAULT_MAILBOXES), {ANNA: 4, BOB: 0})
+        )
 
     async def test_damaged_supplement_is_reported_and_costs_no_other_mail(self) -> None:
         await self.catalogue()

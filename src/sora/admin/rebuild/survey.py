@@ -89,6 +89,7 @@ class ObjectSurvey:
         The database knows all mail in `earlier_objects` that was not deleted.
         """
         self._database = origin.name
+        self._began = origin.since
         self._lost_time = origin.lost_time
         self._earlier_objects = earlier_objects
         self._lost_times: set[tuple[float, ...]] = set()
@@ -265,14 +266,7 @@ class ObjectSurvey:
         self.findings.objects += len(page)
         self._progress.show(self.findings.objects)
         matched = await self._run_in_thread(self._plan.match_objects, page)
-        others = [listed for listed in page if listed[0] not in matched and find_scope(listed[0]) is not None]
-        known_keys = await self._store.checks.find_known_keys([key for key, _, _ in others]) if others else set()
-        # If several messages share a body, the catalogue may have only the first one.
-        bodies_to_read = [listed for listed in others if listed[0] not in known_keys]
-        planned = [listed for listed in page if listed[0] in matched]
-        supplemented = await self._run_in_thread(self._labels.find_supplemented, planned)
-        bodies_to_read += [listed for listed in planned if listed[2] > self._span.until or listed[0] in supplemented]
-        bodies_to_read = [listed for listed in bodies_to_read if self._may_be_lost(listed)]
+        bodies_to_read = await self._choose_labels(page, matched)
         labels = await self._ask_for_each(bodies_to_read, lambda listed: self._read_label(listed[0], labels_by_key))
         for listed, text in zip(bodies_to_read, labels, strict=True):
             if text == UPLOAD_LABEL:
@@ -286,6 +280,27 @@ class ObjectSurvey:
                 is_added = await self._run_in_thread(self._labels.add_stray, listed, owners)
             if not is_added and listed[0] not in matched:
                 self.findings.deleted_count += 1
+
+    async def _choose_labels(self, page: Sequence[ListedObject], matched: Container[str]) -> list[ListedObject]:
+        """Return the bodies whose labels may name a message that neither the plan nor the database has."""
+        bodies = [listed for listed in page if find_scope(listed[0]) is not None and self._may_be_lost(listed)]
+        planned = [listed for listed in bodies if listed[0] in matched]
+        supplemented = await self._run_in_thread(self._labels.find_supplemented, planned)
+        # If several messages share a body, the catalogue may have only the first one.
+        planned = [listed for listed in planned if listed[2] > self._span.until or listed[0] in supplemented]
+        others = [listed for listed in bodies if listed[0] not in matched]
+        keys = [key for key, _, _ in (*others, *planned)]
+        known_keys = await self._store.checks.find_known_keys(keys) if keys else set()
+        return [listed for listed in others if listed[0] not in known_keys] + [
+            listed for listed in planned if not (listed[0] in known_keys and self._is_from_earlier_run(listed))
+        ]
+
+    def _is_from_earlier_run(self, listed: ListedObject) -> bool:
+        """Tell whether a body of the present database was uploaded after a rebuild, with a provisional UIDVALIDITY."""
+        if self._lost_time is not None or self.findings.source == self._database:
+            return False
+        # A rebuild takes over single objects, but never a part of a pack.
+        return packs.find_slot(listed[0]) is not None or listed[2] > self._began + label_reading.CLOCK_SKEW
 
     def _may_be_lost(self, listed: ListedObject) -> bool:
         """Tell whether the present database may never have known the message of a body."""
