@@ -72,6 +72,12 @@ class SharedReadingTests(SharedAccountTestCase):
         self.assertNotEqual(after["state"], before)
         self.assertEqual(self.post()["sessionState"], after["state"])
 
+    def test_jmap_lists_and_counts_follow_the_right_to_read_a_shared_mailbox(self) -> None:
+        for rights, count in (("lr", 2), ("l", 0), ("lrs", 2)):
+            self.share(rights)
+            [mailbox] = self.call_as_sharee("Mailbox/get")["list"]
+            self.assertEqual((len(self.call_as_sharee("Email/query")["ids"]), mailbox["totalEmails"]), (count, count))
+
     def test_jmap_shows_another_user_only_the_mail_in_shared_mailboxes(self) -> None:
         [mailbox] = self.call_as_sharee("Mailbox/get")["list"]
         self.assertEqual((mailbox["name"], mailbox["totalEmails"], mailbox["parentId"]), ("Plans", 2, None))
