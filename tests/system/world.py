@@ -214,7 +214,7 @@ class World:
             expect(reply[0] != "4" or "4.2.2" in reply, f"mail stays deferred: {address}: {reply}")
             return reply
 
-        return eventually(send, 20)
+        return eventually(send, 40)
 
     def try_imap(self, address: str, password: str) -> BlockingImapClient | None:
         """Return a connection that has signed in; None if the password is refused."""

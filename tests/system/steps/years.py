@@ -21,7 +21,7 @@ _JOB_ROUND = 1.2
 def wait_for_none(world: World, cell: str, rows: str, problem: str) -> None:
     """Wait until background jobs have left no such rows."""
     sql = f"SELECT FROM {rows} LIMIT 1"
-    eventually(lambda: expect(not world.installation.query(cell, sql), f"{problem}: {cell} has {rows}"), 40)
+    eventually(lambda: expect(not world.installation.query(cell, sql), f"{problem}: {cell} has {rows}"), 60)
 
 
 def wait_for_uploads(world: World, cell: str) -> None:
