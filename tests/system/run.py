@@ -20,7 +20,7 @@ from tests.system.world import NotPossible, World
 
 STEP_MODULES = [import_module(module.name) for module in pkgutil.iter_modules(steps.__path__, f"{steps.__name__}.")]
 CHECK_EVERY = 5
-FIRST_STEPS = ("create_account",) * 3 + ("hire_person",) * 4
+FIRST_STEPS = ("create_account",) * 4 + ("hire_person",) * 3 + ("set_list",)
 ESSENTIAL_STEPS = frozenset({"create_account", "deliver_letter"})
 
 

@@ -4,19 +4,21 @@ import contextlib
 import copy
 import time
 from collections import Counter
-from collections.abc import Callable
 from functools import partial
 
 from tests.model.account import ModelMailbox
 from tests.system import checks
 from tests.system.clients import eventually, expect
 from tests.system.model import GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
-from tests.system.steps import mail, people
+from tests.system.steps import people
 from tests.system.steps.cells import kill_command
 from tests.system.steps.directory import sync_directory
-from tests.system.steps.table import step
+from tests.system.steps.table import STEPS, step
 from tests.system.steps.years import refuse_requests, wait_for_catalogue, wait_for_none, wait_for_uploads
 from tests.system.world import NotPossible, World, require
+
+_ARRIVALS = ("deliver_letter", "deliver_to_list", "deliver_one_letter_to_two", "store_letter")
+_CHANGES = (*_ARRIVALS, "delete_letter", "move_or_copy_letter", "change_flag", "rename_account", "move_account")
 
 
 def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
@@ -131,6 +133,27 @@ def _describe_teams(model: SystemModel) -> object:
     return [(team.name, team.members) for team in model.teams.values()]
 
 
+def _take_steps(world: World, names: tuple[str, ...], count: int) -> None:
+    """Take some other steps within a step."""
+    for _ in range(count):
+        with contextlib.suppress(NotPossible):
+            STEPS[world.pick(names)].run(world)
+    eventually(partial(checks.check_relay, world))
+
+
+@step(0.7, is_drastic=True)
+def back_up_and_restore(world: World) -> None:
+    """Older backups seldom fit the model's limits. So this step makes one, and restores it after a few changes."""
+    back_up(world)
+    for _ in range(world.pick((1, 1, 2))):
+        _take_steps(world, _CHANGES, 5)
+        checks.run_checks(world, 3, is_complete=False)
+        with contextlib.suppress(NotPossible):
+            restore_everything(world)
+            checks.run_checks(world, 3, is_complete=False)
+    _take_steps(world, ("deliver_to_list",), 2)
+
+
 @step(1.5, is_drastic=True)
 def restore_everything(world: World) -> None:
     """A cell returns to its backup, and keeps the mail that has arrived since."""
@@ -211,11 +234,7 @@ def rebuild_database(world: World) -> None:
     earlier = {person.name: person.list_copies() for person in model.list_present()}
     world.record("the catalogue is written for the last time")
     with refuse_requests(world, "one", lambda method, path: method == "PUT" and "/accounts/" in path):
-        later_steps: list[Callable[[World], None]] = [mail.deliver_letter, mail.deliver_to_list, mail.store_letter]
-        for _ in range(world.pick((0, 0, 2, 4))):
-            with contextlib.suppress(NotPossible):
-                later_steps[world.pick(range(len(later_steps)))](world)
-        eventually(partial(checks.check_relay, world))
+        _take_steps(world, _ARRIVALS, world.pick((0, 0, 2, 4)))
         wait_for_uploads(world, "one")
         time.sleep(7 if earlier != {one.name: one.list_copies() for one in model.list_present()} else 0)
         world.record("kill -9 the node, empty its database, and start it")

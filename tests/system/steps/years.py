@@ -66,7 +66,7 @@ def _pass_days(world: World, days: int) -> None:
         world.wait_for_removal(cell)
 
 
-@step(0.9)
+@step(0.7)
 def pass_days(world: World) -> None:
     """Multiples of three never end on the last day of the grace period."""
     for cell in world.settings.cells:
