@@ -32,12 +32,15 @@ def _add_person(world: World, address: str, **fields: object) -> Person:
 @step(4)
 def create_account(world: World) -> None:
     require(sum(map(is_local, world.model.list_present())) < _PEOPLE_MAX)
-    person = _add_person(world, pick_free_address(world), password=f"password-{world.number}")
-    if world.chance(10):
+    address = pick_free_address(world)
+    # An import leaves existing accounts alone, also deleted ones.
+    can_import = not any(address in one.addresses for one in world.model.people.values())
+    person = _add_person(world, address, password=f"password-{world.number}")
+    if can_import and world.chance(10):
         world.run_command(
             "accounts import -", person.cell, stdin=f"email,password\n{person.address},{person.password}\n"
         )
-    elif world.chance(10):
+    elif can_import and world.chance(10):
         world.run_command(
             "accounts import-passwd -", person.cell, stdin=f"{person.address}:{{PLAIN}}{person.password}\n"
         )
