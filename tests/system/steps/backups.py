@@ -164,7 +164,7 @@ def restore_everything(world: World) -> None:
     is_exact = set(present.people) <= set(backup.people) and not world.installation.has_cells and world.chance(25)
     is_exact &= world.installation.is_newest
     wait_for_catalogue(world, cell)
-    stopped = world.settings.cells if world.chance(50) else (cell,)
+    stopped = world.settings.cells if world.chance(50) or not world.installation.is_newest else (cell,)
     world.record(f"stop the nodes of {' and '.join(stopped)}, and start them after the restore")
     for name in stopped:
         world.installation.stop_node(name)
@@ -172,7 +172,7 @@ def restore_everything(world: World) -> None:
     if world.installation.has_cells:
         world.try_command("cells sync", cell)
     world.installation.start_nodes(*stopped)
-    if not is_exact and (world.installation.has_cells or world.chance(60)):
+    if not is_exact and (world.installation.has_cells or world.chance(60) or not world.installation.is_newest):
         time.sleep(world.pick((0, 0, 7)))
         _run_perhaps_twice(world, "import-s3", cell)
     world.model, world.has_orphans = restored, True
