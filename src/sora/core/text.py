@@ -3,7 +3,8 @@
 import re
 import unicodedata
 from functools import lru_cache
-from typing import Final
+from itertools import pairwise
+from typing import Final, Literal
 
 UNSEEN_LINE: Final = "\n\x1f"
 """Begins a line of a stored text that no reader sees, such as the targets of links. Only IMAP searches it."""
@@ -31,6 +32,24 @@ _SHORT_I: Final = "\u0439"
 _ASCII: Final = bytes(range(128))
 _REPLACED_MAX: Final = 20
 """For more different characters, one translation of a text is faster than a replacement for each."""
+_RUN_MAX: Final = 32
+"""Marks in a row that are normalised together. No language needs more than 30 (UAX 15, 13)."""
+_MARK_OR_SIGN: Final = r"[^\w\0-\x7f]"
+_LONG_RUN: Final = re.compile(f"{_MARK_OR_SIGN}(?<!{_MARK_OR_SIGN}.){_MARK_OR_SIGN}{{{_RUN_MAX},}}+")
+
+
+def normalize_text(form: Literal["NFC", "NFKD"], text: str) -> str:
+    """Return a text of any length in a normal form, in linear time.
+
+    `unicodedata` sorts a run of marks in quadratic time, in which no other thread runs. So long runs are divided.
+    """
+    if len(text) <= _RUN_MAX:
+        return unicodedata.normalize(form, text)
+    if form == "NFKD":
+        # The voicing marks of narrow kana count as letters until they are decomposed.
+        text = text.replace("\uff9e", "\u3099").replace("\uff9f", "\u309a")
+    cuts = [at for run in _LONG_RUN.finditer(text) for at in range(run.start() + _RUN_MAX, run.end(), _RUN_MAX)]
+    return "".join([unicodedata.normalize(form, text[start:end]) for start, end in pairwise([0, *cuts, len(text)])])
 
 
 def fold_text(text: str) -> str:
@@ -41,8 +60,8 @@ def fold_text(text: str) -> str:
     if text.isascii():
         text = text.lower()
         return text.replace("\0", "") if "\0" in text else text
-    folded = unicodedata.normalize("NFKD", text).casefold()
-    return unicodedata.normalize("NFKD", folded).replace("\u0131", "i").replace("\0", "")
+    folded = normalize_text("NFKD", text).casefold()
+    return normalize_text("NFKD", folded).replace("\u0131", "i").replace("\0", "")
 
 
 def make_sort_text(folded: str) -> str:
@@ -80,7 +99,7 @@ def fold_letters(text: str) -> str:
     else:
         for letter, plain in changes.items():
             text = text.replace(letter, plain)
-    return text if text.isascii() else unicodedata.normalize("NFC", text)
+    return text if text.isascii() else normalize_text("NFC", text)
 
 
 @lru_cache(maxsize=16_384)

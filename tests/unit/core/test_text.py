@@ -1,9 +1,11 @@
 """How texts are compared."""
 
+import unicodedata
+
 from twisted.trial import unittest
 
 from sora.core.ordering import make_collation_key
-from sora.core.text import fold_for_reader, fold_text, list_stored_forms, remove_unread, squeeze_spaces
+from sora.core.text import fold_for_reader, fold_text, list_stored_forms, normalize_text, remove_unread, squeeze_spaces
 from sora.mime.describe import make_description
 from tests.cpu_time import read_cpu_time
 
@@ -95,3 +97,18 @@ class SpacedTests(unittest.SynchronousTestCase):
         for text in (" " * 1_000_000 + "x", " \t" * 500_000, "a \t" * 300_000, "\t a" * 300_000):
             squeeze_spaces(text)
         self.assertLess(read_cpu_time() - begin, 2.0)
+
+
+class LongRunTests(unittest.TestCase):
+    def test_long_runs_of_marks_are_folded_in_linear_time(self) -> None:
+        # Invisible characters keep the marks of the third text apart until it is folded for a reader.
+        for first, second in ("\u0315\u0316", ("\u0315", "\uff9e"), ("\u0f74\u200b", "\u0f71\u200b")):
+            began = read_cpu_time()
+            folded = fold_for_reader(fold_text(f"Before a{first * 40_000}{second * 40_000} behind"))
+            self.assertLess(read_cpu_time() - began, 1.0)
+            self.assertEqual((folded[:8], folded[-7:]), ("before a", " behind"))
+
+    def test_dividing_runs_keeps_signs_and_ordinary_marks(self) -> None:
+        text = "\u2500" * 100 + " Vie\u0302\u0323t \uff76\uff9e\uff8a\uff9f " + "\u2026" * 33
+        self.assertEqual(normalize_text("NFKD", text), unicodedata.normalize("NFKD", text))
+        self.assertEqual(normalize_text("NFC", text), unicodedata.normalize("NFC", text))

@@ -1,6 +1,5 @@
 """Turns the actions of filter scripts into a decision: existing mailboxes, permitted messages, and nothing lost."""
 
-import unicodedata
 from collections.abc import Callable, Collection
 from contextlib import suppress
 from datetime import UTC, datetime
@@ -15,6 +14,7 @@ from sora.core.errors import NoSuchMailbox, Rejected, SoraError
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
 from sora.core.rights import ALL_RIGHTS, Rights, get_settable_flags
+from sora.core.text import normalize_text
 from sora.mail.address_directory import find_own_addresses
 from sora.mail.append import Appender, DescribedBody
 from sora.mail.filing_decision import ArrivalInfo, FiledCopy, FilingDecision, MessageToSend
@@ -434,7 +434,7 @@ class ScriptOutcomes:
 
         `ereject` is always answered in the protocol (RFC 5429 2.1.1).
         """
-        plain = " ".join(unicodedata.normalize("NFKD", action.reason).encode("ascii", "ignore").decode("ascii").split())
+        plain = " ".join(normalize_text("NFKD", action.reason).encode("ascii", "ignore").decode("ascii").split())
         is_whole = action.reason.isascii() or action.in_protocol
         if is_whole or self._find_sending_obstacle(arrival.recipient) or not arrival.sender or is_automatic(message):
             return Rejected("".join(filter(str.isprintable, plain)) or "refused by the recipient")

@@ -1,13 +1,13 @@
 """Header fields as properties of Emails, in the forms that clients ask for (RFC 8621 4.1.2)."""
 
 import re
-import unicodedata
 from collections.abc import Callable, Sequence
 from functools import partial
 from typing import Any, Final
 
 import attrs
 
+from sora.core.text import normalize_text
 from sora.mime import dates, decode, headers, references
 from sora.mime.addresses import parse_addresses
 
@@ -100,7 +100,7 @@ def show_raw(value: bytes) -> str:
 def _show_text(value: bytes, otherwise: bytes | None) -> str:
     """Return the form Text, which names have too: decoded, and without control characters (RFC 8621 4.1.2.2)."""
     text = decode.decode_words(value.replace(b"\r\n", b"\n").strip(), otherwise=otherwise)
-    return unicodedata.normalize("NFC", _CONTROL.sub("", text))
+    return normalize_text("NFC", _CONTROL.sub("", text))
 
 
 def _show_address(
