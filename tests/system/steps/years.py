@@ -127,6 +127,8 @@ def restart_node(world: World) -> None:
         expect(world.send_letter(person.address, number)[0] == "2", f"mail is refused: {person.address}")
     world.model.deliver(person.address, number)
     world.has_orphans |= kills
+    # The jobs of a killed node hold their leases for up to a minute.
+    world.pass_hour()
 
 
 @step(0.2, is_drastic=True)
@@ -158,6 +160,8 @@ def refuse_one_object(world: World) -> None:
         wait_for_none(world, cell, "waiting_texts WHERE account_id IS NULL", problem)
         world.pass_hour()
         wait_for_none(world, cell, "waiting_texts HAVING count(DISTINCT account_id) > 1", problem)
+    # Work that has failed is tried again after a pause.
+    world.pass_hour()
 
 
 @step(0.4)
