@@ -23,6 +23,8 @@ _INTERVAL = timedelta(minutes=20)
 _APPENDED_AT_ONCE = 50
 _SEARCHES = 5
 _LONG_TIMEOUT = 900.0
+_QUIET_CPU_MAX = 1.0
+"""Seconds of CPU time in one wait that show that a server is still building indexes."""
 _ranks = itertools.count(20_000)
 """The places of searched words in the list of words. Each of them is in about 0.3 % of the messages."""
 
@@ -90,7 +92,9 @@ def _warm_up(measurement: Measurement) -> None:
     for _ in range(2):
         measurement.run_script(connection, *_make_search(measurement, _choose_word()))
     time.sleep(measurement.server.quiet_seconds)
-    measurement.wait_for_background_work()
+    deadline = time.monotonic() + _LONG_TIMEOUT
+    while sum(measurement.wait_for_background_work().values()) > _QUIET_CPU_MAX and time.monotonic() < deadline:
+        pass
 
 
 def _fill_account(measurement: Measurement) -> None:
