@@ -65,7 +65,8 @@ function isBusy() {
 /** Return a function that reads the Emails for a part of the ids of a choice, and counts the ids that still have any. */
 async function makeReader(bulk, { source, rows, filter, areMessages }, scope, target) {
   if (!rows || areMessages || scope === "row") {
-    const movesList = !rows && source && target && filter.inMailbox === source.id && accountOf(source.id) === accountOf(target.id);
+    const staysInAccount = source && target && accountOf(source.id) === accountOf(target.id);
+    const movesList = !rows && staysInAccount && filter.inMailbox === source.id;
     return async (ids) => {
       const confirmed = movesList ? await bulk.confirmEmails(ids, filter, source, target) : undefined;
       const emails = confirmed ?? (await bulk.readEmails(ids)).filter((email) => !source || email.mailboxIds[source.id]);
