@@ -4,12 +4,14 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import office_oxide
 from twisted.internet.defer import maybeDeferred, succeed
 from twisted.trial import unittest
 
 from sora.config.storage import AttachmentsSection
+from sora.core.errors import Busy, TooCostly
 from sora.extraction import process
 from sora.extraction.documents import load_reader
 from sora.extraction.launcher import ExtractionUnavailable, extract_document
@@ -17,6 +19,7 @@ from sora.extraction.outcome import ExtractionOutcome, FileSkipped
 from sora.mail import attachment_reader
 from sora.mail.attachment_reader import AttachmentReader
 from sora.mail.part_reader import run_at_once
+from sora.mime import attached_files
 from sora.protocols.jmap.file_snippets import show_file_matches
 from sora.storage.attachment_texts import find_matching_parts
 from tests.unit.extraction.samples import attach_files, make_open_document, make_pdf
@@ -30,6 +33,16 @@ for attempt in (lambda: open(os.devnull), socket.socketpair, os.fork, lambda: os
         attempt()
     except PermissionError:
         os.write(1, b"refused ")
+os._exit(0)
+"""
+CONFINED_THREAD = """
+import os
+from concurrent.futures import ThreadPoolExecutor
+from sora.extraction.confinement import confine_process
+thread = ThreadPoolExecutor(1)
+thread.submit(int).result()
+confine_process()
+os.write(1, type(thread.submit(open, os.devnull).exception()).__name__.encode())
 os._exit(0)
 """
 
@@ -105,6 +118,35 @@ class ExtractionTests(unittest.TestCase):
         self.patch(attachment_reader, "extract_document", time_out)
         await read_files(attach_files(**dict.fromkeys("abcd", b"%PDF-")))
         self.assertEqual(times, [10, 10, 10, 1])
+
+    async def test_files_get_less_time_after_others_that_were_nearly_too_slow(self) -> None:
+        times: list[float] = []
+
+        def finish(data: bytes, seconds: float, *_: int) -> tuple[ExtractionOutcome, str]:
+            times.append(seconds)
+            return ExtractionOutcome.EXTRACTED, "mooring"
+
+        self.patch(attachment_reader, "extract_document", finish)
+        self.patch(attachment_reader, "read_children_time", lambda: 9.0 * len(times))
+        await read_files(attach_files(**dict.fromkeys("abcde", b"%PDF-")))
+        self.assertEqual(times, [10, 10, 10, 10, 1])
+
+    async def test_a_fault_of_a_parser_costs_no_other_file_its_text(self) -> None:
+        for error, outcome in ((IndexError(), "damaged"), (TooCostly("slow"), "too_slow")):
+            self.patch(attached_files, "read_rtf", Mock(side_effect=error))
+            read = await read_files(attach_files(a=b"{\\rtf1}", b=b"mooring"))
+            self.assertEqual(read, ([outcome, "extracted"], [3]))
+
+    async def test_a_file_is_not_given_up_while_no_parsing_process_is_free(self) -> None:
+        self.patch(attached_files, "read_rtf", Mock(side_effect=Busy("later")))
+        with self.assertRaises(Busy):
+            await read_files(attach_files(a=b"{\\rtf1}"))
+
+    def test_a_file_as_large_as_the_memory_does_not_stop_extraction(self) -> None:
+        self.assertEqual(extract_document(b"%PDF-".ljust(2**27), 10, 2**27, 7)[0].name, "DAMAGED")
+
+    def test_threads_that_were_started_earlier_are_confined_too(self) -> None:
+        self.assertEqual(subprocess.check_output([sys.executable, "-c", CONFINED_THREAD]), b"PermissionError")
 
     def test_a_confined_process_reaches_no_file_socket_or_process(self) -> None:
         self.assertEqual(subprocess.check_output([sys.executable, "-c", CONFINED]), b"refused " * 4)

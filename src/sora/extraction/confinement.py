@@ -16,6 +16,8 @@ _ALLOWED_CALLS: Final = (
 _UNKNOWN: Final = 0x0005_0000 | errno.ENOSYS
 _CLONE_THREAD: Final = 0x0001_0000
 _MASKED_EQUAL: Final = 7
+_ALL_THREADS: Final = 4
+"""`SCMP_FLTATR_CTL_TSYNC`: a library may have started threads while it was loaded."""
 
 
 class _ArgumentTest(ctypes.Structure):
@@ -43,5 +45,5 @@ def confine_process() -> None:
     add_rule(_ALLOW, "clone", _ArgumentTest(0, _MASKED_EQUAL, _CLONE_THREAD, _CLONE_THREAD))
     # A filter cannot read the flags of clone3. The C library uses clone if it is unknown.
     add_rule(_UNKNOWN, "clone3")
-    if (result := seccomp.seccomp_load(rules)) != 0:
+    if (result := seccomp.seccomp_attr_set(rules, _ALL_THREADS, 1) or seccomp.seccomp_load(rules)) != 0:
         raise OSError(-result, "the kernel refuses a seccomp filter")

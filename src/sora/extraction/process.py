@@ -60,8 +60,10 @@ def _write_text(pieces: Iterator[str], characters_left: int) -> ExtractionOutcom
 
 def main(seconds: float, memory: int, characters: int) -> NoReturn:
     """Extract the text of the file on standard input."""
-    read_text = load_reader(sys.stdin.buffer.read(), memory)
-    _set_limits(seconds, memory, characters)
+    data = sys.stdin.buffer.read()
+    read_text = load_reader(data, memory)
+    # The file itself does not count. If it left no memory for the filter, the job would take the host to be at fault.
+    _set_limits(seconds, memory + len(data), characters)
     confine_process()
     os.write(1, READY)
     os._exit(_write_text(read_text(), characters))

@@ -1,16 +1,20 @@
 """Adds the texts of attachments to the search texts of their bodies, in one process of all nodes."""
 
 import secrets
-from collections import Counter
+from collections import Counter, deque
 from collections.abc import Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import attrs
+from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from sora.core.ids import BodyId
+from sora import aio
+from sora.core.errors import SoraError
+from sora.core.ids import AccountId, BodyId
 from sora.extraction.launcher import ExtractionUnavailable
 from sora.extraction.outcome import ExtractionOutcome
 from sora.jobs.item_guard import ObjectAccess
@@ -39,7 +43,7 @@ _UNREMARKABLE: Final = (ExtractionOutcome.EXTRACTED, ExtractionOutcome.EMPTY, Ex
 
 
 class AttachmentExtractor(BackgroundWorker):
-    """Reads the attachments of the bodies that wait for it, the newest first."""
+    """Reads the attachments of the bodies that wait for it, the newest first. Their accounts take turns."""
 
     def __init__(
         self,
@@ -61,6 +65,8 @@ class AttachmentExtractor(BackgroundWorker):
         self._packer = packer
         self._holder = secrets.token_hex(8)
         self._report_at = 0.0
+        self._served: deque[AccountId] = deque(maxlen=_BODIES_AT_ONCE)
+        """The accounts of the last rounds."""
         self._unavailable: ExtractionUnavailable | None = None
 
     async def step(self) -> bool:
@@ -72,15 +78,29 @@ class AttachmentExtractor(BackgroundWorker):
         turn = await self._leases.acquire(_NAME, self._holder, seconds=_LEASE) if waiting else None
         if turn is None:
             return False
+        places = {account: place for place, account in enumerate(self._served)}
+        account = min((one.account for one in waiting), key=lambda account: places.get(account, -1))
+        self._served.append(account)
+        keeping = aio.start(self._keep_lease(turn))
         try:
-            await self._extract_batch([one for one in waiting if one.account == waiting[0].account], turn)
+            await self._extract_batch([one for one in waiting if one.account == account], turn)
         finally:
+            keeping.cancel()
             if self.running:
                 await self._leases.release(_NAME, turn)
         if (error := self._unavailable) is not None:
             self._unavailable = None
             raise error
         return True
+
+    async def _keep_lease(self, turn: int) -> None:
+        """Extend the lease until cancelled. Otherwise two nodes would take a slow body from each other without end."""
+        with suppress(CancelledError):
+            while True:
+                await aio.sleep(self._clock, _LEASE / 3)
+                # The work notices a lost lease before its next file.
+                with suppress(SoraError):
+                    await self._leases.extend(_NAME, turn, seconds=_LEASE)
 
     async def _extract_batch(self, waiting: Sequence[WaitingAttachments], turn: int) -> None:
         batch: dict[BodyId, BodyTexts] = {}

@@ -1,13 +1,15 @@
 """Reads the texts of all files in a message, each within limits of its own."""
 
+import resource
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final
 
 import attrs
+from twisted.internet.defer import CancelledError
 
 from sora.config.storage import AttachmentsSection
-from sora.core.errors import TooCostly
+from sora.core.errors import Temporary, TooCostly
 from sora.core.text import fold_text
 from sora.extraction.documents import is_document
 from sora.extraction.launcher import extract_document
@@ -17,7 +19,7 @@ from sora.mime.attached_files import AttachedFile, list_files, read_file
 from sora.storage.attachment_texts import encode_attachment_texts
 
 SLOW_FILES_MAX: Final = 3
-"""After so many files of a message have exceeded their time, each further one gets a tenth of it."""
+"""After the files of a message have used the time of so many, each further one gets a tenth of its time."""
 
 
 @attrs.frozen
@@ -38,8 +40,14 @@ def share_characters(texts: Mapping[int, str], characters: int) -> dict[int, str
     return dict(sorted(shared.items()))
 
 
-def _fold_file_text(text: bytes) -> str:
-    return fold_text(" ".join(text.decode().split()))
+def _fold_file_text(text: bytes, characters: int) -> str:
+    return fold_text(" ".join(text.decode().split()))[:characters]
+
+
+def read_children_time() -> float:
+    """Return the processor time of this process's children that have ended, such as extraction processes."""
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
 
 
 class AttachmentReader:
@@ -65,7 +73,7 @@ class AttachmentReader:
             return ExtractedTexts(b"", [ExtractionOutcome.TOO_LARGE])
         texts: dict[int, str] = {}
         outcomes: list[tuple[int, ExtractionOutcome]] = []
-        slow_files = 0
+        seconds_left = SLOW_FILES_MAX * settings.max_time
         for _ in range(settings.max_files):
             if not waiting:
                 break
@@ -74,13 +82,13 @@ class AttachmentReader:
             if depth > settings.max_depth:
                 outcomes.append((index, ExtractionOutcome.TOO_LARGE))
                 continue
-            seconds = settings.max_time if slow_files < SLOW_FILES_MAX else settings.max_time / 10
-            outcome, text, inner = await self._read_file(file, seconds)
-            slow_files += outcome is ExtractionOutcome.TOO_SLOW
+            seconds = settings.max_time if seconds_left > 0 else settings.max_time / 10
+            began = read_children_time()
+            outcome, text, inner = await self._read_and_fold(file, seconds)
+            seconds_left -= seconds if outcome is ExtractionOutcome.TOO_SLOW else read_children_time() - began
             waiting += [(index, depth + 1, one) for one in inner]
-            if text.strip():
-                folded = await self._run_parsing(_fold_file_text, text.encode("utf-8", "replace"))
-                texts[index] = (f"{texts[index]}\n{folded}" if index in texts else folded)[: settings.max_text + 1]
+            if text:
+                texts[index] = (f"{texts[index]}\n{text}" if index in texts else text)[: settings.max_text + 1]
             elif outcome is ExtractionOutcome.EXTRACTED:
                 if file.is_described:
                     continue
@@ -91,18 +99,32 @@ class AttachmentReader:
         counted = [ExtractionOutcome.CUT if pair in cut else pair[1] for pair in outcomes]
         return ExtractedTexts(encode_attachment_texts(shared), counted + [ExtractionOutcome.TOO_MANY] * len(waiting))
 
+    async def _read_and_fold(
+        self, file: AttachedFile, seconds: float
+    ) -> tuple[ExtractionOutcome, str, list[AttachedFile]]:
+        """Return the outcome for a file, its folded text, and the files in it. Raises only what is not its fault."""
+        try:
+            outcome, text, inner = await self._read_file(file, seconds)
+            if not text.strip():
+                return outcome, "", inner
+            data = text.encode("utf-8", "replace")
+            return outcome, await self._run_parsing(_fold_file_text, data, self._settings.max_text + 1), inner
+        except TooCostly:
+            return ExtractionOutcome.TOO_SLOW, "", []
+        except (CancelledError, Temporary):
+            raise
+        except Exception:  # noqa: BLE001 - a fault of a parser with one file must not cost the others their text
+            return ExtractionOutcome.DAMAGED, "", []
+
     async def _read_file(self, file: AttachedFile, seconds: float) -> tuple[ExtractionOutcome, str, list[AttachedFile]]:
         text_max = self._settings.max_text
         if is_document(file.data) and not file.media_type.startswith("message/"):
             memory = self._settings.max_memory
             outcome, text = await self._run_in_thread(extract_document, file.data, seconds, memory, text_max)
             return outcome, text, []
-        try:
-            content = await self._run_parsing(
-                read_file, file.data, file.media_type, file.charset, file.is_described, text_max
-            )
-        except TooCostly:
-            return ExtractionOutcome.TOO_SLOW, "", []
+        content = await self._run_parsing(
+            read_file, file.data, file.media_type, file.charset, file.is_described, text_max
+        )
         if content is None:
             return ExtractionOutcome.UNSUPPORTED, "", []
         return ExtractionOutcome.EXTRACTED, content[0][: text_max + 1], content[1]

@@ -72,7 +72,8 @@ class BackgroundJobs:
         if self.text_packer is not None and configuration.attachments.enabled:
             attachments = AttachmentReader(
                 configuration.attachments,
-                run_parsing=parsing.run_by_size,
+                # The size of a file does not tell its cost: compressed RTF of 32 KB can take half a second.
+                run_parsing=parsing.run,
                 run_in_thread=partial(run_in_own_thread, reactor),
             )
             self.attachment_extractor = AttachmentExtractor(
