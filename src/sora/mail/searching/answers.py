@@ -17,7 +17,10 @@ from sora.mail.searching.in_view import make_mask
 from sora.mail.searching.shared_search_cache import SHARED_FROM, MailboxEdition, SharedSearchCache
 
 CACHED_MESSAGES_MAX: Final = 2_000_000
-"""Messages in cached results, with one octet each, and four more if the mailbox has changed since."""
+"""Messages in cached results, with one octet each, and four more if the mailbox has changed since.
+
+Each character of a question counts as a message.
+"""
 _LASTING_STEPS: Final = keys.TextCriterion | keys.HeaderCriterion | keys.DateCriterion | keys.SizeCriterion
 """Criteria about unchanging content. Ages are excluded, since they are relative to the time of the search."""
 _OPERATORS: Final = keys.AndOperator | keys.OrOperator | keys.NotOperator
@@ -39,6 +42,7 @@ class _SearchAnswer:
     uids: "array[int]"
     yes: int
     """An octet of 0 or 1 for each message, the first one lowest."""
+    question_size: int
 
 
 class SearchAnswerCache:
@@ -47,7 +51,7 @@ class SearchAnswerCache:
     def __init__(self, shared_cache: SharedSearchCache) -> None:
         self._shared_cache = shared_cache
         self._answers = BoundedCache[tuple[MailboxEdition, SearchQuestion], _SearchAnswer](
-            CACHED_MESSAGES_MAX, lambda answer: len(answer.uids)
+            CACHED_MESSAGES_MAX, lambda answer: len(answer.uids) + answer.question_size
         )
         self.forget_count = 0
         """How often results were dropped. A search that ran meanwhile must not be cached."""
@@ -104,7 +108,7 @@ class SearchAnswerCache:
         """Cache a complete result, and share it with other processes if many messages were checked."""
         if not _is_cacheable(step, view_uids):
             return
-        self._answers.put((edition, step), _SearchAnswer(view_uids, yes))
+        self._answers.put((edition, step), _SearchAnswer(view_uids, yes, len(repr(step))))
         if checked_count >= SHARED_FROM:
             content = view_uids.tobytes() + yes.to_bytes(len(view_uids), "little")
             self._shared_cache.put(self._shared_cache.make_key(edition, step), content)
@@ -120,7 +124,8 @@ class SearchAnswerCache:
             return None
         end = len(data) // (view_uids.itemsize + 1) * view_uids.itemsize
         uids = array("I", data[:end])
-        answer = _SearchAnswer(view_uids if uids == view_uids else uids, int.from_bytes(data[end:], "little"))
+        yes = int.from_bytes(data[end:], "little")
+        answer = _SearchAnswer(view_uids if uids == view_uids else uids, yes, len(repr(step)))
         self._answers.put((edition, step), answer)
         return answer
 

@@ -34,6 +34,8 @@ _PLACED_MAX: Final = 2_000_000
 _ANSWERED_MAX: Final = 200_000
 """Bodies in cached answers. An answer itself counts as `_ANSWER_WEIGHT`."""
 _ANSWER_WEIGHT: Final = 10
+_ANSWERED_TEXT_MAX: Final = 200
+"""Characters of a search text whose answers are cached."""
 _LOCATED_AT_ONCE: Final = 16_384
 _UNINDEXED_MAX: Final = 10_000
 """Packs that wait for their index."""
@@ -105,7 +107,8 @@ class PackedTextSearch:
             if group.pack is not None and len(found := answers[group.pack]) == len(steps):
                 searched.update(group.uids)
                 for step, answer in found.items():
-                    self._answers.put((packs[group.pack], step), answer)
+                    if len(step.needle) <= _ANSWERED_TEXT_MAX:
+                        self._answers.put((packs[group.pack], step), answer)
                     matches[step].matching.update(_select_uids(group, answer.matching))
                     matches[step].undecided.update(_select_uids(group, answer.undecided))
         return searched, matches

@@ -25,6 +25,8 @@ from sora.storage.attachment_texts import find_matching_parts
 _SUBJECT: Final = select_properties(("id", "subject"), None)
 _SHORT_SUBJECT_MAX: Final = 300
 """Octets of a subject that is marked at once."""
+_FILE_TEXTS_MAX: Final = BODIES_SIZE_MAX
+"""Octets of search texts in which one call looks for matching files. A tiny document can have megabytes of text."""
 
 
 @attrs.frozen
@@ -87,21 +89,23 @@ async def _read_previews(
             by_mailbox[copy.mailbox.row.id][copy.uid] = id
     services.sending_memory.require(context.user.account, BODIES_SIZE_MAX - max(0, octets_left))
     previews: dict[str, str | None] = {}
+    texts_left = _FILE_TEXTS_MAX
     for mailbox, ids in by_mailbox.items():
         async for uid, raw in read_messages(context, mailbox, sorted(ids)):
             # A message that takes too long to parse has no preview.
             with suppress(TooCostly):
                 preview = await services.run_parsing(show_preview, raw, terms)
-                previews[ids[uid]] = preview or await _name_matching_files(context, mailbox, uid, raw, terms)
+                if not preview and texts_left > 0 and services.texts is not None:
+                    text = await services.texts.read_search_text(mailbox, uid) or b""
+                    texts_left -= len(text)
+                    preview = await _name_matching_files(context, text, raw, terms)
+                previews[ids[uid]] = preview
     return previews
 
 
-async def _name_matching_files(
-    context: JmapContext, mailbox: MailboxId, uid: int, raw: bytes, terms: frozenset[str]
-) -> str | None:
+async def _name_matching_files(context: JmapContext, text: bytes, raw: bytes, terms: frozenset[str]) -> str | None:
     """Return a preview with the attachments whose text contains terms; None if there are none."""
     services = context.services
-    text = None if services.texts is None else await services.texts.read_search_text(mailbox, uid)
     matches: dict[int, list[str]] = await services.run_parsing(find_matching_parts, text, terms) if text else {}
     preview: str | None = await services.run_parsing(show_file_matches, raw, matches) if matches else None
     return preview

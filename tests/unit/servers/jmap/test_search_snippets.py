@@ -4,6 +4,7 @@ from types import SimpleNamespace
 
 from twisted.internet.defer import succeed
 
+from sora.servers.jmap import search_snippets
 from sora.storage.attachment_texts import encode_attachment_texts
 from tests.unit.extraction.samples import attach_files
 from tests.unit.servers.jmap.jmap_case import JmapTestCase
@@ -43,3 +44,12 @@ class SearchSnippetTests(JmapTestCase):
             found = self.method("SearchSnippet/get", filter=filter, emailIds=ids)
             self.assertEqual(found["list"], [{"emailId": ids[0], "subject": None, "preview": None}])
             self.assertIsNone(found["notFound"])
+
+    def test_one_call_reads_a_limited_amount_of_the_texts_of_attachments(self) -> None:
+        for number in range(3):
+            self.upload(attach_files(fees_pdf=b"%%PDF-%d" % number))
+        text = encode_attachment_texts({2: "the mooring fee"})
+        self.patch(search_snippets, "_FILE_TEXTS_MAX", 2 * len(text))
+        object.__setattr__(self.jmap, "texts", SimpleNamespace(read_search_text=lambda *_: succeed(text)))
+        found = self.method("SearchSnippet/get", filter={"text": "mooring"}, emailIds=self.emails())["list"]
+        self.assertEqual(sorted(snippet["preview"] is None for snippet in found), [False, False, True])
