@@ -1,5 +1,6 @@
 """Tests of reading the files of a message, with real extraction processes."""
 
+import os
 import subprocess
 import sys
 from pathlib import Path
@@ -144,6 +145,15 @@ class ExtractionTests(unittest.TestCase):
 
     def test_a_file_as_large_as_the_memory_does_not_stop_extraction(self) -> None:
         self.assertEqual(extract_document(b"%PDF-".ljust(2**27), 10, 2**27, 7)[0].name, "DAMAGED")
+
+    def test_a_process_gets_neither_the_environment_nor_the_descriptors_of_the_server(self) -> None:
+        call, probe = subprocess.call, "import os; print('+', *os.environ, *os.listdir('/proc/self/fd'))"
+        self.patch(subprocess, "call", lambda _, **options: call([sys.executable, "-I", "-c", probe], **options))
+        with open(os.devnull) as file:
+            os.set_inheritable(file.fileno(), True)
+            _, text = extract_document(b"%PDF-", 10, 2**29, 10_000)
+        # Python sets LC_CTYPE itself, and the listing takes a descriptor.
+        self.assertEqual(set(text.split()) - {"LC_CTYPE"}, {"MALLOC_ARENA_MAX", "0", "1", "2", "3"})
 
     def test_threads_that_were_started_earlier_are_confined_too(self) -> None:
         self.assertEqual(subprocess.check_output([sys.executable, "-c", CONFINED_THREAD]), b"PermissionError")

@@ -11,7 +11,10 @@ from sora.mail import attachment_reader
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.part_reader import run_at_once
 from sora.storage.attachment_texts import find_matching_parts
+from sora.storage.packing import PackingObjectStore
+from sora.storage.seal import KeyRing, SealedObjectStore
 from tests.integration.postgres import test_text_pack_jobs
+from tests.integration.postgres.test_text_pack_keys import FIRST_KEY, SECOND_KEY
 from tests.integration.postgres.test_text_packs import make_numbered_mail
 from tests.unit.extraction.samples import attach_files, make_pdf
 
@@ -69,6 +72,22 @@ class AttachmentTextTests(test_text_pack_jobs.PackJobCase):
         await self.check_found(packed=True, delay=0)
         await self.objects.delete(await self.list_packs())
         self.sql("UPDATE text_packs SET needs_check = true")
+        await self.settle()
+        await self.extract()
+        self.assertEqual(await self.find("mooring"), [1, 3])
+
+    async def test_attachments_are_sealed_and_read_again_after_the_key_of_their_pack_is_gone(self) -> None:
+        def restart_with_keys(*keys: bytes) -> None:
+            self.objects = SealedObjectStore(PackingObjectStore(self.directory), KeyRing(keys), reactor=reactor)
+            self.empty_caches()
+
+        restart_with_keys(FIRST_KEY)
+        await self.add(self.inbox, MAIL, packed=True)
+        await self.settle(delay=3_600)
+        restart_with_keys(SECOND_KEY, FIRST_KEY)
+        await self.extract()
+        restart_with_keys(FIRST_KEY)
+        self.assertEqual(await self.find("mooring"), [])
         await self.settle()
         await self.extract()
         self.assertEqual(await self.find("mooring"), [1, 3])

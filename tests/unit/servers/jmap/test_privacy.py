@@ -8,7 +8,7 @@ from sora.core.mailbox.version import ID_MAX, KnownRange, MailboxPosition
 from sora.protocols.jmap.states import KnownMailbox, write_email_state, write_mailbox_state
 from sora.servers.jmap.table import METHODS
 from sora.storage.interfaces.model import Actor, FetchRow, FetchWant
-from tests.unit.servers.jmap.jmap_case import JmapTestCase
+from tests.unit.servers.jmap.jmap_case import JmapTestCase, basic
 from tests.unit.servers.jmap.test_reading import RAW
 from tests.unit.servers.jmap.test_sharing import SharedAccountTestCase
 from tests.unit.servers.user_api.user_api_case import BOB
@@ -178,6 +178,19 @@ class SharedPrivacyTests(SharedAccountTestCase):
         for name in ("Email/set", "Email/import", "Email/copy"):
             self.assertEqual(answers[name][1]["type"], "accountReadOnly", name)
         self.assertEqual({answers["Mailbox/set"][1][name] for name in ("created", "updated", "destroyed")}, {None})
+
+    def test_cached_searches_show_a_sharee_only_what_her_present_rights_allow(self) -> None:
+        filter = {"text": "hello"}
+        query = ["Email/query", {"accountId": self.bob, "filter": filter}, "c"]
+        request, as_bob = {"using": list(self.using), "methodCalls": [query]}, {"Authorization": basic(BOB)}
+        [[_, bobs, _]] = self.http("POST", "/jmap/api", request, headers=as_bob).json["methodResponses"]
+        self.assertEqual(len(bobs["ids"]), 3)
+        for rights, count in (("lr", 2), ("l", 0), ("lr", 2)):
+            self.share(rights)
+            [[_, found, _]] = self.post(query)["methodResponses"]
+            arguments = {"accountId": self.bob, "filter": filter, "emailIds": bobs["ids"]}
+            [[_, snippets, _]] = self.post(["SearchSnippet/get", arguments, "c"])["methodResponses"]
+            self.assertEqual((len(found.get("ids", ())), len(snippets.get("list", ()))), (count, count), rights)
 
 
 class EarlierMailTests(SharedAccountTestCase):
