@@ -16,6 +16,7 @@ import attrs
 import idna
 
 from sora.core.errors import AddressInvalid
+from sora.core.text import normalize_text
 
 DETAIL_SEPARATOR: Final = "+"
 CATCH_ALL: Final = "*"
@@ -83,7 +84,7 @@ def normalize_domain_name(text: str) -> str:
     """Return a domain as the DNS writes it: lower-cased, in A-labels. Raises `AddressInvalid`."""
     if len(text) > DOMAIN_MAX:
         raise AddressInvalid("the domain is too long")
-    lowered = unicodedata.normalize("NFC", text).lower().removesuffix(".")
+    lowered = normalize_text("NFC", text).lower().removesuffix(".")
     if not lowered.isascii():
         lowered = _to_a_labels(lowered)
     labels = lowered.split(".")
@@ -144,7 +145,7 @@ def _parse_recipient(text: str) -> MailAddress:
         raise AddressInvalid("an address is written local@domain")
     if '"' in local or "\\" in local:
         local = _unquote_local_part(local)
-    name, separator, detail = unicodedata.normalize("NFC", local).lower().partition(DETAIL_SEPARATOR)
+    name, separator, detail = normalize_text("NFC", local).lower().partition(DETAIL_SEPARATOR)
     return MailAddress(name, normalize_domain_name(domain), detail if separator else None)
 
 

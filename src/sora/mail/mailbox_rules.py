@@ -17,6 +17,7 @@ from sora.core.ids import AccountId
 from sora.core.limits import MAILBOX_DEPTH_MAX, MAILBOX_NAME_MAX
 from sora.core.mailbox import names
 from sora.core.mailbox.names import INBOX, SEPARATOR
+from sora.core.text import normalize_text
 from sora.storage.interfaces.model import MailboxRow, NewMailbox
 
 if TYPE_CHECKING:
@@ -41,7 +42,7 @@ The others describe virtual mailboxes, which sora does not have.
 @lru_cache(1_024)
 def normalize_mailbox_name(name: str) -> str:
     """Return a name in the form used for comparison: NFC, with INBOX in capitals as first level (RFC 3501 5.1)."""
-    return names.capitalize_inbox(unicodedata.normalize("NFC", name))
+    return names.capitalize_inbox(normalize_text("NFC", name))
 
 
 def validate_mailbox_name(name: str) -> str:

@@ -14,6 +14,7 @@ from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import LimitReached, MessageTooLarge, SoraError, TooCostly
 from sora.core.ids import AccountId
 from sora.core.limits import SIEVE_INCLUDES_MAX
+from sora.core.text import normalize_text
 from sora.core.value import value
 from sora.mail.address_directory import find_own_addresses
 from sora.mail.part_reader import BackgroundRunner, run_at_once
@@ -227,7 +228,7 @@ class ScriptNameInvalid(SoraError):
 
 def validate_script_name(text: str) -> str:
     """Return the canonical form of a script's name (RFC 5804 1.6). Raises `ScriptNameInvalid`."""
-    name = unicodedata.normalize("NFC", text)
+    name = normalize_text("NFC", text)
     if not name.strip():
         raise ScriptNameInvalid("the script's name is empty")
     if len(name.encode("utf-8", "replace")) > NAME_MAX:
@@ -302,19 +303,19 @@ class ScriptUseCases:
 
     async def get_script(self, account: AccountId, name: str) -> bytes:
         """Return a script's text. Raises `NoSuchScript`."""
-        return await self._scripts.read_script(account, unicodedata.normalize("NFC", name))
+        return await self._scripts.read_script(account, normalize_text("NFC", name))
 
     async def rename(self, account: AccountId, old: str, new: str) -> None:
         """Rename a script. Raises `NoSuchScript`, `ScriptExists`, `ScriptNameInvalid`."""
-        await self._scripts.rename(account, unicodedata.normalize("NFC", old), validate_script_name(new))
+        await self._scripts.rename(account, normalize_text("NFC", old), validate_script_name(new))
 
     async def delete(self, account: AccountId, name: str) -> None:
         """Delete a script. Raises `NoSuchScript`, `ScriptActive`."""
-        await self._scripts.delete(account, unicodedata.normalize("NFC", name))
+        await self._scripts.delete(account, normalize_text("NFC", name))
 
     async def activate(self, account: AccountId, name: str) -> None:
         """Make a script the active one; with an empty name none is active. Raises `NoSuchScript`, `ScriptInvalid`."""
-        name = unicodedata.normalize("NFC", name)
+        name = normalize_text("NFC", name)
         if name:
             # An old script may use extensions that are no longer enabled.
             await self._programs.check_user_script(await self._scripts.read_script(account, name))

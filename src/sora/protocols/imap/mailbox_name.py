@@ -9,6 +9,7 @@ import unicodedata
 from binascii import Error, a2b_base64, b2a_base64
 
 from sora.core.errors import MailboxNameInvalid
+from sora.core.text import normalize_text
 
 _SHIFTED = re.compile(r"&([^-]*)(-?)")
 _BASE64 = re.compile(r"[A-Za-z0-9+,]+\Z")
@@ -35,7 +36,7 @@ def decode(name: bytes, *, utf8: bool = False) -> str:
         return text
     if any(unicodedata.category(character) in ("Cc", "Cs", "Zl", "Zp") for character in text):
         raise MailboxNameInvalid("the mailbox name contains control characters")
-    return unicodedata.normalize("NFC", text)
+    return normalize_text("NFC", text)
 
 
 def decode_as_written(name: bytes, *, utf8: bool = False) -> str:
