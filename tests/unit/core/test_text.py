@@ -102,7 +102,7 @@ class SpacedTests(unittest.SynchronousTestCase):
 class LongRunTests(unittest.TestCase):
     def test_long_runs_of_marks_are_folded_in_linear_time(self) -> None:
         # Invisible characters keep the marks of the third text apart until it is folded for a reader.
-        for first, second in ("\u0315\u0316", ("\u0315", "\uff9e"), ("\u0f74\u200b", "\u0f71\u200b")):
+        for first, second in ("\u0315\u0316", ("\u0315\uff9e", ""), ("\u0f74\u200b", "\u0f71\u200b")):
             began = read_cpu_time()
             folded = fold_for_reader(fold_text(f"Before a{first * 40_000}{second * 40_000} behind"))
             self.assertLess(read_cpu_time() - began, 1.0)

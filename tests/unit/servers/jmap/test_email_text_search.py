@@ -7,7 +7,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
+from sora.core.flags import DELETED, FlagChangeMode
+from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase, basic
+from tests.unit.servers.user_api.user_api_case import ANN
 
 LETTER = (
     "Subject: Müller\r\nContent-Type: multipart/mixed; boundary=b\r\n\r\n"
@@ -39,6 +42,14 @@ class TextSearchTests(JmapTestCase):
         [snippet] = self.method("SearchSnippet/get", filter=filter, emailIds=self.emails(filter=filter))["list"]
         self.assertEqual(snippet["subject"], "<mark>Müller</mark>")
         self.assertIn("<mark>annual report</mark> <mark>請求 書</mark>", snippet["preview"])
+
+    def test_a_message_that_is_marked_as_deleted_is_not_found(self) -> None:
+        self.upload(LETTER)
+        inbox = self.successResultOf(self.store.mailboxes.find(self.ids[ANN], "INBOX"))
+        self.successResultOf(
+            self.store.messages.store_flags(inbox.id, [FlagChange((1,), FlagChangeMode.ADD, DELETED, ())])
+        )
+        self.assertEqual(self.emails(filter={"operator": "OR", "conditions": [{"text": "annual"}]}), [])
 
     def test_preview_of_html_leaves_out_the_title(self) -> None:
         self.upload(b"Content-Type: text/html\r\n\r\n<title>*|SUBJECT|*</title><p>Hello</p>")
