@@ -9,7 +9,7 @@ from functools import partial
 from tests.model.account import ModelMailbox
 from tests.system import checks
 from tests.system.clients import eventually, expect
-from tests.system.model import GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
+from tests.system.model import DOMAIN, GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
 from tests.system.steps import people
 from tests.system.steps.cells import kill_command
 from tests.system.steps.directory import sync_directory
@@ -17,12 +17,13 @@ from tests.system.steps.table import STEPS, step
 from tests.system.steps.years import refuse_requests, wait_for_catalogue, wait_for_none, wait_for_uploads
 from tests.system.world import NotPossible, World, require
 
+_RECOVERY = f"recovery@{DOMAIN}"
 _ARRIVALS = ("deliver_letter", "deliver_to_list", "deliver_one_letter_to_two", "store_letter")
 _CHANGES = (*_ARRIVALS, "delete_letter", "move_or_copy_letter", "change_flag", "rename_account", "move_account")
 
 
-def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
-    """Run a command that may be killed after some requests to the bucket, and is then repeated."""
+def _run_perhaps_twice(world: World, command: str, cell: str) -> str:
+    """Run a command that may be killed after some requests to the bucket, and is then repeated. Returns its output."""
     if world.chance(25):
         requests = world.installation.buckets[cell].s3.requests
         last = len(requests) + world.pick(range(1, 40))
@@ -31,6 +32,7 @@ def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
     code, output = world.try_command(command, cell)
     # A body that no message has used, such as that of a forwarded letter, is left to the operator (recovery.md).
     expect(code == 0 or "no known owner" in output, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
+    return output
 
 
 @step(0.9)
@@ -242,7 +244,11 @@ def rebuild_database(world: World) -> None:
     installation.empty_database("one")
     installation.forget_backups("one")
     installation.start_nodes("one")
-    _run_perhaps_twice(world, "import-s3", "one")
+    if "no known owner" in _run_perhaps_twice(world, "import-s3", "one"):
+        world.call_api("POST /accounts", email=_RECOVERY)
+        world.run_command("import-s3 --recovery-account {email}", email=_RECOVERY)
+        world.call_api("DELETE /accounts/{email}", email=_RECOVERY, purge="true")
+        world.wait_for_removal("one")
     world.backups.clear()
     world.has_orphans = True
     model.teams = {name: team for name, team in model.teams.items() if team.is_from_directory}
