@@ -102,6 +102,11 @@ class World:
         advance_clock(3_600)
         self.hours += 1
 
+    def wait_for_new_accounts(self, cell: str) -> None:
+        """Wait for the catalogue of all accounts. One that is purged earlier may return in a rebuild (recovery.md)."""
+        sql = "SELECT FROM accounts WHERE id > 0 AND id NOT IN (SELECT account_id FROM catalogued WHERE state <> '')"
+        eventually(lambda: expect(not self.installation.query(cell, sql), f"the catalogue is not written: {cell}"))
+
     def wait_for_removal(self, cell: str) -> None:
         """Wait until the clean-up has removed the accounts that are gone for good, and other cells know it."""
         sql = "SELECT FROM accounts WHERE deleted_at < now() - interval '14 days'"

@@ -247,6 +247,7 @@ def rebuild_database(world: World) -> None:
     if "no known owner" in _run_perhaps_twice(world, "import-s3", "one"):
         world.call_api("POST /accounts", email=_RECOVERY)
         world.run_command("import-s3 --recovery-account {email}", email=_RECOVERY)
+        world.wait_for_new_accounts("one")
         world.call_api("DELETE /accounts/{email}", email=_RECOVERY, purge="true")
         world.wait_for_removal("one")
     world.backups.clear()

@@ -146,6 +146,8 @@ def delete_account(world: World) -> None:
     person = world.pick_person(lambda one: not one.is_from_directory)
     require(sum(map(is_local, world.model.list_present())) > 2)
     address, how = person.address, "" if person.is_held else world.pick(("", "", "free_address", "purge"))
+    if how == "purge" and not world.installation.has_cells:
+        world.wait_for_new_accounts(person.cell)
     if person.is_list and not how:
         world.operate(person, "forwards delete {email}", "DELETE /forwards/{email}")
     else:
