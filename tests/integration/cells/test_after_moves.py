@@ -49,6 +49,16 @@ class StayingAccountTests(MoveTestCase):
         self.assertEqual((await self.move("two", DOMAIN)).accounts, 1)
         self.assertEqual([await self.cells.directory.find_reservation(name) for name in (ADDRESS, BOB)], ["two", "two"])
 
+    async def test_cell_that_was_restored_to_before_a_domain_returned_takes_new_accounts_after_a_sync(self) -> None:
+        await self.move("two", DOMAIN)
+        # The restored database lacks what `cells place` has changed in it.
+        await self.cells.directory.place("one", domains=[DOMAIN])
+        with self.assertRaises(AccountMoved):
+            await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.cells.compare_cells()
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.assert_served_by("two")
+
     async def name_holder(self, address: str) -> str | None:
         (holder,) = await find_holders(self.one.accounts, [address])
         return "elsewhere" if isinstance(holder, AccountMoved) else holder and holder.address

@@ -10,6 +10,7 @@ from sora.storage.interfaces.cells import AccountConflict, CellDirectory
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
+from sora.storage.postgres.moves.leftovers import discard_owners_of_returned_domains
 from sora.storage.postgres.moves.marks import SourceMarks
 
 DatabaseOpener = Callable[[str], Awaitable[DatabaseClient]]
@@ -47,6 +48,7 @@ async def compare_cell(
                 addresses[account.address] = cell
         for domain in sorted(by_domain, key=bool):
             await SourceMarks(database, f"restored copies of {cell}", domain).give_up_copies(by_domain[domain])
+    await discard_owners_of_returned_domains(database, directory, name)
     if is_complete and not addresses:
         await own_cell.mark_compared()
     return addresses

@@ -63,6 +63,11 @@ SELECT FROM accounts WHERE id = (SELECT account_id FROM addresses WHERE address 
 SELECT discard_accounts(ARRAY[account_id]) FROM addresses JOIN move_marks USING (account_id)
  WHERE address = make_domain_owner_address(%(domain)s) AND settled_at IS NOT NULL
 """
+_LEFT_OWNERS: Final = """
+SELECT x.permanent_id::text, split_part(address, '@', 2)
+  FROM move_marks AS k JOIN addresses AS a USING (account_id) JOIN accounts AS x ON x.id = k.account_id
+ WHERE k.settled_at IS NOT NULL AND address = make_domain_owner_address(split_part(address, '@', 2))
+"""
 _LEFT_IN_DOMAIN: Final = """
 SELECT address, x.permanent_id::text
   FROM move_marks JOIN addresses USING (account_id) JOIN accounts AS x ON x.id = account_id
@@ -162,6 +167,17 @@ async def keep_only_copies(directory: CellDirectory, databases: Mapping[str, Dat
 async def discard_left_owner(database: DatabaseClient, domain: str) -> None:
     """End the grace period of the owner of a moved domain's mailboxes, whose mark refuses new accounts and groups."""
     await database.change(_DISCARD_LEFT_OWNER, {"domain": domain})
+
+
+async def discard_owners_of_returned_domains(database: DatabaseClient, directory: CellDirectory, cell: str) -> None:
+    """Repeat `discard_left_owner` for domains whose home a cell is again, because a restore may have undone it."""
+    for owner, domain in await database.fetch(_LEFT_OWNERS, {}):
+        placement = await directory.find_placement(domain)
+        if placement is not None and placement.home == cell:
+            location = (await directory.locate_accounts([owner])).get(owner)
+            # The rows here must not be the only copy.
+            if location is not None and location.cell != cell and not location.is_lost:
+                await discard_left_owner(database, domain)
 
 
 async def drop_left_addresses(database: DatabaseClient, directory: CellDirectory, domain: str) -> None:
