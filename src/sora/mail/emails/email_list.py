@@ -4,20 +4,26 @@ from array import array
 from bisect import bisect_left, bisect_right
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from itertools import accumulate, chain, compress
-from typing import Final, NamedTuple, overload
+from typing import Final, overload
 
+import attrs
+
+from sora.mail.emails.fingerprints import make_fingerprint
 from sora.mail.emails.sliced_work import Pause
 
 CHUNK_SIZE: Final = 2_048
 """Emails of a new chunk. One that grows beyond twice as many is split."""
 
 
-class _Chunk(NamedTuple):
+@attrs.define
+class _Chunk:
     """Neighbours in a list."""
 
     emails: "array[int]"
     ascending: "array[int]"
     """The same Emails by their ids."""
+    fingerprint: int | None = None
+    """None until it is asked for."""
 
     def has(self, email: int) -> bool:
         index = bisect_left(self.ascending, email)
@@ -73,6 +79,16 @@ class EmailList(Sequence[int]):
             start = self._starts[number]
             emails += self._chunks[number].emails[max(0, wanted.start - start) : wanted.stop - start]
         return emails
+
+    async def compute_fingerprint(self, pause: Pause) -> int:
+        """Return the fingerprint of the Emails, which does not depend on their order."""
+        fingerprint = 0
+        for chunk in self._chunks:
+            if chunk.fingerprint is None:
+                chunk.fingerprint = make_fingerprint(chunk.emails)
+                await pause()
+            fingerprint ^= chunk.fingerprint
+        return fingerprint
 
     def find_index(self, email: int) -> int | None:
         """Return the index of an Email; None if it is not in the list."""

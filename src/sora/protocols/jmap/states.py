@@ -8,6 +8,7 @@ list the messages that have left it since.
 """
 
 import hmac
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from itertools import chain, islice
 from typing import Final
@@ -19,6 +20,7 @@ from sora.core.limits import JMAP_STATE_MAX, JMAP_STATE_RANGES_MAX, MAILBOXES_MA
 from sora.core.mailbox.version import HIDDEN_UIDS_MAX, ID_MAX, KnownRange, MailboxPosition, Positions
 
 _SIGNATURE_LENGTH: Final = 24
+_FINGERPRINT: Final = re.compile("[0-9a-f]{1,64}")
 
 
 @attrs.frozen
@@ -93,6 +95,17 @@ def read_email_state(text: str, key: bytes = b"") -> list[KnownRange] | None:
         ranges.append(KnownRange(last_id, positions))
         at = end
     return ranges if at == len(numbers) and last_id == ID_MAX else None
+
+
+def write_query_state(email_state: str, fingerprint: int | None) -> str:
+    """Return the state of a query for Emails. It has a fingerprint of results that can change while no Email does."""
+    return email_state if fingerprint is None else f"{email_state}:{fingerprint:x}"
+
+
+def read_query_state(text: str) -> tuple[str, int | None]:
+    """Return the state of Emails in the state of a query, and the fingerprint if there is one."""
+    email_state, _, fingerprint = text.partition(":")
+    return (email_state, int(fingerprint, 16)) if _FINGERPRINT.fullmatch(fingerprint) else (text, None)
 
 
 def write_mailbox_state(known: Mapping[int, KnownMailbox]) -> str:

@@ -8,6 +8,7 @@ from typing import Any, Final
 import attrs
 
 from sora.mail.emails.account_changes import AccountChanges, ChangedKind, ChangeFinder, HistoryForgotten
+from sora.mail.emails.fingerprints import differ_only_in
 from sora.protocols.jmap.arguments import argument, read_boolean, read_id, read_string, read_unsigned
 from sora.protocols.jmap.errors import MethodError
 from sora.protocols.jmap.object_ids import ObjectKind, write_id, write_ids
@@ -15,8 +16,10 @@ from sora.protocols.jmap.states import (
     KnownMailbox,
     read_email_state,
     read_mailbox_state,
+    read_query_state,
     write_email_state,
     write_mailbox_state,
+    write_query_state,
 )
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.servers.jmap.email_query import find_emails, parse_search
@@ -192,20 +195,27 @@ async def get_email_query_changes(context: JmapContext, command: GetEmailQueryCh
     """Answer Email/queryChanges: each changed Email is removed, and added at its present position."""
     search = parse_search(command.filter, command.sort, collapses_threads=command.collapse_threads)
     finder = _make_finder(context)
-    changes = await _find_changes(context, command.since_query_state, ChangedKind.EMAIL, finder=finder)
+    since, former_fingerprint = read_query_state(command.since_query_state)
+    changes = await _find_changes(context, since, ChangedKind.EMAIL, finder=finder)
     view = await context.get_view()
     touched = set(changes.all)
     if search.needs_threads:
-        threads = await _find_changes(context, command.since_query_state, ChangedKind.THREAD, finder=finder)
+        threads = await _find_changes(context, since, ChangedKind.THREAD, finder=finder)
         for thread in threads.all:
             touched.update(await list_thread(context, view, thread))
     emails = await find_emails(context, view, search)
     await context.budget.spend_work(10 * len(touched))
+    fingerprint = None
+    if search.reads_texts:
+        # The texts of attachments arrive without a change of their Email.
+        fingerprint = await emails.compute_fingerprint(context.budget.pause)
+        if former_fingerprint is None or not differ_only_in(former_fingerprint, fingerprint, touched):
+            raise MethodError("cannotCalculateChanges", "the search may have other results among unchanged Emails")
     indexes = await emails.find_indexes(touched, context.budget.pause)
     added = list(zip(indexes.values(), write_ids(ObjectKind.EMAIL, indexes), strict=True))
     await context.budget.pause()
     removed = write_ids(ObjectKind.EMAIL, sorted(touched))
-    state = write_email_state(changes.ranges, view.state_key)
+    state = write_query_state(write_email_state(changes.ranges, view.state_key), fingerprint)
     return answer_query_changes(context, command, state, removed, added, len(emails))
 
 

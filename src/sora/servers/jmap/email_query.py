@@ -48,6 +48,7 @@ from sora.protocols.jmap.filters import (
 )
 from sora.protocols.jmap.keywords import SYSTEM_KEYWORDS
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id, write_ids
+from sora.protocols.jmap.states import write_query_state
 from sora.servers.jmap.context import MAIL, JmapContext, JmapMethod
 from sora.servers.jmap.email_text_search import find_text, select_uids
 from sora.servers.jmap.objects import QueryObjects, answer_query, write_state
@@ -605,7 +606,8 @@ async def query_emails(context: JmapContext, command: QueryEmails) -> dict[str, 
     search = parse_search(command.filter, command.sort, collapses_threads=command.collapse_threads)
     view = await context.get_view()
     emails = await find_emails(context, view, search)
-    return await answer_query(context, command, EmailIds(emails), write_state(view))
+    fingerprint = await emails.compute_fingerprint(context.budget.pause) if search.reads_texts else None
+    return await answer_query(context, command, EmailIds(emails), write_query_state(write_state(view), fingerprint))
 
 
 METHODS: Final = (JmapMethod(name="Email/query", capability=MAIL, command=QueryEmails, handler=query_emails),)

@@ -55,6 +55,37 @@ class TextSearchTests(JmapTestCase):
         self.upload(b"Content-Type: text/html\r\n\r\n<title>*|SUBJECT|*</title><p>Hello</p>")
         self.assertEqual([email["preview"] for email in self.method("Email/get", ids=None)["list"]], ["Hello"])
 
+    def test_a_late_match_changes_the_query_state_and_is_not_passed_over(self) -> None:
+        self.upload(LETTER)
+        found, excluded = {"text": "mooring"}, {"operator": "NOT", "conditions": [{"text": "mooring"}]}
+        before = [(filter, self.method("Email/query", filter=filter)["queryState"]) for filter in (found, excluded)]
+        [body] = self.store.state.bodies.values()
+        body.described.body_text += "mooring"
+        self.services.searcher.forget(None)
+        for filter, state in before:
+            self.assertNotEqual(self.method("Email/query", filter=filter)["queryState"], state)
+        self.upload(b"Subject: mooring\r\n\r\n")
+        for filter, state in before:
+            for since in (state, state.partition(":")[0], state + "x"):
+                error = self.error("Email/queryChanges", filter=filter, sinceQueryState=since)
+                self.assertEqual(error["type"], "cannotCalculateChanges")
+
+    def test_changes_of_emails_are_reported_for_a_search(self) -> None:
+        for number in range(3):
+            self.upload(b"Subject: word %d\r\n\r\n" % number)
+        filter = {"text": "word"}
+        before = self.method("Email/query", filter=filter)
+        gone, flagged, _ = before["ids"]
+        self.method("Email/set", destroy=[gone], update={flagged: {"keywords/$flagged": True}})
+        self.upload(b"Subject: word\r\n\r\n")
+        self.upload(b"Subject: other\r\n\r\n")
+        changes = self.method("Email/queryChanges", filter=filter, sinceQueryState=before["queryState"])
+        ids = [id for id in before["ids"] if id not in changes["removed"]]
+        for added in changes["added"]:
+            ids.insert(added["index"], added["id"])
+        after = self.method("Email/query", filter=filter)
+        self.assertEqual((ids, changes["newQueryState"]), (after["ids"], after["queryState"]))
+
     def test_search_is_cancelled_when_its_client_closes_the_connection(self) -> None:
         self.upload(LETTER)
         cancelled: list[object] = []
