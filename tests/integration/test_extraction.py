@@ -97,6 +97,16 @@ class ExtractionTests(unittest.TestCase):
         outcome, _ = extract_document(make_open_document("<a/>" * 2_000_000), 0.1, 2**29, 1_000)
         self.assertEqual(outcome.name, "TOO_SLOW")
 
+    def test_a_damaged_page_costs_no_other_its_text(self) -> None:
+        outcome, text = extract_document(make_pdf("mooring", pages=(99, 3)), 10, 2**29, 99)
+        self.assertEqual((outcome.name, text), ("DAMAGED", "mooring\n"))
+
+    def test_a_pdf_yields_both_spellings_of_divided_words_and_what_is_filled_in(self) -> None:
+        filled = "<</Subtype/Widget/V(Ann)>> null <</Subtype/Widget/V/Off>><</Subtype/FreeText/Contents(paid)>>"
+        pdf = make_pdf("to Meier-) Tj 0 -9 Td (Schulze now", annotations=filled)
+        outcome, text = extract_document(pdf, 10, 2**29, 99)
+        self.assertEqual((outcome.name, text), ("EXTRACTED", "to MeierSchulze now\nMeier-Schulze\nAnn\npaid\n"))
+
     def test_a_long_document_is_cut(self) -> None:
         outcome, text = extract_document(make_open_document("<t:p>word</t:p>" * 9), 10, 2**29, 7)
         self.assertEqual((outcome.name, text), ("CUT", "word\nwo"))

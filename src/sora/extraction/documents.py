@@ -1,11 +1,13 @@
 """Reads the text of PDF, Microsoft Office and OpenDocument files. Only an extraction process may call the readers."""
 
+import ctypes
 import io
+import re
 import zipfile
 from collections.abc import Callable, Iterator
 from functools import partial
 from importlib import import_module
-from typing import Final, Literal
+from typing import Any, Final, Literal
 from xml.parsers import expat
 
 from sora.extraction.outcome import ExtractionOutcome, FileSkipped
@@ -25,6 +27,9 @@ _ODF_PARAGRAPHS: Final = frozenset(_ODF_TEXT + name for name in ("p", "h"))
 _ODF_SPACES: Final = frozenset(_ODF_TEXT + name for name in ("s", "tab", "line-break", "note"))
 _ELEMENT_DEPTH_MAX: Final = 1_000
 _PIECE: Final = 65_536
+_LINE_END_HYPHEN: Final = "\ufffe"
+"""PDFium's character for a hyphen at the end of a line, which it joins with the next."""
+_DIVIDED_WORD: Final = re.compile(rf"(?<!\S)[^\s{_LINE_END_HYPHEN}]*+{_LINE_END_HYPHEN}\S*+")
 
 
 def load_reader(data: bytes, memory: int) -> Callable[[], Iterator[str]]:
@@ -54,10 +59,35 @@ def _read_pdf(data: bytes) -> Iterator[str]:
     except pypdfium2.PdfiumError as error:
         is_locked = error.err_code in (pypdfium2.raw.FPDF_ERR_PASSWORD, pypdfium2.raw.FPDF_ERR_SECURITY)
         raise FileSkipped(ExtractionOutcome.ENCRYPTED if is_locked else ExtractionOutcome.DAMAGED) from None
-    for page in document:
-        # PDFium puts U+FFFE where a hyphen divides a word at the end of a line.
-        yield page.get_textpage().get_text_range().replace("\ufffe", "") + "\n"
+    is_damaged = False
+    for index in range(len(document)):
+        try:
+            page = document[index]
+            text = page.get_textpage().get_text_range()
+        except pypdfium2.PdfiumError:
+            is_damaged = True
+            continue
+        # The hyphen may belong to the word, as in a double name, so both spellings are kept.
+        hyphenated = [word.replace(_LINE_END_HYPHEN, "-") for word in _DIVIDED_WORD.findall(text)]
+        yield "\n".join([text.replace(_LINE_END_HYPHEN, ""), *hyphenated, *_read_annotations(page), ""])
         page.close()
+    if is_damaged:
+        raise FileSkipped(ExtractionOutcome.DAMAGED)
+
+
+def _read_annotations(page: Any) -> Iterator[str]:
+    """Yield the comments on a page of a PDF and what is filled into its forms. The page's text lacks both."""
+    from pypdfium2 import raw
+
+    for index in range(raw.FPDFPage_GetAnnotCount(page)):
+        annotation = raw.FPDFPage_GetAnnot(page, index)
+        for key in (b"V", b"Contents"):
+            if raw.FPDFAnnot_GetValueType(annotation, key) == raw.FPDF_OBJECT_STRING:
+                size = raw.FPDFAnnot_GetStringValue(annotation, key, None, 0)
+                value = (ctypes.c_ushort * (size // 2))()
+                raw.FPDFAnnot_GetStringValue(annotation, key, value, size)
+                yield bytes(value).decode("utf-16-le", "replace").rstrip("\0")
+        raw.FPDFPage_CloseAnnot(annotation)
 
 
 def _read_office(data: bytes, format: _OfficeFormat) -> str:
