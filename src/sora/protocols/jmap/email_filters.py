@@ -26,7 +26,12 @@ _WORD: Final = re.compile(r""""((?:[^"\\]++|\\.)*+)(?:"|\Z)|'((?:[^'\\]++|\\.)*+
 _ESCAPED: Final = re.compile(r"\\(.)", re.S)
 _HEADER_NAME: Final = re.compile(r"[!-9;-~]{1,200}\Z", re.ASCII)
 _WORDS_MAX: Final = 50
-_QUOTATION_MARKS: Final = str.maketrans(dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\uff02", '"'))
+_QUOTATION_MARKS: Final = str.maketrans(
+    dict.fromkeys("\u201c\u201d\u201e\u201f\u00ab\u00bb\uff02", '"')
+    | dict.fromkeys("\u2018\u2019\u201a\u201b\u2039\u203a", "'")
+)
+_CORNER_BRACKETS: Final = re.compile(r'(?<!\\)"(?:[^"\\]++|\\.)*+"|[\u300c\u300e]([^\u300c-\u300f"]*+)[\u300d\u300f]')
+"""Matches a Japanese or Chinese quotation, or a phrase, within which its marks are ordinary characters."""
 
 
 @attrs.frozen
@@ -127,7 +132,9 @@ def split_words(text: str) -> list[str]:
     may have the quotation marks of any language, and lack the closing one.
     """
     words = []
-    for double, single, plain in _WORD.findall(_check_length(text).translate(_QUOTATION_MARKS)):
+    text = _check_length(text).translate(_QUOTATION_MARKS)
+    text = _CORNER_BRACKETS.sub(lambda match: match[0] if match[1] is None else f' "{match[1]}" ', text)
+    for double, single, plain in _WORD.findall(text):
         word = plain.rstrip("*") if plain else _ESCAPED.sub(r"\1", double or single)
         if word.strip():
             words.append(word)

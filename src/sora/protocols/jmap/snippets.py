@@ -12,12 +12,15 @@ import attrs
 from sora.core.criteria import HeaderCriterion, SearchField, TextCriterion
 from sora.core.text import UNSPACED, fold_for_reader, fold_letters, remove_unread
 from sora.mime.parse import parse_message
+from sora.mime.shown_message import find_file_name
 from sora.mime.text import is_text, read_part_text
 from sora.protocols.jmap.email_filters import ContainsText
 from sora.protocols.jmap.filters import Combination, FilterOperator, FilterProgram
 
 PREVIEW_SIZE_MAX: Final = 255
 """Octets of a preview with its markup."""
+FILE_NAME_MAX: Final = 120
+"""Octets of a file's name in a preview, with its markup."""
 _TEXTS_MAX: Final = 50
 """Different texts that are marked."""
 _MATCHES_MAX: Final = 200
@@ -43,15 +46,16 @@ class SearchTerms:
 
 def find_search_terms(program: FilterProgram) -> SearchTerms:
     """Return what a filter looks for in subjects and bodies, without what must not occur there."""
-    stack: list[frozenset[tuple[bool, str]]] = []
+    stack: list[dict[bool, frozenset[tuple[bool, str]]]] = []
+    """The texts of each operand, by whether they are wanted."""
     for step in program:
         if isinstance(step, Combination):
             operands = [stack.pop() for _ in range(step.count)]
-            is_wanted = step.operator is not FilterOperator.NOT
-            stack.append(frozenset().union(*operands) if is_wanted else frozenset())
+            is_not = step.operator is FilterOperator.NOT
+            stack.append({key != is_not: frozenset().union(*[one[key] for one in operands]) for key in (True, False)})
         else:
-            stack.append(frozenset(_list_texts(step)))
-    texts = stack.pop()
+            stack.append({True: frozenset(_list_texts(step)), False: frozenset()})
+    texts = stack.pop()[True]
     subject, body = ([text for is_body, text in texts if is_body is in_body] for in_body in (False, True))
     return SearchTerms(frozenset(_choose_longest(subject)), frozenset(_choose_longest(body)))
 
@@ -129,7 +133,7 @@ def show_subject(subject: bytes, terms: frozenset[str]) -> str | None:
     return mark_subject(subject.decode(), terms)
 
 
-def mark_preview(text: str, terms: Iterable[str]) -> str | None:
+def mark_preview(text: str, terms: Iterable[str], size_max: int = PREVIEW_SIZE_MAX) -> str | None:
     """Return the part of a text where most of the search terms are, as HTML; None if there is no match."""
     text = _squeeze(text)
     matches = _find_matches(text, terms)
@@ -143,11 +147,13 @@ def mark_preview(text: str, terms: Iterable[str]) -> str | None:
 
     best = max(range(min(len(matches), _TEXTS_MAX)), key=count_near)
     start = max(0, starts[best] - _BEFORE)
+    while len(escape(text[start : starts[best]], quote=False).encode("utf-8", "replace")) > size_max // 2:
+        start += 1
     if start:
         # A preview begins with a whole word.
         start = text.find(" ", start, starts[best]) + 1 or start
-    end = min(len(text), start + PREVIEW_SIZE_MAX)
-    while len((preview := _mark(text, matches, start, end)).encode("utf-8", "replace")) > PREVIEW_SIZE_MAX:
+    end = min(len(text), start + size_max)
+    while len((preview := _mark(text, matches, start, end)).encode("utf-8", "replace")) > size_max:
         end -= _STEP
     return preview
 
@@ -164,11 +170,22 @@ def _mark(text: str, matches: Iterable[tuple[int, int]], start: int, end: int) -
     return "".join(pieces)
 
 
+def shorten_text(text: str, octets: int) -> str:
+    """Return the beginning of a text as HTML of at most so many octets."""
+    text = text[: octets + 1]
+    while len(escape(text, quote=False).encode("utf-8", "replace")) > octets:
+        text = text[:-2] + "…"
+    return escape(text, quote=False)
+
+
 def show_preview(raw: bytes, terms: frozenset[str]) -> str | None:
-    """Return the relevant part of a message's text; None if the text has no match."""
+    """Return the relevant part of a message's text, or of a named text file; None if they have no match."""
     parsed = parse_message(raw)
-    for part in filter(is_text, parsed.parts):
-        preview = mark_preview(remove_unread(read_part_text(raw, part)), terms)
+    parts = [(find_file_name(part), part) for part in parsed.parts if is_text(part)]
+    for name, part in sorted(parts, key=lambda pair: bool(pair[0])):
+        label = f"{shorten_text(name, FILE_NAME_MAX)}: " if name else ""
+        size_max = PREVIEW_SIZE_MAX - len(label.encode("utf-8", "replace"))
+        preview = mark_preview(remove_unread(read_part_text(raw, part)), terms, size_max)
         if preview is not None:
-            return preview
+            return label + preview
     return None

@@ -32,12 +32,24 @@ class SoughtTextTests(unittest.SynchronousTestCase):
         conditions = [{"text": "yes"}, {"operator": "NOT", "conditions": [{"text": "no"}]}]
         self.assertEqual(find({"operator": "AND", "conditions": conditions}).body, {"yes"})
 
+    def test_a_term_that_is_negated_twice_is_marked(self) -> None:
+        negated = {"operator": "NOT", "conditions": [{"text": "yes"}]}
+        self.assertEqual(find({"operator": "NOT", "conditions": [negated, {"text": "no"}]}).body, {"yes"})
+
     def test_jmap_search_snippet_highlights_nothing_if_the_filter_has_no_text_condition(self) -> None:
         self.assertEqual((find(None), find({"hasKeyword": "$seen"})), (SearchTerms(), SearchTerms()))
 
 
 class MarkingTests(unittest.SynchronousTestCase):
     """The marked text is safe HTML."""
+
+    def test_a_match_in_a_text_file_names_it_unless_the_own_text_matches(self) -> None:
+        file = b'Content-Type: text/csv; name="<%b.csv"\r\n\r\n%b;fee;total;%b' % (b"n" * 200, b"&" * 50, b"x" * 300)
+        raw = b"Content-Type: multipart/mixed; boundary=b\r\n\r\n--b\r\n%b\r\n--b\r\n\r\nthe total\r\n--b--" % file
+        preview = show_preview(raw, frozenset(["fee"])) or ""
+        self.assertRegex(preview, "^&lt;n+…: ….*<mark>fee</mark>")
+        self.assertLessEqual(len(preview.encode()), PREVIEW_SIZE_MAX)
+        self.assertEqual(show_preview(raw, frozenset(["total"])), "the <mark>total</mark>")
 
     def test_search_snippet_highlights_matches_and_escapes_html(self) -> None:
         self.assertEqual(
