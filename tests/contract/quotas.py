@@ -1,11 +1,13 @@
 """The contract of `QuotaStore`: usage is exact for accounts, and that of the last count for domains."""
 
+import attrs
+
 from sora.core.errors import NoSuchAccount, OverQuota
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.core.ids import AccountId
 from sora.core.quota import QuotaFillChange, QuotaLimits, QuotaRoom
 from sora.storage.interfaces.accounts import AccountStatus
-from sora.storage.interfaces.model import MailboxByName, NewMailbox, RetryCheck
+from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage, RetryCheck
 from tests.contract.base import HASH, StoreContract
 from tests.contract.mail import message, new_message
 
@@ -50,6 +52,19 @@ class QuotasContract(StoreContract):
             ["InsertedMessage", "InsertedMessage", "InsertedMessage", "OverQuota"],
         )
         self.assertEqual((await self.store.quotas.read_account_usage(self.account)).messages, 2)
+
+    async def test_retry_of_a_refused_large_message_does_not_use_the_object_that_its_caller_has_deleted(self) -> None:
+        def upload(key: str) -> NewMessage:
+            new = new_message(self.inbox, message("Large"))
+            return attrs.evolve(new, body=attrs.evolve(new.body, data=None, object_key=key))
+
+        await self.fill(1)
+        await self.set_account_limits(messages=1)
+        (refusal,) = await self.store.messages.insert([upload("example.org/aa/first")])
+        self.assertIsInstance(refusal, OverQuota)
+        await self.set_account_limits(messages=2)
+        (inserted,) = await self.store.messages.insert([upload("example.org/aa/second")])
+        self.assertEqual(inserted.body.object_key, "example.org/aa/second")
 
     async def test_over_quota_error_has_the_same_text_for_every_operation(self) -> None:
         (uid,) = await self.fill(1)

@@ -297,6 +297,8 @@ BEGIN
         UPDATE bodies AS b SET condemned_at = NULL WHERE b.condemned_at IS NOT NULL AND b.id = ANY (used_body_ids);
     END IF;
     IF cardinality(used_body_ids) < cardinality(mailbox_ids) THEN
+        -- The caller deletes the object of a large body that was refused. A retry must not find a row without an object.
+        DELETE FROM bodies AS b WHERE b.id = ANY (new_body_ids) AND b.id <> ALL (used_body_ids) AND b.stored;
         UPDATE bodies AS b SET condemned_at = now() WHERE b.id = ANY (new_body_ids) AND b.id <> ALL (used_body_ids);
     END IF;
 
