@@ -62,6 +62,10 @@ class MemoryCatalogue:
         return {id: self._state.accounts[id].permanent_id for id in accounts if id in self._state.accounts}
 
     @returns_fired_deferred
+    def find_purged_id(self, account: AccountId) -> PermanentId | None:
+        return None
+
+    @returns_fired_deferred
     def claim_accounts(self, *, age: float, limit: int) -> list[ExaminedAccount]:
         now = self._state.seconds()
         examined: list[ExaminedAccount] = []

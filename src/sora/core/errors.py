@@ -14,6 +14,8 @@ class SoraError(Exception):
     temporary: ClassVar[bool] = False
     code: ClassVar[str] = ""
     """The error's name in HTTP answers and metrics; by default the name of the class."""
+    leaves_object_in_use: bool = False
+    """Set if a message was refused, but another one of the same statement got the object that was uploaded for it."""
 
     def __init_subclass__(cls) -> None:
         super().__init_subclass__()

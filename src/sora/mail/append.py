@@ -406,7 +406,7 @@ def _may_refer(key: str, outcome: InsertedMessage | Exception) -> bool:
         if outcome.body is not None:
             return outcome.body.object_key == key
         return not outcome.is_duplicate
-    return isinstance(outcome, CommitUnknown) or not isinstance(outcome, SoraError)
+    return isinstance(outcome, CommitUnknown) or not isinstance(outcome, SoraError) or outcome.leaves_object_in_use
 
 
 class DeliveryBodies:

@@ -318,9 +318,10 @@ class CatalogueWriter:
         """Delete the records of an account that was deleted for good. The labels in packs name it for weeks longer."""
         name = (await self.read_origin()).name
         record = await self._read_previous_record(account)
+        permanent_id = record.permanent_id if record else await self._store.catalogue.find_purged_id(account)
         # The account may have returned from a backup, under another number.
-        if record and record.permanent_id and not await self._store.accounts.find_account(record.permanent_id):
-            await self.mark_gone(record.permanent_id)
+        if permanent_id and not await self._store.accounts.find_account(permanent_id):
+            await self.mark_gone(permanent_id)
         await self.delete_objects(make_parts_prefix(name, account))
         await self._objects.delete([make_account_key(name, account)])
 

@@ -14,6 +14,7 @@ from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
+from sora.storage.interfaces.model import MailboxByName, NewMessage
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, SMALL, RebuildCase, make_message
 
@@ -108,6 +109,15 @@ class RebuildOwnerTests(OwnerCase):
         for _ in range(2):
             self.assertEqual((await self.lose_and_rebuild(), await self.count_messages()), ([], {ANNA: 0, BOB: 0}))
 
+    async def test_account_that_is_purged_before_its_first_record_stays_gone(self) -> None:
+        await self.give_mail_to_anna()
+        await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
+        await self.store.accounts.purge(self.account)
+        for _ in range(4):
+            await self.store.bodies.collect_garbage(grace=3600, generation=3600, limit=100)
+        await self.catalogue()
+        self.assertEqual((await self.lose_and_rebuild(), await self.count_messages()), ([], {BOB: 0}))
+
     async def test_account_that_is_purged_after_a_partial_rebuild_stays_gone(self) -> None:
         await self.give_mail_to_anna()
         await self.catalogue()
@@ -183,6 +193,15 @@ class RebuildOwnerTests(OwnerCase):
         await self.give_mail_to_anna()
         await self.catalogue()
         self.assertEqual((await self.lose_and_rebuild(), await self.count_messages()), ([], {ANNA: 2, BOB: 0}))
+
+    async def test_refused_delivery_leaves_its_object_to_an_accepted_one_of_the_same_statement(self) -> None:
+        described, scope = await self.appender.describe_message(LARGE), self.appender.find_dedup_scope(self.bob, BOB)
+        bodies = [await self.appender.place_body(described, scope) for _ in range(2)]
+        boxes = [MailboxByName(self.account, "Missing"), MailboxByName(self.bob, "INBOX")]
+        outcomes = await self.store.messages.insert(list(map(NewMessage, boxes, bodies)))
+        for body, outcome in zip(bodies, outcomes, strict=True):
+            await self.appender.finish_insertion(body, LARGE, [outcome])
+        self.assertEqual(await self.objects.get(outcomes[1].body.object_key), LARGE)
 
     async def test_object_that_two_dedup_scopes_need_belongs_to_one_body(self) -> None:
         other = await self.store.accounts.create("eve@example.net", HASH, DEFAULT_MAILBOXES)

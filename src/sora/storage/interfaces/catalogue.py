@@ -111,6 +111,9 @@ class CatalogueStore(Protocol):
     def identify_accounts(self, accounts: Collection[AccountId]) -> "Deferred[dict[AccountId, PermanentId]]":
         """Return the permanent ids of those of some accounts that exist."""
 
+    def find_purged_id(self, account: AccountId) -> "Deferred[PermanentId | None]":
+        """Return the permanent id of an account that was deleted for good, if the database still knows it."""
+
     def claim_accounts(self, *, age: float, limit: int) -> "Deferred[list[ExaminedAccount]]":
         """Return accounts that were not examined for `age` seconds. No two callers get the same account."""
 

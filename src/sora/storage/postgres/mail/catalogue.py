@@ -63,6 +63,7 @@ SELECT encode(b.hash, 'hex'), floor(extract(epoch FROM t.internal_date))::bigint
   JOIN bodies AS b ON b.id = t.body_id
 """)
 _IDS: Final = SqlStatement("SELECT id, permanent_id::text FROM accounts WHERE id = ANY (%(accounts)s::bigint[])")
+_PURGED_ID: Final = SqlStatement("SELECT max(purged_id::text) FROM catalogued WHERE account_id = %(account)s")
 _WHOLE: Final = SqlStatement("""
 SELECT NOT EXISTS (SELECT FROM accounts AS a LEFT JOIN catalogued AS c ON c.account_id = a.id
                     WHERE a.id > 0 AND coalesce(c.state, '') = '')
@@ -135,6 +136,11 @@ class PostgresCatalogue(SqlStore):
     @returns_deferred
     async def identify_accounts(self, accounts: Collection[AccountId]) -> dict[AccountId, PermanentId]:
         return dict(await self._database.fetch(_IDS, {"accounts": format_integers(accounts)}))
+
+    @returns_deferred
+    async def find_purged_id(self, account: AccountId) -> PermanentId | None:
+        [(found,)] = await self._database.fetch(_PURGED_ID, {"account": account})
+        return None if found is None else PermanentId(found)
 
     @returns_deferred
     async def claim_accounts(self, *, age: float, limit: int) -> list[ExaminedAccount]:

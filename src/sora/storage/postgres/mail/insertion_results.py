@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import NamedTuple
 
 from sora.core import limits
-from sora.core.errors import CommitUnknown, LimitReached, NoSuchMailbox, OverQuota, UidsExhausted
+from sora.core.errors import CommitUnknown, LimitReached, NoSuchMailbox, OverQuota, SoraError, UidsExhausted
 from sora.core.ids import BodyId, MailboxId, ModSeq, Uid
 from sora.core.quota import QuotaFillChange
 from sora.storage.interfaces.model import (
@@ -59,6 +59,10 @@ def read_outcomes(messages: Sequence[NewMessage], answer: str) -> dict[int, Inse
     for row in rows:
         body = messages[row.ordinal - 1].body
         outcomes[row.ordinal] = _make_outcome(row, bodies[body.scope, body.hash], arrivals.get(row.mailbox))
+    if refusals := {ordinal: one for ordinal, one in outcomes.items() if isinstance(one, SoraError)}:
+        used_keys = {one.body.object_key for one in outcomes.values() if isinstance(one, InsertedMessage) and one.body}
+        for ordinal, refusal in refusals.items():
+            refusal.leaves_object_in_use = messages[ordinal - 1].body.object_key in used_keys
     return outcomes
 
 

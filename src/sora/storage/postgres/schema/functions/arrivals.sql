@@ -209,7 +209,6 @@ BEGIN
                     modseq := earlier_copy.modseq;
                 END IF;
             END IF;
-            deliveries := deliveries || delivery;
         END IF;
 
         -- Is a UID left? A UID from another server skips those before it, and is not used if a greater one was assigned.
@@ -254,6 +253,9 @@ BEGIN
             uids[ordinal] := uid;
             modseqs[ordinal] := modseq;
             used_body_ids := used_body_ids || body_id;
+            IF arrival.recipient_line IS NOT NULL THEN
+                deliveries := deliveries || delivery;
+            END IF;
             target.uid_next := target.uid_next + 1;
             target.messages := target.messages + 1;
             target.size := target.size + arrival.size;
