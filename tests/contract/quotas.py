@@ -109,6 +109,13 @@ class QuotasContract(StoreContract):
         )
         self.assertTrue(done.is_duplicate)
 
+    async def test_repetition_of_a_delivery_that_is_refused_in_the_same_call_is_refused_too(self) -> None:
+        await self.fill(1)
+        await self.set_account_limits(messages=1)
+        check = RetryCheck("Delivered-To: a", 3600.0)
+        new = new_message(self.inbox, message("Twice"), retry_check=check, trace=b"Delivered-To: a\r\n")
+        self.assertEqual([type(one) for one in await self.store.messages.insert([new, new])], [OverQuota] * 2)
+
     async def test_inserting_a_message_returns_the_quota_usage_before_and_after(self) -> None:
         await self.set_account_limits(messages=4)
         results = await self.insert(*[new_message(self.inbox, message(f"Mail {n}")) for n in range(3)])
