@@ -26,10 +26,14 @@ class LabelledOwner:
 
 
 def encode_label(places: Sequence[CatalogueLocation]) -> str:
-    """Return a label with as many locations as fit, without trace headers if not even one fits with its header."""
-    return _join_within_limit(_to_json(encode_location(location)) for location in places) or _join_within_limit(
-        _to_json({name: member for name, member in encode_location(location).items() if name != "trace"})
-        for location in places
+    """Return a label with as many locations as fit. If not even one does, it lacks trace headers, or else mailboxes."""
+    return (
+        _join_within_limit(_to_json(encode_location(location)) for location in places)
+        or _join_within_limit(
+            _to_json({name: member for name, member in encode_location(location).items() if name != "trace"})
+            for location in places
+        )
+        or encode_owners(list(dict.fromkeys(LabelledOwner(one.address, one.permanent_id) for one in places)))
     )
 
 

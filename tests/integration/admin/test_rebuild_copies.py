@@ -3,17 +3,18 @@
 import time
 from unittest import mock
 
+from twisted.internet.defer import fail
 from twisted.internet.task import Clock
 
 from sora import aio
 from sora.admin.rebuild import label_reading
-from sora.core.errors import Busy
+from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.mail.catalogue import PREFIX, CatalogueWriter
 from sora.mail.importing import LostMailbox, MailboxImporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.storage.interfaces.model import MailboxRow, NewMessage
+from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message
@@ -164,6 +165,98 @@ class RebuildCopyTests(SupplementCase):
         self.assertIn("a supplement to the catalogue cannot be read", problem)
         self.assertEqual(await self.count_messages(), {ANNA: 1, BOB: 1})
 
+    async def test_objects_that_the_store_cannot_unseal_are_reported_and_cost_no_other_mail(self) -> None:
+        await self.catalogue()
+        await self.copy_for_bob()
+        await self.write_supplements()
+        prefix = (await self.list_supplements())[0].partition("supplements/")[0]
+        damaged, get = [f"{prefix}accounts/999", f"{prefix}supplements/0"], self.objects.get
+        for key in damaged:
+            await self.objects.put(key, b"damaged")
+        self.patch(self.objects, "get", lambda key: fail(Corrupt("a wrong seal")) if key in damaged else get(key))
+        self.assertEqual(await self.lose_and_rebuild(), [f"{key}: a wrong seal" for key in damaged])
+        self.assertEqual(await self.count_messages(), {ANNA: 1, BOB: 1})
+
+    async def make_readers(self) -> list[MailboxId]:
+        """Return the inboxes of more new accounts than a label has room for."""
+        accounts = [await self.store.accounts.create(f"p{n}@example.org", HASH, DEFAULT_MAILBOXES) for n in range(9)]
+        await self.catalogue()
+        return [await self.find_box(account) for account in accounts]
+
+    async def test_first_recipient_is_not_crowded_out_of_the_label_by_later_ones(self) -> None:
+        boxes, inbox = await self.make_readers(), await self.find_box(self.account)
+        scope = self.appender.find_dedup_scope(self.account, ANNA)
+        body = await self.appender.place_body(await self.appender.describe_message(SECRET), scope, owners={})
+        await self.store.messages.insert([NewMessage(inbox, body, trace=TRACE)])
+        await self.store.messages.insert([NewMessage(box, body, trace=TRACE) for box in boxes])
+        await self.store.messages.move(inbox, [1], await self.find_box(self.account, "Junk"), NOBODY)
+        await self.upload()
+        self.assertEqual(await self.rebuild_places(), ["anna Junk", *(f"p{n} INBOX" for n in range(9))])
+
+    async def test_original_is_not_crowded_out_of_the_label_by_copies_in_other_accounts(self) -> None:
+        boxes, inbox = await self.make_readers(), await self.find_box(self.account)
+        await self.deliver(SECRET, self.account)
+        for box in boxes:
+            await self.store.messages.copy(inbox, [1], box)
+        await self.store.messages.move(inbox, [1], await self.find_box(self.account, "Junk"), NOBODY)
+        await self.upload()
+        self.assertEqual(await self.rebuild_places(), ["anna Junk", *(f"p{n} INBOX" for n in range(9))])
+
+    async def test_copy_comes_back_if_only_other_accounts_were_catalogued_days_later(self) -> None:
+        await self.catalogue()
+        await self.copy_for_bob()
+        await self.write_supplements()
+        await CatalogueWriter(self.store, self.objects, now=lambda: time.time() + WEEK / 2).write_account(ANNA)
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX", "bob INBOX"])
+
+    async def test_copy_in_a_mailbox_that_was_deleted_just_before_the_final_catalogue_stays_deleted(self) -> None:
+        await self.deliver(SECRET, self.account)
+        await self.upload()
+        await self.store.mailboxes.create(self.bob, NewMailbox("Brief"))
+        await self.store.messages.copy(await self.find_box(self.account), [1], await self.find_box(self.bob, "Brief"))
+        await self.write_supplements()
+        await self.store.mailboxes.delete(self.bob, "Brief", NOBODY)
+        await CatalogueWriter(self.store, self.objects).write_all_accounts(is_final=True)
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX"])
+
+    async def test_moved_message_is_not_doubled_because_another_account_has_copied_its_body(self) -> None:
+        await self.deliver(SECRET, self.account, self.bob)
+        await self.deliver(make_message("Other"), self.account)
+        await self.upload()
+        await self.write_supplements()
+        await self.catalogue()
+        inbox = await self.find_box(self.account)
+        await self.store.messages.move(inbox, [1], await self.find_box(self.account, "Trash"), NOBODY)
+        await self.store.messages.copy(inbox, [2], await self.find_box(self.account, "Sent"))
+        await self.store.messages.copy(await self.find_box(self.bob), [1], await self.find_box(self.bob, "Sent"))
+        self.assertEqual(await self.rebuild_places(), [*["anna INBOX"] * 2, "anna Sent", "bob INBOX", "bob Sent"])
+
+    async def test_message_whose_location_is_too_long_for_a_label_comes_back_to_its_owner(self) -> None:
+        await self.catalogue()
+        await self.append("INBOX", SECRET, keywords=tuple(f"project-{number:020}" for number in range(50)))
+        await self.upload()
+        self.assertEqual(await self.rebuild_places(), ["anna Recovered"])
+
+    async def test_supplement_that_was_written_during_a_rebuild_is_no_further_mailbox_in_the_next(self) -> None:
+        await self.deliver(SECRET, self.account, self.bob)
+        await self.upload()
+        await self.catalogue()
+        before = await self.read_account_contents(ANNA), await self.read_account_contents(BOB)
+        self.lose_database()
+
+        async def write_and_finish(importer: MailboxImporter, row: MailboxRow, lost: LostMailbox) -> bool:
+            await self.write_supplements()
+            return await finish(importer, row, lost)
+
+        finish = MailboxImporter.finish_recovery
+        with mock.patch.object(MailboxImporter, "finish_recovery", autospec=True, side_effect=write_and_finish):
+            await self.rebuild()
+        await self.upload()
+        self.lose_database()
+        _, reports = await self.rebuild()
+        self.assertEqual((await self.read_account_contents(ANNA), await self.read_account_contents(BOB)), before)
+        self.assertEqual({report.mailboxes for report in reports.values()}, {len(DEFAULT_MAILBOXES)})
+
 
 class SupplementWriterTests(SupplementCase):
     async def test_message_with_a_body_of_its_own_needs_no_supplement(self) -> None:
@@ -175,6 +268,7 @@ class SupplementWriterTests(SupplementCase):
         described = [await self.appender.describe_message(make_message(str(number))) for number in range(501)]
         bodies = [await self.appender.place_body(one, scope, owners={}) for one in described]
         await self.store.messages.insert([NewMessage(inbox, body) for body in bodies])
+        await self.upload()
         await self.store.messages.copy(inbox, range(1, 502), await self.find_box(self.bob))
         first = await self.store.catalogue.read_unlabelled(bodies_max=500)
         self.assertEqual({location.address for _, location in first.supplement.messages}, {BOB})

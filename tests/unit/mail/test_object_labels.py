@@ -50,7 +50,9 @@ class LabelTests(unittest.SynchronousTestCase):
         self.assertEqual(
             object_labels.decode_label(object_labels.encode_label([long])), ([make_location(trace=b"")], [])
         )
-        self.assertEqual(object_labels.encode_label([make_location(mailbox="ü" * 500)]), "")
+        self.assertEqual(
+            object_labels.encode_label([make_location(mailbox="ü" * 500)] * 2), '[{"account":"anna@example.org"}]'
+        )
         self.assertEqual(object_labels.encode_label([]), "")
 
     def test_owners_in_an_object_label_survive_encoding_and_decoding(self) -> None:

@@ -59,8 +59,20 @@ class LabelReader:
     def add_supplement(self, supplement: CatalogueSupplement) -> None:
         """Add the messages of a supplement that were not deleted. This comes before all labels."""
         for key, location in supplement.messages:
+            if self._is_provisional(key, supplement.at, location):
+                continue
             if self._add_location(key, None, supplement.at, location):
                 self._plan.add_supplemented(location.permanent_id, key)
+
+    def _is_provisional(self, key: str, at: float, location: CatalogueLocation) -> bool:
+        """Tell whether a later record has a message under another UIDVALIDITY, which a rebuild assigns at its end."""
+        record = self._plan.find_account(location.permanent_id)
+        return (
+            record is not None
+            and at < record.at
+            and any(box.name == location.mailbox and box.uid_validity != location.uid_validity for box in record.boxes)
+            and location.permanent_id in self._plan.find_holders(key)
+        )
 
     def add_message(self, body: ListedObject, location: CatalogueLocation) -> bool:
         """Add the message that a label locates, unless it was deleted; returns whether the plan has it."""

@@ -123,13 +123,13 @@ class ObjectSurvey:
         until = (
             await self._run_in_thread(self._plan.find_latest_time) - 2 * self._interval - label_reading.UPLOAD_MARGIN
         )
-        ends = [await self._read_end(name) for name in others]
-        until, self.findings.is_final = max([until, *ends]), bool(ends) and all(ends)
+        ends = {name: await self._read_end(name) for name in others}
+        until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
         is_complete = bool(others or databases) and all(databases[name] for name in others or databases)
         self._span = CatalogueSpan(self.findings.since, until, is_complete, tuple(self._lost_times))
         self._labels = LabelReader(self._plan, self._span, self.findings.source)
         for name in others or databases:
-            await self._read_supplements(name)
+            await self._read_supplements(name, ends.get(name, 0.0))
         async for page in self._list_pages(""):
             await self._survey_bodies(
                 [
@@ -173,7 +173,7 @@ class ObjectSurvey:
         for kind in ("accounts", "messages"):
             async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
                 known = [listed for listed in page if catalogue.read_key(listed[0])]
-                contents = await self._ask_for_each(known, lambda listed: self._objects.get(listed[0]))
+                contents = await self._ask_for_each(known, self._read_object)
                 for (text, _, _), data in zip(known, contents, strict=True):
                     key = catalogue.read_key(text)
                     if key is None or data is None:
@@ -183,13 +183,14 @@ class ObjectSurvey:
                     else:
                         await self._add_part(key, key.uid_validity, data)
 
-    async def _read_supplements(self, database: str) -> None:
+    async def _read_supplements(self, database: str, end: float) -> None:
+        """Read all that are newer than the final catalogue, since the record of a single account may be days behind."""
         lost = self._lost_time
         async for page in self._list_pages(make_supplements_prefix(database)):
-            recent = [listed for listed in page if not self._span.covers(listed[2])]
+            recent = [listed for listed in page if listed[2] > end]
             for start in range(0, len(recent), REQUESTS_AT_ONCE):
                 some = recent[start : start + REQUESTS_AT_ONCE]
-                for data in filter(None, await self._ask_for_each(some, lambda listed: self._objects.get(listed[0]))):
+                for data in filter(None, await self._ask_for_each(some, self._read_object)):
                     try:
                         supplement = decode_supplement(data)
                     except Corrupt as error:
@@ -197,6 +198,13 @@ class ObjectSurvey:
                         continue
                     if lost is None or supplement.at > lost.since:
                         await self._run_in_thread(self._labels.add_supplement, supplement)
+
+    async def _read_object(self, listed: ListedObject) -> bytes | None:
+        try:
+            return await self._objects.get(listed[0])
+        except Corrupt as error:
+            self.findings.unreadable.append(f"{listed[0]}: {error}")
+            return None
 
     async def _list_pages(self, prefix: str) -> AsyncIterator[list[ListedObject]]:
         after = ""

@@ -44,11 +44,13 @@ o.permanent_id::text
 _PLACES: Final = SqlStatement(f"""
 SELECT m.body_id, {LOCATION_COLUMNS}
   FROM unnest(%(bodies)s::bigint[]) AS u (id)
- CROSS JOIN LATERAL (SELECT * FROM messages AS x WHERE x.body_id = u.id LIMIT %(limit)s) AS m
+ CROSS JOIN LATERAL (SELECT * FROM messages AS x WHERE x.body_id = u.id ORDER BY x.email_id LIMIT %(limit)s) AS m
   JOIN mailboxes AS b ON b.id = m.mailbox_id
   JOIN accounts AS o ON o.id = b.account_id
   JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
+ ORDER BY m.email_id
 """)  # noqa: S608  the piece is a constant
+"""The first message of a body comes first, because no supplement to the catalogue has it."""
 _PLACES_MAX: Final = 8
 """Messages listed for one body at most, since an object label has no room for more."""
 _KEYS: Final = SqlStatement("SELECT id, object_key FROM bodies WHERE id = ANY (%(bodies)s::bigint[])")

@@ -86,7 +86,8 @@ SELECT (SELECT object_key FROM bodies WHERE id = u.id), {LOCATION_COLUMNS}
  CROSS JOIN LATERAL (SELECT * FROM mailboxes WHERE id = m.mailbox_id OFFSET 0) AS b
   JOIN accounts AS o ON o.id = b.account_id
   JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
- WHERE b.account_id IN (SELECT unnest(account_ids) FROM noted)
+ WHERE (u.id, b.account_id) IN (
+       SELECT body, account FROM noted, unnest(body_ids) AS body, unnest(account_ids) AS account)
 """)  # noqa: S608  the piece is a constant
 _FORGET_UNLABELLED: Final = SqlStatement("DELETE FROM unlabelled_messages WHERE id = ANY (%(ids)s::bigint[])")
 _EXPIRE_UNLABELLED: Final = SqlStatement(

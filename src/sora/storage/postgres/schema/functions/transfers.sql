@@ -139,6 +139,11 @@ BEGIN
     IF NOT moving OR source.account_id <> target.account_id THEN
         PERFORM note_unlabelled(ARRAY[target.account_id], total.bodies);
     END IF;
+    -- A label that is not written yet may have room only for the copies.
+    IF NOT moving AND source.account_id <> target.account_id THEN
+        PERFORM note_unlabelled(ARRAY[source.account_id],
+                                ARRAY(SELECT s.body_id FROM staged_bodies AS s WHERE s.body_id = ANY (total.bodies)));
+    END IF;
 
     IF source.account_id = target.account_id THEN
         PERFORM keep_messages_linked(source, total.last_uid, target, total.n);
