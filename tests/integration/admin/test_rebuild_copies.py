@@ -209,6 +209,13 @@ class RebuildCopyTests(SupplementCase):
         await CatalogueWriter(self.store, self.objects, now=lambda: time.time() + WEEK / 2).write_account(ANNA)
         self.assertEqual(await self.rebuild_places(), ["anna INBOX", "bob INBOX"])
 
+    async def test_original_comes_back_if_only_the_account_with_the_copy_was_catalogued_days_later(self) -> None:
+        await self.catalogue()
+        await self.copy_for_bob()
+        await self.write_supplements()
+        await CatalogueWriter(self.store, self.objects, now=lambda: time.time() + WEEK / 2).write_account(BOB)
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX", "bob INBOX"])
+
     async def test_copy_in_a_mailbox_that_was_deleted_just_before_the_final_catalogue_stays_deleted(self) -> None:
         await self.deliver(SECRET, self.account)
         await self.upload()
@@ -237,8 +244,11 @@ class RebuildCopyTests(SupplementCase):
         await self.upload()
         self.assertEqual(await self.rebuild_places(), ["anna Recovered"])
 
-    async def test_supplement_that_was_written_during_a_rebuild_is_no_further_mailbox_in_the_next(self) -> None:
-        await self.deliver(SECRET, self.account, self.bob)
+    async def test_label_or_supplement_that_was_written_during_a_rebuild_is_no_further_mailbox_in_the_next(
+        self,
+    ) -> None:
+        for number in range(4):
+            await self.deliver(make_message(f"Number {number}"), self.account, self.bob)
         await self.upload()
         await self.catalogue()
         before = await self.read_account_contents(ANNA), await self.read_account_contents(BOB)
@@ -246,6 +256,7 @@ class RebuildCopyTests(SupplementCase):
 
         async def write_and_finish(importer: MailboxImporter, row: MailboxRow, lost: LostMailbox) -> bool:
             await self.write_supplements()
+            await self.upload()
             return await finish(importer, row, lost)
 
         finish = MailboxImporter.finish_recovery

@@ -59,6 +59,7 @@ class LabelReader:
     def add_supplement(self, supplement: CatalogueSupplement) -> None:
         """Add the messages of a supplement that were not deleted. This comes before all labels."""
         for key, location in supplement.messages:
+            self._plan.add_shared(key)
             if self._is_provisional(key, supplement.at, location):
                 continue
             if self._add_location(key, None, supplement.at, location):
@@ -78,13 +79,13 @@ class LabelReader:
         """Add the message that a label locates, unless it was deleted; returns whether the plan has it."""
         key, size, modified = body
         # The message may have moved between the label and the supplement.
-        if location.permanent_id in self._plan.list_supplemented(key):
+        if location.permanent_id in self._plan.list_supplemented(key) or self._is_provisional(key, modified, location):
             return True
         return self._add_location(key, size, modified, location)
 
     def find_supplemented(self, bodies: Sequence[ListedObject]) -> set[str]:
-        """Return the keys of the bodies that a supplement has given to some account."""
-        return {key for key, _, _ in bodies if self._plan.list_supplemented(key)}
+        """Return the keys of the bodies that a supplement names."""
+        return {key for key, _, _ in bodies if self._plan.is_shared(key)}
 
     def _add_location(self, key: str, size: int | None, modified: float, location: CatalogueLocation) -> bool:
         named = LabelledOwner(location.address, location.permanent_id)

@@ -32,6 +32,7 @@ CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, 
 CREATE TABLE claims (key TEXT PRIMARY KEY, scope TEXT);
 CREATE INDEX messages_content ON messages (content);
 CREATE TABLE supplemented (content TEXT, owner TEXT, PRIMARY KEY (content, owner)) WITHOUT ROWID;
+CREATE TABLE shared (content TEXT PRIMARY KEY) WITHOUT ROWID;
 CREATE TABLE strays (key TEXT PRIMARY KEY, size INTEGER, modified REAL, owners TEXT);
 """
 
@@ -167,6 +168,10 @@ class RebuildPlan:
         """Record that a supplement to the catalogue has all messages of an account with a body."""
         self._database.execute("INSERT OR IGNORE INTO supplemented VALUES (?, ?)", (find_content_name(key), owner))
 
+    def add_shared(self, key: str) -> None:
+        """Record that a supplement to the catalogue names a body, which several accounts may thus have."""
+        self._database.execute("INSERT OR IGNORE INTO shared VALUES (?)", (find_content_name(key),))
+
     def add_stray(self, stray: StrayBody) -> None:
         """Add a body whose mailbox is unknown."""
         row = stray.key, stray.size, stray.modified, json.dumps(stray.owners)
@@ -225,6 +230,10 @@ class RebuildPlan:
     def list_supplemented(self, key: str) -> list[PermanentId]:
         """Return the accounts whose messages with a body come from a supplement."""
         return self._list_column("SELECT owner FROM supplemented WHERE content = ?", find_content_name(key))
+
+    def is_shared(self, key: str) -> bool:
+        """Tell whether a supplement names a body."""
+        return bool(self._list_column("SELECT content FROM shared WHERE content = ?", find_content_name(key)))
 
     def find_latest_time(self) -> float:
         """Return when the latest record of an account was written, in epoch seconds; 0 if there is none."""
