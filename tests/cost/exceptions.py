@@ -39,6 +39,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.certificates.acme_client": "uses the package acme for connections to an authority",
     "sora.directory.ldap_driver": "passes passwords to the LDAP server",
     "sora.directory.sql_driver": "passes queries to the database; the hash determines the cost of a password",
+    "sora.extraction.launcher": "passes octets to a process with limits on time and memory",
     "sora.storage.disk.": "writes octets without parsing them",
     "sora.servers.imap.": "formats data of the store; the parsers of commands are searched",
     "sora.admin.migration.decompression": "wraps files; the parsers of their contents are searched",

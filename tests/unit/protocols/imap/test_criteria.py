@@ -53,7 +53,8 @@ class SearchKeyTests(unittest.SynchronousTestCase):
         self.assertEqual(program(b"UNKEYWORD x"), (steps.KeywordCriterion("x", wanted=False),))
 
     def test_search_parser_folds_the_case_of_search_strings(self) -> None:
-        for field in SearchField:
+        # IMAP has no key for file names.
+        for field in set(SearchField) - {SearchField.FILE_NAMES}:
             self.assertEqual(program(field.name.encode() + b' "A b"'), (steps.TextCriterion(field, "a b"),))
 
     # Covers L6 of docs/develop/promises.md.
@@ -162,7 +163,7 @@ class CharsetTests(unittest.SynchronousTestCase):
             (b"CHARSET US-ASCII SUBJECT ", "Ärger".encode(), b""),
             (b"SUBJECT ", "ÄRGER".encode(), b""),
         ):
-            self.assertEqual(program(*parts), (text("ärger"),))
+            self.assertEqual(program(*parts), (text("a\N{COMBINING DIAERESIS}rger"),))
 
     def test_imap_parser_refuses_a_search_with_an_unknown_charset(self) -> None:
         for name in (b"X-NONE", b"ROT13", b"unicode_escape", b"zlib"):
@@ -206,14 +207,14 @@ class ExtensionKeyTests(unittest.SynchronousTestCase):
         self.assertEqual(
             steps.loosen_criteria(steps.SearchCriteria((fuzzy,))).steps,
             (
-                steps.TextCriterion(steps.SearchField.SUBJECT, "a"),
-                steps.TextCriterion(steps.SearchField.SUBJECT, "b"),
+                steps.TextCriterion(steps.SearchField.SUBJECT, "a", as_read=True),
+                steps.TextCriterion(steps.SearchField.SUBJECT, "b", as_read=True),
                 steps.AndOperator(2),
             ),
         )
         self.assertEqual(
             steps.make_exact(steps.SearchCriteria((fuzzy,))).steps,
-            (steps.TextCriterion(steps.SearchField.SUBJECT, "a b"),),
+            (steps.TextCriterion(steps.SearchField.SUBJECT, "a b", as_read=True),),
         )
         with self.assertRaises(ImapSyntaxError):
             search(b"FUZZY")
