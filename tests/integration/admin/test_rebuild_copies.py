@@ -17,6 +17,7 @@ from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message
 from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
 
@@ -267,6 +268,28 @@ class RebuildCopyTests(SupplementCase):
         _, reports = await self.rebuild()
         self.assertEqual((await self.read_account_contents(ANNA), await self.read_account_contents(BOB)), before)
         self.assertEqual({report.mailboxes for report in reports.values()}, {len(DEFAULT_MAILBOXES)})
+
+    async def test_copy_in_a_mailbox_that_was_made_again_after_the_catalogue_comes_back(self) -> None:
+        await self.store.mailboxes.create(self.account, NewMailbox("Plans"))
+        await self.deliver(SECRET, self.account)
+        await self.upload()
+        await self.catalogue()
+        await self.store.mailboxes.delete(self.account, "Plans", NOBODY)
+        await self.store.mailboxes.create(self.account, NewMailbox("Plans"))
+        inbox, plans = await self.find_box(self.account), await self.find_box(self.account, "Plans")
+        await self.store.messages.copy(inbox, [1], plans)
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX", "anna Plans"])
+
+    async def test_database_that_was_set_back_gets_the_copies_of_its_lost_time(self) -> None:
+        await self.catalogue()
+        moment = time.time()
+        await self.copy_for_bob()
+        await self.write_supplements()
+        await self.store.messages.remove(await self.find_box(self.bob), [1], NOBODY)
+        self.sql("DELETE FROM tombstones")
+        self.sql(RENAME_CATALOGUE, {"moment": moment})
+        await self.rebuild()
+        self.assertEqual(await self.count_messages(), {ANNA: 1, BOB: 1})
 
 
 class SupplementWriterTests(SupplementCase):
