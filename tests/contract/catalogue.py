@@ -34,6 +34,11 @@ class CatalogueContract(StoreContract):
         await self.store.catalogue.record_written_state(one.account, one.state)
         self.assertTrue(await self.store.catalogue.is_complete())
 
+    async def test_account_whose_record_may_be_incomplete_is_due_again_at_once(self) -> None:
+        (one,) = await self.claim_accounts(age=HOUR)
+        await self.store.catalogue.record_written_state(one.account, "")
+        self.assertEqual([again.is_changed for again in await self.claim_accounts(age=HOUR)], [True])
+
     async def test_every_change_to_an_account_marks_its_catalogue_as_outdated(self) -> None:
         store = self.store
         self.assertTrue(await self.has_changed())

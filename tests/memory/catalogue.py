@@ -89,7 +89,7 @@ class MemoryCatalogue:
         if state is None:
             self._noted.pop(account, None)
         elif account in self._noted:
-            self._noted[account] = self._noted[account][0], state
+            self._noted[account] = self._noted[account][0] if state else float("-inf"), state
 
 
 def _describe_state(account: StoredAccount) -> str:

@@ -95,7 +95,7 @@ class CatalogueKeeper(BackgroundWorker):
     async def _write_account(self, examined: ExaminedAccount) -> None:
         if examined.address is not None:
             try:
-                await self._cataloguer.write_account(examined.address)
+                is_whole = await self._cataloguer.write_account(examined.address)
             except NoSuchAccount:
                 log.debug(
                     "account {account} was deleted while it was written into the catalogue",
@@ -103,7 +103,7 @@ class CatalogueKeeper(BackgroundWorker):
                     account=examined.account,
                 )
             else:
-                await self._catalogue.record_written_state(examined.account, examined.state)
+                await self._catalogue.record_written_state(examined.account, examined.state if is_whole else "")
             return
         await self._cataloguer.remove_account(examined.account)
         await self._catalogue.record_written_state(examined.account, None)

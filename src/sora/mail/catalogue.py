@@ -203,6 +203,11 @@ def decode_cards(data: bytes) -> list[CardContent]:
         raise Corrupt(f"contacts in the catalogue cannot be read: {error!r}") from None
 
 
+def _count_departures(mailboxes: Sequence[MailboxRow]) -> dict[tuple[int, str], int]:
+    """Return for each mailbox a number that rises when a message leaves it, but not when one arrives."""
+    return {(box.id, box.name): box.uid_next - box.messages for box in mailboxes}
+
+
 class CatalogueWriter:
     """Writes accounts into the catalogue. Raises the errors of the stores."""
 
@@ -265,8 +270,11 @@ class CatalogueWriter:
         """Write the following records as those of a database that has the mail of its lost time."""
         self._origin = self._origin and attrs.evolve(self._origin, lost_time=None)
 
-    async def write_account(self, address: str) -> None:
-        """Write what has changed of an account since its last record. Raises `NoSuchAccount`."""
+    async def write_account(self, address: str) -> bool:
+        """Write what has changed of an account since its last record. Raises `NoSuchAccount`.
+
+        Returns false if the record may lack messages, because they were moved or their mailbox was renamed meanwhile.
+        """
         at, origin = self._now(), await self.read_origin()
         row = await self._store.accounts.read_account(address)
         before = await self._read_previous_record(row.id)
@@ -306,6 +314,8 @@ class CatalogueWriter:
                 await self._objects.delete(outdated)
         for deleted_validity in former_boxes:
             await self.delete_objects(make_parts_prefix(origin.name, row.id, deleted_validity))
+        later = (await self._store.mailboxes.read_listing(row.id)).mailboxes
+        return _count_departures(listing.mailboxes).items() <= _count_departures(later).items()
 
     async def mark_complete(self) -> bool:
         """Mark the catalogue as complete if it describes every account; return whether it does."""

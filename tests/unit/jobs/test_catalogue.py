@@ -1,11 +1,13 @@
 """Tests of the job that writes the catalogue of changed accounts and removes deleted ones."""
 
+from typing import Any
+
 from twisted.internet.defer import fail
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.core.errors import ObjectStoreUnavailable
-from sora.core.ids import MailboxId
+from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue import CatalogueKeeper
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueWriter, decode_part, decode_record
@@ -52,6 +54,23 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         """Return a mailbox, and where its parts are."""
         row = self.successResultOf(self.store.mailboxes.find(self.account, name))
         return row.id, catalogue.make_parts_prefix(self.name, self.account, row.uid_validity)
+
+    def test_account_is_written_again_in_a_minute_if_a_message_moves_while_it_is_written(self) -> None:
+        (inbox, there), (work, _) = self.box("INBOX"), self.box("Work")
+        self.successResultOf(self.store.messages.insert([new_message(work)]))
+        open_mailbox = self.store.mailboxes.open
+
+        def move_and_open(account: AccountId, name: str, **options: Any) -> Any:
+            if name == "Work":
+                self.successResultOf(self.store.messages.move(work, [1], inbox, Actor(None, "", "test", "")))
+            return open_mailbox(account, name, **options)
+
+        self.patch(self.store.mailboxes, "open", move_and_open)
+        self.start()
+        self.clock.pump([60.0, 0.0])
+        self.assertNotIn(f"{there}0", self.objects.objects)
+        self.clock.pump([60.0, 0.0])
+        self.assertIn(f"{there}0", self.objects.objects)
 
     def test_catalogue_job_rewrites_only_the_objects_whose_content_has_changed(self) -> None:
         inbox, there = self.box("INBOX")

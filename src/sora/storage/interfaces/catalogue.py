@@ -133,4 +133,7 @@ class CatalogueStore(Protocol):
         """Return whether every account was written at least once."""
 
     def record_written_state(self, account: AccountId, state: str | None) -> "Deferred[None]":
-        """Record the state of an account that the catalogue now contains; None: the account was removed from it."""
+        """Record the state of an account that the catalogue now contains; None: the account was removed from it.
+
+        With an empty state, the account is due again at once.
+        """

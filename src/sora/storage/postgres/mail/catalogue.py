@@ -68,7 +68,11 @@ _WHOLE: Final = SqlStatement("""
 SELECT NOT EXISTS (SELECT FROM accounts AS a LEFT JOIN catalogued AS c ON c.account_id = a.id
                     WHERE a.id > 0 AND coalesce(c.state, '') = '')
 """)
-_WRITTEN: Final = SqlStatement("UPDATE catalogued SET state = %(state)s WHERE account_id = %(account)s")
+_WRITTEN: Final = SqlStatement("""
+UPDATE catalogued
+   SET state = %(state)s::text, looked_at = CASE WHEN %(state)s::text = '' THEN 'epoch' ELSE looked_at END
+ WHERE account_id = %(account)s
+""")
 _GONE: Final = SqlStatement("DELETE FROM catalogued WHERE account_id = %(account)s")
 _UNLABELLED: Final = SqlStatement("""
 WITH oldest AS (
