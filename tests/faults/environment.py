@@ -27,6 +27,7 @@ from tests.faults.faulty_proxy import FaultyProxy, PostgresFraming
 from tests.faults.faulty_s3 import FaultyS3Server, make_s3_settings
 from tests.integration import database, warm
 from tests.integration.clients.programs import BIN, CHECKOUT, die_with_parent, environment, free_ports
+from tests.system import clock
 
 SKIP_LONG: Final = "" if os.environ.get("SORA_FAULTS_LONG") else "takes long; make test-long runs it"
 """The reason to skip long tests; empty if `SORA_FAULTS_LONG` is set."""
@@ -106,8 +107,8 @@ class ServerEnvironment:
     ) -> None:
         """`settings` is TOML that is appended to the configuration. `workers` None: the default of sora.
 
-        `open_files_max` limits each process; 0 is the usual limit. With `fakes_clock`, which needs libfaketime,
-        `set_clock` changes the server's time of day.
+        `open_files_max` limits each process; 0 is the usual limit. With `fakes_clock`, `set_clock` changes the
+        server's time of day.
         """
         self.reactor = reactor
         self.layout = layout
@@ -125,7 +126,7 @@ class ServerEnvironment:
         """The proxy before PostgreSQL."""
         self.s3: FaultyS3Server | None = None
         self._workers, self._settings, self._open_files_max = workers, settings, open_files_max
-        self._fakes_clock = fakes_clock
+        self._clock_variables = clock.build_movable_clock(self.directory) if fakes_clock else {}
         self._database_name = ""
 
     # ------------------------------------------------------------ start and stop
@@ -144,7 +145,6 @@ class ServerEnvironment:
 
     async def prepare(self, template: str = "template1") -> None:
         """Start what the server needs, and write its configuration. A database of its own is a copy of `template`."""
-        self.set_clock("+0")
         text = _CONFIGURATION.format(
             workers="" if self._workers is None else f"workers = {self._workers}\n",
             log=self.log,
@@ -179,12 +179,9 @@ class ServerEnvironment:
 
     # ------------------------------------------------------------ the server
 
-    def set_clock(self, difference: str) -> None:
-        """Set the server's time of day to the true time and a difference (`+2d`, `-1h`). Its monotonic clock stays."""
-        # The file is replaced in one step, because processes read it whenever they ask for the time.
-        new_file = self.directory / "clock.new"
-        new_file.write_text(difference + "\n")
-        new_file.replace(self.directory / "clock")
+    def set_clock(self, difference: int) -> None:
+        """Set the server's time of day to the true time and a difference in seconds. Its monotonic clock stays."""
+        clock.set_clock_offset(self._clock_variables[clock.VARIABLE], difference)
 
     async def start_server(self) -> None:
         """Start the server and wait until it accepts mail."""
@@ -195,7 +192,7 @@ class ServerEnvironment:
         """Start twistd."""
         command = ("twistd", "--nodaemon", "--pidfile=", "sora", "--config", str(self.config))
         with self.log.open("ab") as log:
-            if not self._fakes_clock and not self._open_files_max:
+            if not self._clock_variables and not self._open_files_max:
                 self.process = warm.Program(*command, stdout=log, stderr=log, env=self._make_environment())
                 return
             self.process = subprocess.Popen(
@@ -247,14 +244,7 @@ class ServerEnvironment:
         """Return the environment of the server's processes, with the PYTHONPATH of the tests."""
         python_path = os.environ.get("PYTHONPATH")
         variables = environment(self.directory) | ({"PYTHONPATH": python_path} if python_path else {})
-        if self._fakes_clock:
-            variables |= {
-                "LD_PRELOAD": str(find_faketime()),
-                "FAKETIME_TIMESTAMP_FILE": str(self.directory / "clock"),
-                "FAKETIME_NO_CACHE": "1",
-                "FAKETIME_DONT_FAKE_MONOTONIC": "1",
-            }
-        return variables
+        return variables | self._clock_variables
 
     def limit_memory(self, octets: int) -> None:
         """Limit the address space of each process to its present size and so many octets more."""
@@ -380,11 +370,6 @@ class ServerEnvironment:
             if time.monotonic() > deadline:
                 raise NoAnswer("PostgreSQL does not start again")
             await aio.sleep(self.reactor, 0.05)
-
-
-def find_faketime() -> Path | None:
-    """Return the library that changes the time of day for a process (Debian: libfaketime); None without it."""
-    return next(iter(sorted(Path("/usr/lib").glob("*/faketime/libfaketimeMT.so.1"))), None)
 
 
 def _read_parents() -> dict[int, tuple[int, str]]:

@@ -20,7 +20,7 @@ from twisted.trial import unittest
 from sora import aio
 from tests.faults import clients
 from tests.faults.clients import NoAnswer
-from tests.faults.environment import PASSWORD, SKIP_LONG, Layout, find_faketime
+from tests.faults.environment import PASSWORD, SKIP_LONG, Layout
 from tests.faults.kill import USERS, KillRun
 
 DISK = "200m"
@@ -183,8 +183,6 @@ class ClockTests(unittest.TestCase):
     timeout = 240
     if SKIP_LONG:
         skip = SKIP_LONG
-    elif find_faketime() is None:
-        skip = "libfaketime is not installed"
 
     async def test_jumps_of_the_system_clock_delay_no_request_and_lose_no_mail(self) -> None:
         await self.run_with_clock_jumps(Layout.OWN)
@@ -199,7 +197,7 @@ class ClockTests(unittest.TestCase):
         await run.start()
         idle = await clients.open_imap(reactor, run.environment.imap_port, USERS[0], PASSWORD)
         self.assertTrue((await idle.command("SELECT Junk")).ok)
-        for difference in ("+0", "+36h", "-36h", "+10y", "+0"):
+        for difference in (0, 36 * 3_600, -36 * 3_600, 3_650 * 86_400, 0):
             run.environment.set_clock(difference)
             before = run.load.counts.acknowledged
             run.load.start()

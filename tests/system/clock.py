@@ -19,18 +19,27 @@ def restart_with_movable_clock() -> None:
         return
     folder = Path(tempfile.mkdtemp(prefix="sora-clock-"))
     folder.chmod(0o755)
+    changes = build_movable_clock(folder) | {"AWS_EC2_METADATA_DISABLED": "true"}
+    os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], os.environ | changes)  # noqa: S606
+
+
+def build_movable_clock(folder: Path) -> dict[str, str]:
+    """Compile `clock.c` in a folder, and return the variables that give a process this clock."""
     library, offset = folder / "clock.so", folder / "offset"
     source = Path(__file__).with_suffix(".c")
     subprocess.run(["cc", "-shared", "-fPIC", "-O1", "-o", library, source, "-ldl"], check=True)
     offset.write_bytes(bytes(8))
     offset.chmod(0o644)
-    changes = {"LD_PRELOAD": str(library), VARIABLE: str(offset), "AWS_EC2_METADATA_DISABLED": "true"}
-    os.execve(sys.executable, [sys.executable, *sys.orig_argv[1:]], os.environ | changes)  # noqa: S606
+    return {"LD_PRELOAD": str(library), VARIABLE: str(offset)}
+
+
+def set_clock_offset(path: str, seconds: int) -> None:
+    """Set the difference to the true time for the processes whose `VARIABLE` is `path`."""
+    with open(path, "r+b", buffering=0) as file:
+        file.write(seconds.to_bytes(8, sys.byteorder, signed=True))
 
 
 def advance_clock(seconds: int) -> None:
     """Move the time of day of all processes forward."""
-    with open(os.environ[VARIABLE], "r+b", buffering=0) as file:
-        offset = int.from_bytes(file.read(8), sys.byteorder)
-        file.seek(0)
-        file.write((offset + seconds).to_bytes(8, sys.byteorder))
+    path = os.environ[VARIABLE]
+    set_clock_offset(path, int.from_bytes(Path(path).read_bytes(), sys.byteorder) + seconds)
