@@ -63,6 +63,8 @@ class RebuildCase(DatabaseTests):
         await super()._set_up()
         # So that a few objects need several rounds of requests.
         self.patch(survey, "REQUESTS_AT_ONCE", 4)
+        # Tests share their table of keys, and a database that was set back has its name there.
+        self.addCleanup(self.sql, "DELETE FROM keys WHERE name = 'catalogue state'")
         self.objects: Any = await self.make_objects()
         self.account = await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES, aliases=["a@example.org"])
         self.bob = await self.store.accounts.create(BOB, HASH, DEFAULT_MAILBOXES)
@@ -137,6 +139,7 @@ class RebuildCase(DatabaseTests):
         self.sql(write_emptying_sql(table for table, _ in self.sql(USED_TABLES)))
         # Otherwise the next connection would assume a crash and skip UIDs.
         self.sql("INSERT INTO unbroken DEFAULT VALUES")
+        self.sql("DELETE FROM keys WHERE name = 'catalogue state'")
         self.sql("UPDATE keys SET value = uuid_send(gen_random_uuid()) WHERE name = 'catalogue'")
 
     async def rebuild(self, **chosen: Any) -> tuple[RebuildTotals, dict[str, AccountReport]]:
