@@ -1,4 +1,4 @@
-"""What becomes of a file whose text is wanted."""
+"""The outcomes of extracting the text of a file."""
 
 from enum import IntEnum
 

@@ -83,7 +83,7 @@ class LabelReader:
             return True
         return self._add_location(key, size, modified, location)
 
-    def find_supplemented(self, bodies: Sequence[ListedObject]) -> set[str]:
+    def find_shared(self, bodies: Sequence[ListedObject]) -> set[str]:
         """Return the keys of the bodies that a supplement names."""
         return {key for key, _, _ in bodies if self._plan.is_shared(key)}
 

@@ -293,9 +293,9 @@ class ObjectSurvey:
         """Return the bodies whose labels may name a message that neither the plan nor the database has."""
         bodies = [listed for listed in page if find_scope(listed[0]) is not None and self._may_be_lost(listed)]
         planned = [listed for listed in bodies if listed[0] in matched]
-        supplemented = await self._run_in_thread(self._labels.find_supplemented, planned)
+        shared = await self._run_in_thread(self._labels.find_shared, planned)
         # If several messages share a body, the catalogue may have only the first one.
-        planned = [listed for listed in planned if listed[2] > self._span.until or listed[0] in supplemented]
+        planned = [listed for listed in planned if listed[2] > self._span.until or listed[0] in shared]
         others = [listed for listed in bodies if listed[0] not in matched]
         keys = [key for key, _, _ in (*others, *planned)]
         known_keys = await self._store.checks.find_known_keys(keys) if keys else set()

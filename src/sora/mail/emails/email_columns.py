@@ -80,7 +80,7 @@ class _ColumnIndex:
 
 @attrs.define(eq=False)
 class _ColumnsOrigin:
-    """What columns share that have the same values for each UID that is in both."""
+    """The shared state of columns that agree on the values of their common UIDs."""
 
     last_uid: int
     """The greatest UID that any of these columns has."""

@@ -91,7 +91,7 @@ class _CountedMessages(NamedTuple):
 
 @attrs.define
 class _ViewSuccession:
-    """What successive views of a mailbox share."""
+    """The shared state of successive views of a mailbox."""
 
     log: ViewChangeLog = attrs.Factory(ViewChangeLog)
     counted: _CountedMessages | None = None

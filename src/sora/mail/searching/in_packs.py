@@ -47,7 +47,7 @@ _DIGEST: Final = 32
 
 @attrs.define
 class StepMatches:
-    """What is known about a criterion for the messages, or bodies, that were searched."""
+    """The results of a criterion for the messages, or bodies, that were searched."""
 
     matching: set[int] = attrs.Factory(set)
     undecided: set[int] = attrs.Factory(set)
