@@ -18,7 +18,7 @@ _COMMAND_LINE_HEAD: Final = f"""\
 # Command line
 
 All commands of `{NAME}`. `{NAME} COMMAND --help` describes their arguments and options, `{NAME} manual`
-prints them all. [Use `{NAME}`](../operate/command-line.md) has the options of all commands and the exit codes.
+prints them all. [Use `{NAME}`](../operate/sora-admin.md) has the options of all commands and the exit codes.
 
 `make docs` writes this page from `src/sora/admin`.
 

@@ -28,7 +28,7 @@ All settings with their defaults, ranges and meanings.
 [`etc/sora.toml`](../../etc/sora.toml) has the same with examples, as a file to start from.
 
 `twistd -n sora --config FILE` reads one TOML 1.0 file. Without a file the server uses an embedded PostgreSQL and a
-directory of bodies, and listens [on loopback](../operate/addresses-and-tls.md#addresses).
+directory of bodies, and listens [on loopback](../operate/certificates.md#addresses).
 
 * `sora-admin config check --config FILE` shows all errors at once, with line and key. Unknown keys are errors.
 * `sora-admin config show --config FILE` shows the configuration in force.

@@ -48,7 +48,7 @@ class AnnotationsContract(StoreContract):
         found = await annotations.read(self.inbox, self.account, everything, AnnotationDepth.ALL)
         self.assertEqual(found, {"/private/a": b"1", "/shared/b": b"3"})
 
-    # Covers Z5 of docs/develop/promises.md.
+    # Covers Z5 of docs/develop/test-cases.md.
     async def test_users_see_the_same_shared_annotation_but_their_own_private_annotation(self) -> None:
         await self.store.annotations.write(self.work, self.account, {"/private/a": b"alice", "/shared/a": b"both"})
         await self.store.annotations.write(self.work, self.bob, {"/private/a": b"bob"})
@@ -69,7 +69,7 @@ class AnnotationsContract(StoreContract):
         )
         self.assertEqual(found, {self.work: {"/shared/a": b"w"}})
 
-    # Covers L14 of docs/develop/promises.md.
+    # Covers L14 of docs/develop/test-cases.md.
     async def test_reading_mailbox_annotations_fails_if_their_total_size_exceeds_the_limit(self) -> None:
         self.patch(limits, "METADATA_READ_MAX", 100)
         annotations, places = self.store.annotations, [self.inbox, self.work]
@@ -90,7 +90,7 @@ class AnnotationsContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.store.annotations.write(MailboxId(10**9), self.account, {"/shared/a": b"w"})
 
-    # Covers L14 of docs/develop/promises.md.
+    # Covers L14 of docs/develop/test-cases.md.
     async def test_too_many_or_too_large_annotations_are_refused(self) -> None:
         annotations = self.store.annotations
         full = {f"/private/{n}": b"" for n in range(limits.METADATA_ENTRIES_MAX)}

@@ -36,7 +36,7 @@ class BodiesContract(StoreContract):
 
     # ------------------------------------------------------------ staging and upload
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_message_body_is_readable_from_the_database_before_its_upload_to_s3(self) -> None:
         raw = message("Staged")
         done = await self.stage(raw)
@@ -151,7 +151,7 @@ class BodiesContract(StoreContract):
         later = await self.store.mailboxes.read_changes(self.inbox, changes.mailbox.highest_modseq)
         self.assertFalse(later.is_complete)
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_garbage_collection_waits_before_it_deletes_an_unreferenced_body(self) -> None:
         done = await self.stage()
         await self.store.bodies.record_uploads([done.body.id])
@@ -159,7 +159,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.collect(generation=3600.0), [])
         self.assertEqual(len(await self.list_bodies()), 1)
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_garbage_collection_keeps_an_expunged_body_if_the_same_message_is_delivered_again(self) -> None:
         raw = message("Back again")
         done = await self.stage(raw)
@@ -171,7 +171,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(await self.collect(), [])
         self.assertEqual([ref.object_key for ref in await self.list_bodies()], [again.body.object_key])
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_body_gets_a_new_object_key_if_it_is_stored_again_after_garbage_collection(self) -> None:
         raw = message("Back too late")
         done = await self.stage(raw)
@@ -183,7 +183,7 @@ class BodiesContract(StoreContract):
         self.assertNotIn(again.body.object_key, await self.collect())
         self.assertEqual(await self.store.bodies.read_staged([again.body.id]), {again.body.id: raw})
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_copied_message_keeps_its_body_after_the_original_is_expunged(self) -> None:
         done = await self.stage()
         await self.store.bodies.record_uploads([done.body.id])
@@ -212,7 +212,7 @@ class BodiesContract(StoreContract):
         self.assertEqual(done.body.object_key, first.object_key)
         self.assertNotIn(first.object_key, await self.collect())
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_garbage_collection_never_deletes_a_used_body_during_concurrent_changes(self) -> None:
         chance = random.Random(7)  # noqa: S311  the same interleaving each time
         raws = [message(f"Body {number}") for number in range(5)]

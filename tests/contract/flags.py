@@ -92,7 +92,7 @@ class FlagsContract(StoreContract):
         self.assertEqual(len(results), 3)
         self.assertEqual(await self.read_flags(uid), (FLAGGED, {"Last"}))
 
-    # Covers V10 of docs/develop/promises.md.
+    # Covers V10 of docs/develop/test-cases.md.
     async def test_no_flag_is_lost_when_different_flags_are_added_to_a_message_concurrently(self) -> None:
         uids = await self.fill(5)
         words = [f"word{number}" for number in range(10)]
@@ -107,7 +107,7 @@ class FlagsContract(StoreContract):
         row = await self.read_row()
         self.assertEqual((row.unseen, row.deleted), (0, 5))
 
-    # Covers V10 of docs/develop/promises.md.
+    # Covers V10 of docs/develop/test-cases.md.
     async def test_unchangedsince_lets_only_one_of_two_concurrent_flag_changes_succeed(self) -> None:
         (uid,) = await self.fill(1)
         since = (await self.read_row()).highest_modseq

@@ -107,7 +107,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual((new.uid_validity, list((await self.open_mailbox()).columns.uids)), (validity, [1, 2, 100]))
         self.assertGreater((await self.store.mailboxes.create(self.account, NewMailbox("Next"))).uid_validity, validity)
 
-    # Covers V9 of docs/develop/promises.md.
+    # Covers V9 of docs/develop/test-cases.md.
     async def test_recreating_an_imported_mailbox_gives_it_a_greater_uidvalidity(self) -> None:
         validity = (await self.read_row()).uid_validity + 100_000_000
         self.assertTrue(await self.store.mailboxes.adopt_uid_numbering(self.work, validity, 1))
@@ -180,7 +180,7 @@ class MailboxesContract(StoreContract):
         await self.store.mailboxes.create(self.account, NewMailbox("work"))
         self.assertNotEqual((await self.read_row("work")).id, (await self.read_row("Work")).id)
 
-    # Covers L14 of docs/develop/promises.md.
+    # Covers L14 of docs/develop/test-cases.md.
     async def test_limit_on_the_number_of_mailboxes_applies_to_create_and_rename(self) -> None:
         mailboxes = self.store.mailboxes
         self.patch(limits, "MAILBOXES_MAX", 4)
@@ -197,7 +197,7 @@ class MailboxesContract(StoreContract):
         await mailboxes.rename(self.account, "One", "Two")
         self.assertEqual(await self.list_names(), ["INBOX", "Sent", "Two", "Work"])
 
-    # Covers L14 of docs/develop/promises.md.
+    # Covers L14 of docs/develop/test-cases.md.
     async def test_account_cannot_subscribe_to_more_mailboxes_than_the_limit(self) -> None:
         mailboxes = self.store.mailboxes
         had = len((await mailboxes.read_listing(self.account)).subscriptions)
@@ -237,7 +237,7 @@ class MailboxesContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.change(uids, FlagChangeMode.ADD, SEEN, mailbox=self.work)
 
-    # Covers V9 of docs/develop/promises.md.
+    # Covers V9 of docs/develop/test-cases.md.
     async def test_recreated_mailbox_has_a_greater_uidvalidity(self) -> None:
         earlier = [(await self.read_row("Work")).uid_validity]
         for _ in range(3):
@@ -390,7 +390,7 @@ class MailboxesContract(StoreContract):
 
     # ------------------------------------------------------------ vanished messages
 
-    # Covers V6 of docs/develop/promises.md.
+    # Covers V6 of docs/develop/test-cases.md.
     async def test_opening_a_mailbox_reports_vanished_uids_since_a_given_modseq(self) -> None:
         uids = await self.fill(5)
         before = (await self.read_row()).highest_modseq
@@ -422,7 +422,7 @@ class MailboxesContract(StoreContract):
         self.assertEqual((list(page.uids), list(page.flags)), (uids[3:4], [DELETED]))
         self.assertEqual(page.modseqs[0], opened.mailbox.highest_modseq)
 
-    # Covers V6 of docs/develop/promises.md.
+    # Covers V6 of docs/develop/test-cases.md.
     async def test_query_for_mailbox_changes_returns_all_messages_after_tombstones_are_purged(self) -> None:
         uids = await self.fill(3)
         known = (await self.read_row()).highest_modseq

@@ -111,7 +111,7 @@ class InsertContract(StoreContract):
         with self.assertRaises(NoSuchMailbox):
             await self.insert(new_message(self.work))
 
-    # Covers V7 of docs/develop/promises.md.
+    # Covers V7 of docs/develop/test-cases.md.
     async def test_uids_of_parallel_deliveries_are_strictly_increasing_and_without_gaps(self) -> None:
         results = await gather([self.store.messages.insert([new_message(self.inbox)]) for _ in range(50)])
         numbers = sorted((done.uid, done.modseq) for (done,) in results)
@@ -121,7 +121,7 @@ class InsertContract(StoreContract):
         self.assertEqual((row.uid_next, row.messages), (51, 50))
         self.assertEqual(row.highest_modseq, numbers[-1][1])
 
-    # Covers V8 of docs/develop/promises.md.
+    # Covers V8 of docs/develop/test-cases.md.
     async def test_inserting_a_message_fails_once_the_mailbox_has_used_the_largest_uid(self) -> None:
         await self.set_uid_next(self.inbox, UID_MAX)
         results = await self.store.messages.insert([new_message(self.inbox), new_message(self.inbox)])
@@ -134,7 +134,7 @@ class InsertContract(StoreContract):
         (work,) = await self.insert(new_message(self.work))
         self.assertEqual(work.uid, 1)
 
-    # Covers V8 of docs/develop/promises.md.
+    # Covers V8 of docs/develop/test-cases.md.
     async def test_message_can_be_stored_and_expunged_even_if_its_uid_needs_32_bits(self) -> None:
         await self.set_uid_next(self.inbox, 2**31)
         (uid,) = await self.fill(1)
@@ -158,7 +158,7 @@ class InsertContract(StoreContract):
 
     # ------------------------------------------------------------ duplicates
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_delivery_repeated_within_the_deduplication_window_is_stored_once(self) -> None:
         raw = message("Once")
         (first,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
@@ -169,7 +169,7 @@ class InsertContract(StoreContract):
         self.assertEqual((again.uid, again.uid_validity), (first.uid, first.uid_validity))
         self.assertEqual((await self.read_row()).messages, 1)
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_message_that_occurs_twice_in_one_insert_batch_is_stored_once(self) -> None:
         body = new_body(message("Once"))
         results = await self.insert(
@@ -178,7 +178,7 @@ class InsertContract(StoreContract):
         self.assertEqual([done.is_duplicate for done in results], [False, True])
         self.assertEqual((await self.read_row()).messages, 1)
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_message_for_several_recipients_is_stored_once_per_account(self) -> None:
         bob = await self.store.accounts.create("bob@example.org", HASH, FIRST)
         inbox = (await self.store.mailboxes.find(bob, "INBOX")).id
@@ -194,7 +194,7 @@ class InsertContract(StoreContract):
             self.assertEqual(len({done.body.id for done in results if done.body is not None}), 1)
         self.assertEqual((await self.read_row()).messages, 1)
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_two_different_messages_are_both_stored_even_if_they_share_a_message_id(self) -> None:
         for text in ("one", "two"):
             raw = message(text, message_id="<same@example.com>")
@@ -202,7 +202,7 @@ class InsertContract(StoreContract):
             self.assertFalse(done.is_duplicate)
         self.assertEqual((await self.read_row()).messages, 2)
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_same_message_for_a_different_recipient_is_not_a_duplicate(self) -> None:
         bob = await self.store.accounts.create("bob@example.org", HASH, FIRST)
         inbox = (await self.store.mailboxes.find(bob, "INBOX")).id
@@ -216,7 +216,7 @@ class InsertContract(StoreContract):
             (done,) = await self.insert(new_message(where, raw, retry_check=retry_check))
             self.assertFalse(done.is_duplicate)
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_repeated_delivery_is_suppressed_even_if_the_first_copy_was_moved(self) -> None:
         raw = message("Once")
         (first,) = await self.insert(new_message(self.inbox, raw, retry_check=RetryCheck(LINE, 3600.0)))
@@ -273,7 +273,7 @@ class InsertContract(StoreContract):
             uids = await self.fill(5)
             change = FlagChange((uids[0], uids[2], uids[4]), FlagChangeMode.ADD, DELETED, ())
 
-    # Covers V11 of docs/develop/promises.md.
+    # Covers V11 of docs/develop/test-cases.md.
     async def test_mailbox_counters_stay_correct_after_any_mix_of_concurrent_operations(self) -> None:
         for seed in (1, 2):
             chance = random.Random(seed)  # noqa: S311  the same interleavings each time

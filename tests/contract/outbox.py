@@ -222,7 +222,7 @@ class OutboxContract(QueueContract, StoreContract):
         self.assertEqual((await self.store.bodies.read_staged([row.body.id]))[row.body.id], raw)
         self.assertEqual(await self.find_remembered(b"seen", b"other"), [b"seen"])
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_duplicate_delivery_queues_no_additional_outgoing_mail(self) -> None:
         for _ in range(2):
             raw = message("Again")

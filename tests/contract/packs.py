@@ -129,7 +129,7 @@ class PacksContract(StoreContract):
         self.assertEqual(await self.objects.read_label(refs[1].object_key), "[a]")
         await self.check_all_readable()
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_no_body_is_lost_if_the_uploader_crashes_while_writing_a_pack(self) -> None:
         for step in range(9):
             uploads = await self.store.bodies.claim_uploads(10, 0.0)
@@ -236,7 +236,7 @@ class PacksContract(StoreContract):
         self.assertEqual((await self.packs(), await self.objects.get(old)), ([old], b"?" + data[1:]))
         self.assertEqual(await self.store.bodies.collect_garbage(grace=0.0, generation=0.0, limit=9), [])
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_crash_while_compacting_a_pack_loses_no_body(self) -> None:
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()

@@ -67,7 +67,7 @@ class SharingContract(StoreContract):
             ],
         )
 
-    # Covers L14 of docs/develop/promises.md.
+    # Covers L14 of docs/develop/test-cases.md.
     async def test_acl_at_its_size_limit_refuses_new_entries_but_allows_changes(self) -> None:
         self.patch(limits, "ACL_ENTRIES_MAX", 2)
         await self.create_account("carol@example.org")

@@ -116,7 +116,7 @@ class MemoryMailboxesTests(MemoryStoreSetup, MailboxesContract, unittest.TestCas
 class MemoryMessagesTests(MemoryStoreSetup, MessagesContract, unittest.TestCase):
     """Messages in memory, with tests that need a controlled clock."""
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_same_mail_is_stored_again_after_the_deduplication_window_has_passed(self) -> None:
         raw = message("Again")
         for moment, duplicate in ((0, False), (3599, True), (2, False), (10, True)):
@@ -236,14 +236,14 @@ class PlainReaderTests(MemoryStoreSetup, unittest.TestCase):
         (done,) = await self.insert(new_message(self.inbox, self.raw))
         self.ref = done.body
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_message_body_is_identical_before_and_after_its_upload(self) -> None:
         self.assertEqual(await self.read(self.ref), self.raw)
         await self.objects.put(self.ref.object_key, self.raw)
         await self.store.bodies.record_uploads([self.ref.id])
         self.assertEqual(await self.read(self.ref), self.raw)
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_reading_an_unavailable_message_body_gives_an_error_instead_of_empty_data(self) -> None:
         await self.store.bodies.record_uploads([self.ref.id])
         self.assertIsInstance(await self.read(self.ref), BodyUnavailable)

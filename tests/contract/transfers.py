@@ -13,7 +13,7 @@ class TransfersContract(StoreContract):
 
     # ------------------------------------------------------------ copy
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_copy_returns_the_new_uid_for_each_source_uid(self) -> None:
         await self.fill(3, self.work)
         uids = await self.fill(3, flags=SEEN, keywords=("Word",))
@@ -39,7 +39,7 @@ class TransfersContract(StoreContract):
         self.assertEqual((tuple(copied.source_uids), tuple(copied.target_uids)), ((1, 2), (3, 4)))
         self.assertEqual((await self.read_row()).messages, 4)
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_no_message_is_copied_if_the_target_mailbox_has_too_few_uids_left(self) -> None:
         uids = await self.fill(3)
         await self.set_uid_next(self.work, UID_MAX - 1)
@@ -49,7 +49,7 @@ class TransfersContract(StoreContract):
         copied = await self.store.messages.copy(self.inbox, uids[:2], self.work)
         self.assertEqual(tuple(copied.target_uids), (UID_MAX - 1, UID_MAX))
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_failed_move_of_messages_leaves_the_source_mailbox_unchanged(self) -> None:
         uids = await self.fill(3)
         before = await self.read_row()
@@ -76,7 +76,7 @@ class TransfersContract(StoreContract):
 
     # ------------------------------------------------------------ move
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_moved_message_is_listed_as_vanished_in_the_source_mailbox_and_new_in_the_target(self) -> None:
         uids = await self.fill(4, flags=FLAGGED)
         source, target = await self.read_row(), await self.read_row("Work")
@@ -89,7 +89,7 @@ class TransfersContract(StoreContract):
         self.assertEqual((list(came.columns.uids), list(came.columns.flags)), ([1, 2], [FLAGGED] * 2))
         self.assertEqual((left.mailbox.messages, came.mailbox.messages), (2, 2))
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_moving_messages_into_their_own_mailbox_gives_them_new_uids(self) -> None:
         uids = await self.fill(3, keywords=("Word",))
         size = (await self.read_row()).size
@@ -100,7 +100,7 @@ class TransfersContract(StoreContract):
         self.assertEqual((row.messages, row.size, row.uid_next), (3, size, 6))
         self.assertEqual((await self.read_flags(4))[1], {"Word"})
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_concurrent_moves_of_one_message_move_it_only_once(self) -> None:
         uids = await self.fill(3)
         sent = (await self.read_row("Sent")).id

@@ -29,7 +29,7 @@ class ConcurrentViewTests(DatabaseTests):
 
     timeout = 120
 
-    # Covers V1 of docs/develop/promises.md.
+    # Covers V1 of docs/develop/test-cases.md.
     async def test_concurrent_imap_sessions_converge_on_the_database_state(self) -> None:
         sessions = ConcurrentSessions(seed=7)
         world = TcpDialogServer(self.store, sessions.dialog(), reactor)

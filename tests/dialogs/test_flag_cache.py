@@ -21,7 +21,7 @@ class FlagCacheTests(unittest.TestCase):
         """Return the FETCH responses to a command. No other responses may be pending."""
         return [line for line in await tracker.do(command) if b" FETCH (" in line]
 
-    # Covers V1 of docs/develop/promises.md.
+    # Covers V1 of docs/develop/test-cases.md.
     async def test_imap_fetch_of_flags_gives_the_same_response_with_and_without_the_cache(self) -> None:
         sessions = Sessions(7)
         await sessions.begin()

@@ -78,7 +78,7 @@ class NotifyTests(unittest.TestCase):
         await self.deliver()
         self.assertEqual(client.rest(), b'* STATUS "INBOX" (UIDNEXT 3 MESSAGES 2)\r\n')
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     async def test_imap_notify_on_too_many_mailboxes_gets_notificationoverflow(self) -> None:
         client, other = await self.client(), await self.client()
         self.patch(limits, "IMAP_NOTIFY_MAILBOXES_MAX", 0)
@@ -93,7 +93,7 @@ class NotifyTests(unittest.TestCase):
         await self.deliver()
         self.assertNotIn(b"STATUS", client.rest())
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     async def test_imap_notify_reports_an_overflow_if_a_mailbox_has_too_many_metadata_entries(self) -> None:
         watch = b"b NOTIFY SET (personal (MailboxMetadataChange))\r\n"
         for bound, most in (("IMAP_NOTIFY_ENTRIES_MAX", 1), ("METADATA_READ_MAX", 12)):

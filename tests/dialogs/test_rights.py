@@ -116,7 +116,7 @@ class RightsTests(unittest.TestCase):
             lines.append(line.decode())
         return lines
 
-    # Covers Z1 of docs/develop/promises.md.
+    # Covers Z1 of docs/develop/test-cases.md.
     async def test_imap_commands_that_name_a_shared_mailbox_need_the_matching_acl_right(self) -> None:
         for rights in self.sets:
             _, client = await self.start_server(rights)
@@ -132,7 +132,7 @@ class RightsTests(unittest.TestCase):
                     self.assertEqual(answer, missing, where)
                     self.assertRegex(answer, r"t NO \[(NONEXISTENT|TRYCREATE)\]", where)
 
-    # Covers P7 of docs/develop/promises.md.
+    # Covers P7 of docs/develop/test-cases.md.
     async def test_forbidden_mailbox_is_indistinguishable_from_a_missing_mailbox(self) -> None:
         answers = []
         for name in (BOX, NONE):
@@ -144,11 +144,11 @@ class RightsTests(unittest.TestCase):
             answers.append(said)
         self.assertEqual(*answers)
 
-    # Covers Z1 of docs/develop/promises.md.
+    # Covers Z1 of docs/develop/test-cases.md.
     async def test_imap_commands_in_a_selected_shared_mailbox_need_the_matching_acl_rights(self) -> None:
         await self.work_under_every_right(own_seen=False)
 
-    # Covers Z1 of docs/develop/promises.md.
+    # Covers Z1 of docs/develop/test-cases.md.
     async def test_acl_rights_are_also_enforced_with_per_user_seen_flags(self) -> None:
         await self.work_under_every_right(own_seen=True)
 
@@ -169,7 +169,7 @@ class RightsTests(unittest.TestCase):
                 admitted = not needed or enough(letter in rights for letter in needed)
                 self.assertEqual(answer.startswith("t OK"), admitted, where)
 
-    # Covers Z1 of docs/develop/promises.md.
+    # Covers Z1 of docs/develop/test-cases.md.
     async def test_acl_rights_determine_what_imap_reveals_about_a_shared_mailbox(self) -> None:
         for rights in self.sets:
             _, client = await self.start_server(rights)
@@ -180,7 +180,7 @@ class RightsTests(unittest.TestCase):
             mine = await self.send_command(client, f"MYRIGHTS {BOX}")
             self.assertEqual(mine[-1].startswith("t OK"), bool(rights & set("lrikxa")), mine)
 
-    # Covers Z1 of docs/develop/promises.md.
+    # Covers Z1 of docs/develop/test-cases.md.
     async def test_creating_or_renaming_a_shared_mailbox_requires_acl_rights(self) -> None:
         for rights in self.sets:
             _, client = await self.start_server(rights)

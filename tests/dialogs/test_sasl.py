@@ -75,14 +75,14 @@ class PasswordCases(SaslCases):
         self.assertEqual(other.read_challenge(), b"Password:")
         self.assert_accepted(other.answer(b64encode(PASSWORD.encode())))
 
-    # Covers A4 of docs/develop/promises.md.
+    # Covers A4 of docs/develop/test-cases.md.
     def test_user_name_is_accepted_in_any_case_or_unicode_form(self) -> None:
         names = (USER.upper(), unicodedata.normalize("NFD", USER), "jörg+phone@EXAMPLE.org", ALIAS.title())
         for name in names:
             self.assert_accepted(self.connect().start("PLAIN", plain(name)))
         self.assert_accepted(self.connect().start("PLAIN", plain(act_as=USER)))
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     def test_refusal_of_a_login_does_not_reveal_the_reason(self) -> None:
         row = self.successResultOf(self.servers.store.accounts.read_account(OTHER))
         self.successResultOf(self.servers.store.accounts.set_status(row.id, AccountStatus.SUSPENDED))
@@ -93,7 +93,7 @@ class PasswordCases(SaslCases):
         self.assertEqual(len(said), 1)
         self.assertIn(REFUSAL_TEXT, said.pop())
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_cancelled_sasl_exchange_leaves_the_connection_usable(self) -> None:
         for mechanism in ("PLAIN", "LOGIN", "OAUTHBEARER", "XOAUTH2", SCRAM):
             self.client.start(mechanism)
@@ -104,7 +104,7 @@ class PasswordCases(SaslCases):
         self.assert_refused(self.client.answer(b"*"))
         self.assert_accepted(self.client.start("PLAIN", plain()))
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_client_can_still_log_in_after_sending_malformed_sasl_responses(self) -> None:
         whole = plain()
         cut = "\0jö".encode()[:-1] + b"\0x"
@@ -127,7 +127,7 @@ class PasswordCases(SaslCases):
             self.assert_refused(self.client.answer(answer))
         self.assert_accepted(self.client.start("PLAIN", whole))
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_binary_garbage_in_a_sasl_exchange_does_not_affect_other_connections(self) -> None:
         other = self.connect()
         for octets in (b"\0\0\0", b"\xff\xfe\x80", "\0jörg\0x".encode(), b"\0user\0pass"):
@@ -209,7 +209,7 @@ class TokenCases(SaslCases):
             self.assert_refused(self.client.said)
         self.assertEqual(len(said), 1)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_oauth_sasl_messages_without_a_token_are_refused(self) -> None:
         for mechanism, message in (
             ("OAUTHBEARER", b"\x01"),
@@ -243,7 +243,7 @@ class TokenCases(SaslCases):
         self.assertRegex(self.client.transport.value().decode(), rf"\A{self.client.ended}\Z")
         self.assertTrue(self.client.transport.disconnecting)
 
-    # Covers A4 of docs/develop/promises.md.
+    # Covers A4 of docs/develop/test-cases.md.
     def test_failed_oauth_logins_are_answered_with_growing_delays(self) -> None:
         waited = []
         for number in range(5):
@@ -302,7 +302,7 @@ class ProofCases(SaslCases):
         self.assertIsNone(self.client.protocol.user)
         self.assert_accepted(self.client.start("PLAIN", plain()))
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     def test_scram_treats_unknown_names_like_wrong_passwords(self) -> None:
         said, salts = set(), {}
         for name, password in ((USER, "wrong"), ("nobody@example.org", "x"), (OTHER, "x"), ("no address", "x")):
@@ -316,7 +316,7 @@ class ProofCases(SaslCases):
         self.assertEqual((len(said), len(set(salts.values()))), (1, 4))
         self.assertIn(REFUSAL_TEXT, said.pop())
 
-    # Covers A4 of docs/develop/promises.md.
+    # Covers A4 of docs/develop/test-cases.md.
     def test_wrong_scram_proofs_are_answered_with_growing_delays(self) -> None:
         waited = []
         for _ in range(4):
@@ -329,7 +329,7 @@ class ProofCases(SaslCases):
             self.assert_refused(said)
         self.assertEqual(waited, [0, 0, 1, 2])
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_scram_refuses_a_replayed_proof_or_a_mismatched_authorization_identity(self) -> None:
         self.prove(self.begin())
         final = self.final
@@ -340,7 +340,7 @@ class ProofCases(SaslCases):
         header = f"n,a={ALIAS},".encode()
         self.assert_refused(self.prove(self.begin(header=header), header=header))
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_malformed_scram_messages_leave_the_connection_usable(self) -> None:
         for first in (
             b"",
@@ -359,7 +359,7 @@ class ProofCases(SaslCases):
         self.assert_refused(self.client.answer(b"*"))
         self.assert_accepted(self.client.start("PLAIN", plain()))
 
-    # Covers A9 of docs/develop/promises.md.
+    # Covers A9 of docs/develop/test-cases.md.
     def test_scram_for_a_suspended_account_is_refused(self) -> None:
         row = self.successResultOf(self.servers.store.accounts.read_account(USER))
         self.successResultOf(self.servers.store.accounts.set_status(row.id, AccountStatus.SUSPENDED))

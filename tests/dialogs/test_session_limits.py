@@ -23,7 +23,7 @@ class SessionLimitTests(unittest.TestCase):
         for number in range(4):
             await bytes_kept.append(self.client, b"Subject: %d\r\n\r\n%b\r\n" % (number, b"x" * 500))
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     async def test_imap_search_answers_noupdate_if_the_session_would_track_too_many_messages(self) -> None:
         self.patch(search_contexts, "IMAP_CONTEXT_MESSAGES_MAX", 7)
         for found, followed in ((b"1:3", True), (b"1:4", True), (b"1", False)):
@@ -31,7 +31,7 @@ class SessionLimitTests(unittest.TestCase):
             self.assertIn(b" COUNT ", answer)
             self.assertEqual([line[:14] for line in refused], [] if followed else [b"* NO [NOUPDATE"])
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     async def test_imap_catenate_stops_reading_at_the_size_limit(self) -> None:
         read: list[int] = []
         pages = MessageReader.read_pages
@@ -47,7 +47,7 @@ class SessionLimitTests(unittest.TestCase):
         self.assertTrue(answer.startswith(b"NO [TOOBIG] "), answer)
         self.assertEqual(read, [1, 2])
 
-    # Covers L12 of docs/develop/promises.md.
+    # Covers L12 of docs/develop/test-cases.md.
     async def test_imap_fetch_of_many_body_sections_does_not_block_the_event_loop(self) -> None:
         data = b"Content-Transfer-Encoding: base64\r\n\r\n" + b"eHh4eHh4eHh4eHh4eHh4\r\n" * 100_000
         await bytes_kept.append(self.client, data)

@@ -190,7 +190,7 @@ class Sessions:
 class ViewTests(unittest.TestCase):
     """Case V1."""
 
-    # Covers V1 of docs/develop/promises.md.
+    # Covers V1 of docs/develop/test-cases.md.
     async def test_random_imap_commands_leave_every_session_with_a_consistent_mailbox_state(self) -> None:
         for seed in range(12):
             sessions = Sessions(seed)

@@ -92,7 +92,7 @@ def list_commands() -> list[str]:
     """Return the README's commands, and those of the installation up to the first `quickstart`."""
     readme, install = (
         re.findall(r"(?m)^ {4}(\S.*)", (CHECKOUT / page).read_text())
-        for page in ("README.md", "docs/operate/install.md")
+        for page in ("README.md", "docs/start/first-host.md")
     )
     return readme + install[: install.index("sora-admin quickstart example.org") + 1]
 

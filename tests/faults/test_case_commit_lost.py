@@ -23,7 +23,7 @@ class CommitLostTests(DatabaseFaultCase):
         for number in range(3):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_retrying_a_delivery_after_an_interrupted_commit_stores_it_once(self) -> None:
         for direction, there in ((Direction.TO_CLIENT, 1), (Direction.TO_SERVER, 0)):
             await self.start_with_three_messages() if not hasattr(self, "answers") else None
@@ -36,7 +36,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(raw), 250)
             self.assertEqual(len(await self.read_uids()), before + 1)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_append_succeeds_if_the_database_committed_it_but_the_reply_was_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -47,7 +47,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertRegex(answer.text, rb"\[APPENDUID \d+ 4\]")
         self.assertEqual(await self.read_uids(), [1, 2, 3, 4])
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_imap_append_fails_if_the_sql_insert_is_lost_on_the_way_to_the_database(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -58,7 +58,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertTrue((await session.command("APPEND INBOX", message("appended"))).ok)
         self.assertEqual(await self.read_uids(), [1, 2, 3, 4])
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_large_append_succeeds_even_if_the_reply_to_its_commit_is_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -69,7 +69,7 @@ class CommitLostTests(DatabaseFaultCase):
         self.assertIn(large, line)
         self.assertEqual(self.sql("SELECT count(*) FROM discarded_objects"), [(0,)])
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_imap_copy_fails_and_is_not_retried_if_the_database_connection_breaks(self) -> None:
         for direction, copied in ((Direction.TO_CLIENT, 2), (Direction.TO_SERVER, 0)):
             await self.start_with_three_messages() if not hasattr(self, "answers") else None
@@ -83,7 +83,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual(await self.read_uids(), [1, 2, 3])
             self.assertTrue((await session.command("NOOP")).ok)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_imap_move_leaves_each_message_in_exactly_one_mailbox_if_the_database_connection_breaks(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -98,7 +98,7 @@ class CommitLostTests(DatabaseFaultCase):
         await self.command_ok(session, "UID FETCH 1:* (UID)")
         self.assertEqual((session.uids, session.contradictions), ([3], []))
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_imap_session_shows_the_same_flags_as_the_database_after_a_failed_store_command(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -111,7 +111,7 @@ class CommitLostTests(DatabaseFaultCase):
             lines = await self.command_ok(session, "UID FETCH 1:2 (FLAGS)")
             self.assertEqual([b"Flagged" in line for line in lines], [flagged] * 2)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_noop_tells_the_client_which_messages_are_gone_after_an_interrupted_expunge(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()
@@ -125,7 +125,7 @@ class CommitLostTests(DatabaseFaultCase):
             self.assertEqual((session.uids, session.contradictions), (left, []))
             self.assertEqual(await self.read_uids(), left)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_database_stays_consistent_when_replies_to_commits_are_lost(self) -> None:
         await self.start_with_three_messages()
         session = await self.open_imap()

@@ -27,7 +27,7 @@ class _FutureClock:
 class DatabaseOutageTests(DatabaseFaultCase):
     """The server cannot reach the database, but the test can."""
 
-    # Covers P8 of docs/develop/promises.md.
+    # Covers P8 of docs/develop/test-cases.md.
     async def test_service_and_sessions_recover_soon_after_a_database_outage(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -49,7 +49,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         with contextlib.suppress(NoAnswer):
             await idling
 
-    # Covers D7 of docs/develop/promises.md.
+    # Covers D7 of docs/develop/test-cases.md.
     async def test_large_delivery_gets_451_if_the_database_insert_fails(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
@@ -65,7 +65,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
         self.assertEqual([finding.where async for finding in check.list_findings()], [left[0][0]])
 
-    # Covers D7 of docs/develop/promises.md.
+    # Covers D7 of docs/develop/test-cases.md.
     async def test_large_message_stays_readable_if_the_reply_to_its_database_commit_is_lost(self) -> None:
         sora = await self.start_server("[storage]\nstaging_max = 1000\n")
         large = message("large", 5_000)
@@ -79,7 +79,7 @@ class DatabaseOutageTests(DatabaseFaultCase):
         check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
         self.assertEqual([finding async for finding in check.list_findings()], [])
 
-    # Covers P10 of docs/develop/promises.md.
+    # Covers P10 of docs/develop/test-cases.md.
     async def test_stalled_sql_statement_does_not_block_other_sessions(self) -> None:
         await self.start_server()
         session = await self.open_imap()
@@ -107,7 +107,7 @@ class FailoverTests(DatabaseFaultCase):
         hosts = f'hosts = ["{self.primary.directory}", "{self.standby.directory}"]'
         return super().text(*tables, state=state).replace(f'hosts = ["127.0.0.1"]\nport = {self.proxy.port}', hosts)
 
-    # Covers P8 of docs/develop/promises.md.
+    # Covers P8 of docs/develop/test-cases.md.
     async def test_failover_to_the_standby_loses_no_acknowledged_mail(self) -> None:
         await self.start_server()
         session = await self.open_imap()
@@ -128,7 +128,7 @@ class FailoverTests(DatabaseFaultCase):
         await store.stop()
         self.assertEqual(findings, [])
 
-    # Covers P3 of docs/develop/promises.md.
+    # Covers P3 of docs/develop/test-cases.md.
     async def test_database_failover_does_not_reuse_the_uids_of_lost_messages(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("known to both")), 250)

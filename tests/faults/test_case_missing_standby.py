@@ -58,7 +58,7 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertGreater(cancelled, 0, result)
         return result
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_delivery_gets_451_while_the_synchronous_standby_does_not_confirm_it(self) -> None:
         await self.start_server()
         # The first statement is sent as text, the later ones in binary.
@@ -84,14 +84,14 @@ class StandbyAwayTests(DatabaseFaultCase):
         self.assertEqual(await self.deliver(message("once")), 250)
         self.assertEqual(await self.read_uids(), [1])
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_delivery_gets_451_while_the_standby_is_down_even_if_libpq_is_missing(self) -> None:
         self.patch(BinaryConnection, "library", None)
         await self.start_server()
         await self.require_missing_standby()
         self.assertEqual(await self.run_with_cancelled_wait(self.deliver(message("as text"))), 451)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_imap_answers_unavailable_to_write_commands_while_the_database_standby_is_down(self) -> None:
         await self.start_server("[storage]\nflags_wait_for_disk = true\n")
         for number in range(2):

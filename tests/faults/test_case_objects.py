@@ -49,11 +49,11 @@ class ObjectsTests(DatabaseFaultCase):
 class TemporaryFaultTests(ObjectsTests):
     """Random temporary faults."""
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_bodies_survive_random_temporary_s3_faults(self) -> None:
         await self.deliver_with_faults(packs=False)
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_bodies_stored_in_packs_survive_temporary_s3_faults(self) -> None:
         await self.deliver_with_faults(packs=True)
 
@@ -86,7 +86,7 @@ class TemporaryFaultTests(ObjectsTests):
             await self.pause(0.1)
         self.fail("it is refused still")
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_upload_is_repeated_if_s3_reports_success_without_storing_the_body(self) -> None:
         for fault in (Fault.WRONG_TAG, Fault.DROPPED, AnswerFault.ERROR_IN_200):
             if not hasattr(self, "s3"):
@@ -100,7 +100,7 @@ class TemporaryFaultTests(ObjectsTests):
             self.assertEqual(len(self.s3.s3.objects), before + 1)
             self.assertTrue(all(len(data) > 50 for data, _ in self.s3.s3.objects.values()))
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_bad_s3_response_during_imap_fetch_fails_only_the_affected_message(self) -> None:
         await self.start_with_s3()
         for number in range(3):
@@ -115,7 +115,7 @@ class TemporaryFaultTests(ObjectsTests):
             self.assertEqual(len([line for line in answer.untagged if b"From: bob" in line]), 2, fault)
         await self.assert_inbox_bodies([message(f"number {number}") for number in range(3)])
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_garbage_collection_retries_objects_that_s3_failed_to_delete(self) -> None:
         await self.start_with_s3('[cleanup]\ngrace_period = "0s"\nwake_interval = "1s"\n')
         self.assertEqual(await self.deliver(message("to go")), 250)
@@ -134,7 +134,7 @@ class TemporaryFaultTests(ObjectsTests):
 class S3OutageTests(ObjectsTests):
     """S3 becomes unreachable and returns."""
 
-    # Covers U8 of docs/develop/promises.md.
+    # Covers U8 of docs/develop/test-cases.md.
     async def test_imap_search_finds_newly_delivered_mail_in_the_local_cache_while_s3_is_down(self) -> None:
         sora = await self.start_server(self.start_s3())
         for number in range(3):
@@ -150,7 +150,7 @@ class S3OutageTests(ObjectsTests):
         answer = await session.command("SEARCH BODY other")
         self.assertEqual((answer.status, b"[UNAVAILABLE]" in answer.text), ("NO", True), answer)
 
-    # Covers U8 of docs/develop/promises.md.
+    # Covers U8 of docs/develop/test-cases.md.
     async def test_imap_search_works_during_an_s3_outage_if_the_texts_are_in_the_database(self) -> None:
         await self.start_server(self.start_s3(), NO_CACHE, f"{SMALL}text_packs = false\n")
         for number in range(3):
@@ -194,7 +194,7 @@ class S3OutageTests(ObjectsTests):
             await self.pause(0.1)
         self.assertEqual(await self.deliver(message("large", 10_000)), 250)
 
-    # Covers U8 of docs/develop/promises.md.
+    # Covers U8 of docs/develop/test-cases.md.
     async def test_imap_fetch_fails_while_s3_is_stalled_and_succeeds_afterwards(self) -> None:
         await self.start_with_s3()
         self.assertEqual(await self.deliver(message("one")), 250)
@@ -207,7 +207,7 @@ class S3OutageTests(ObjectsTests):
         self.s3.s3.choose_fault = lambda _: Fault.NONE
         await self.wait_for_recovery(sessions[0])
 
-    # Covers P8 of docs/develop/promises.md.
+    # Covers P8 of docs/develop/test-cases.md.
     async def test_imap_fetch_still_works_after_the_cache_of_a_running_server_is_deleted(self) -> None:
         s3_settings = self.start_s3()
         await self.start_server(s3_settings, f'[local_cache]\nmemory = 0\npath = "{self.state}/cache"\n', SMALL)

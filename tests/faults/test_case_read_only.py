@@ -43,7 +43,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         await self.command_ok(session, "STATUS INBOX (MESSAGES UNSEEN)")
         self.assertEqual(await self.read_uids(), uids)
 
-    # Covers P10 of docs/develop/promises.md.
+    # Covers P10 of docs/develop/test-cases.md.
     async def test_server_defers_deliveries_but_allows_imap_reads_while_the_database_is_read_only(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -75,7 +75,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.assertTrue(answer.ok, answer.text)
         await self.check_session(session, [*known, known[-1] + 1])
 
-    # Covers P10 of docs/develop/promises.md.
+    # Covers P10 of docs/develop/test-cases.md.
     async def test_delivery_gets_452_if_new_database_connections_default_to_read_only(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -89,7 +89,7 @@ class ReadOnlyTests(DatabaseFaultCase):
         self.primary.execute("postgres", f"{database} RESET ALL")
         self.assertLess(await self.wait_for_delivery(message("after")), RECOVERY_TIMEOUT)
 
-    # Covers P10 of docs/develop/promises.md.
+    # Covers P10 of docs/develop/test-cases.md.
     async def test_imap_clients_can_read_mail_if_the_database_is_read_only_after_a_crash(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)

@@ -45,7 +45,7 @@ class FullDiskTests(unittest.TestCase):
             raise unittest.SkipTest("no disk can be mounted here")
         self.addCleanup(subprocess.run, ["umount", "-l", str(self.disk)], check=False)
 
-    # Covers D12 of docs/develop/promises.md.
+    # Covers D12 of docs/develop/test-cases.md.
     async def test_delivery_gets_452_on_a_full_disk_and_the_server_recovers_by_itself(self) -> None:
         run = KillRun(reactor, seed=12, layout=Layout.EMBEDDED, workers=0, state=self.disk / "state")
         self.addCleanup(lambda: aio.start(run.stop()))
@@ -98,7 +98,7 @@ class NoDescriptorsTests(unittest.TestCase):
     if SKIP_LONG:
         skip = SKIP_LONG
 
-    # Covers D12 of docs/develop/promises.md.
+    # Covers D12 of docs/develop/test-cases.md.
     async def test_server_keeps_its_sessions_when_it_runs_out_of_file_descriptors(self) -> None:
         run = KillRun(reactor, seed=13, layout=Layout.OWN, workers=0, open_files_max=80)
         self.addCleanup(lambda: aio.start(run.stop()))
@@ -139,7 +139,7 @@ class NoMemoryTests(unittest.TestCase):
     if SKIP_LONG:
         skip = SKIP_LONG
 
-    # Covers D12 of docs/develop/promises.md.
+    # Covers D12 of docs/develop/test-cases.md.
     async def test_server_that_runs_out_of_memory_loses_no_acknowledged_mail(self) -> None:
         run = KillRun(reactor, seed=14, layout=Layout.OWN, workers=2)
         # The speed of the recovery is not tested here.

@@ -59,7 +59,7 @@ class SplitBrainTests(DatabaseFaultCase):
         while not self.primary.execute("postgres", WAITING)[0][0]:
             await self.pause(0.02)
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_delivery_gets_451_if_the_database_fails_over_during_the_commit(self) -> None:
         await self.start_server()
         self.assertEqual(await self.deliver(message("before")), 250)
@@ -75,7 +75,7 @@ class SplitBrainTests(DatabaseFaultCase):
         self.assertEqual(self.standby.execute(self.settings.name, "SELECT count(*) FROM messages"), [(2,)])
         self.assertIn(": 2}", (self.state / "database-timeline").read_text())
 
-    # Covers P8 of docs/develop/promises.md.
+    # Covers P8 of docs/develop/test-cases.md.
     async def test_write_to_a_frozen_primary_database_fails_once_the_standby_is_promoted(self) -> None:
         database = await self.open_client(self.primary, self.standby)
         postmaster = int((self.primary.directory / "data/postmaster.pid").read_text().split()[0])
@@ -106,7 +106,7 @@ class SplitBrainTests(DatabaseFaultCase):
         while ": 2}" not in record.read_text():
             await self.pause(0.02)
 
-    # Covers P8 of docs/develop/promises.md.
+    # Covers P8 of docs/develop/test-cases.md.
     async def test_timed_out_commit_leaves_no_lock_in_postgresql(self) -> None:
         database = await self.open_client(self.primary, silence_max=0.2)
         await in_thread(self.standby.halt)
@@ -116,7 +116,7 @@ class SplitBrainTests(DatabaseFaultCase):
                 await self.pause(0.02)
         self.assertEqual(await database.fetch("SELECT 1 FROM pg_locks WHERE locktype = 'transactionid'"), [])
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_restarted_server_still_refuses_the_old_primary_database_after_a_failover(self) -> None:
         record = self.state / "database-timeline"
         settings = self.make_settings(self.primary, self.standby, timeline_file=str(record))
@@ -131,7 +131,7 @@ class SplitBrainTests(DatabaseFaultCase):
         record.unlink()
         (await ConnectionOpener(settings, reactor).open()).close()
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_waiting_commit_has_an_unknown_outcome_if_a_failover_disables_synchronous_replication(self) -> None:
         """The node cannot reach the new primary, and the fail-over tool is about to demote the former one."""
         database = await self.open_client(self.primary)

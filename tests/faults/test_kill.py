@@ -46,7 +46,7 @@ class KillTests(unittest.TestCase):
         self.assertEqual(run.summary.kills, len(plans))
         self.assertGreater(run.load.counts.acknowledged, 4 * len(plans))
 
-    # Covers D1 of docs/develop/promises.md.
+    # Covers D1 of docs/develop/test-cases.md.
     async def test_no_acknowledged_change_is_lost_when_sora_or_postgresql_is_killed(self) -> None:
         run = KillRun(reactor, seed=41, layout=Layout.OWN, workers=0, check_interval=100)
         targets = zip(("server", "postgres", "server", "postgres"), TESTED_POINTS, strict=True)
@@ -54,7 +54,7 @@ class KillTests(unittest.TestCase):
         await self.run_kills(run, [*plans, KillPlan(len(plans), "network", "at random", 0.2, 0)])
         self.assertEqual(sorted(run.summary.reached_points), sorted(TESTED_POINTS), run.summary.missed_points)
 
-    # Covers P8 of docs/develop/promises.md.
+    # Covers P8 of docs/develop/test-cases.md.
     async def test_worker_that_is_killed_is_replaced_and_the_server_goes_on(self) -> None:
         if SKIP_LONG:
             raise unittest.SkipTest(SKIP_LONG)
@@ -63,7 +63,7 @@ class KillTests(unittest.TestCase):
             run, [KillPlan(0, "worker", "acknowledged", 0.2, 0), KillPlan(1, "parent", "at random", 0.2, 0)]
         )
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_cutting_client_connections_at_random_leaves_all_accounts_consistent(self) -> None:
         run = KillRun(reactor, seed=44, layout=Layout.OWN, workers=0)
         self.addCleanup(lambda: aio.start(run.stop()))
@@ -93,7 +93,7 @@ class KillTests(unittest.TestCase):
         """Return how many faults have happened."""
         return sum(fault.happened.is_done for proxy in proxies for fault in proxy.faults)
 
-    # Covers D4 of docs/develop/promises.md.
+    # Covers D4 of docs/develop/test-cases.md.
     async def test_loss_of_a_node_and_its_disk_loses_no_acknowledged_mail(self) -> None:
         if SKIP_LONG:
             raise unittest.SkipTest(SKIP_LONG)

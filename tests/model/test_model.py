@@ -19,7 +19,7 @@ ACTION_LISTS = st.lists(
 class ModelTests(unittest.SynchronousTestCase):
     """Everything happens in memory, without delays."""
 
-    # Covers V1 of docs/develop/promises.md.
+    # Covers V1 of docs/develop/test-cases.md.
     @settings(deadline=None, max_examples=60)
     @given(ACTION_LISTS)
     def test_server_behaves_like_the_reference_model_under_random_client_commands(self, actions: list[Action]) -> None:

@@ -21,7 +21,7 @@ class BytesTests(unittest.TestCase):
         await world.set_up()
         return world
 
-    # Covers V13 of docs/develop/promises.md.
+    # Covers V13 of docs/develop/test-cases.md.
     async def test_appended_message_is_fetched_unchanged(self) -> None:
         world = await self.start_server()
         world.factory = world.imap()
@@ -32,7 +32,7 @@ class BytesTests(unittest.TestCase):
             await bytes_kept.append(client, raw)
             await bytes_kept.check(self, client, uid, raw)
 
-    # Covers V13 of docs/develop/promises.md.
+    # Covers V13 of docs/develop/test-cases.md.
     async def test_mail_delivered_by_bdat_is_fetched_unchanged_except_for_added_headers(self) -> None:
         world = await self.start_server()
         world.factory = world.lmtp()
@@ -45,7 +45,7 @@ class BytesTests(unittest.TestCase):
         for uid, raw in enumerate(mails, 1):
             await bytes_kept.check(self, client, uid, raw, delivered=True)
 
-    # Covers V13 of docs/develop/promises.md.
+    # Covers V13 of docs/develop/test-cases.md.
     async def test_mail_delivered_by_lmtp_data_is_changed_only_by_removing_dot_stuffing(self) -> None:
         lines = [raw.replace(b"\r", b"").replace(b"\n", b"\r\n") + b"\r\n" for raw in corpus(DELIVERED)]
         mails = list(dict.fromkeys([*lines, b".\r\n..\r\n.a\r\n", b"\r\n.\r\n\r\n.x\r\n"]))
@@ -59,7 +59,7 @@ class BytesTests(unittest.TestCase):
         for uid, raw in enumerate(mails, 1):
             await bytes_kept.check(self, client, uid, raw, delivered=True)
 
-    # Covers V13 of docs/develop/promises.md.
+    # Covers V13 of docs/develop/test-cases.md.
     async def test_fetch_binary_decodes_base64(self) -> None:
         world = await self.start_server()
         world.factory = world.imap()

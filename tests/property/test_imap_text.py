@@ -98,7 +98,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
         if wire.isascii() and unicodedata.is_normalized("NFC", name):
             self.assertLessEqual(len(names.encode(name)), len(wire))
 
-    # Covers T7 of docs/develop/promises.md.
+    # Covers T7 of docs/develop/test-cases.md.
     @settings(deadline=None, max_examples=100)
     @given(data=st.binary(max_size=30) | st.text('\\"a (){%*\r\n', max_size=10).map(str.encode))
     def test_encoding_an_imap_string_is_reversible_for_any_octets(self, data: bytes) -> None:
@@ -111,7 +111,7 @@ class RoundTripTests(unittest.SynchronousTestCase):
                 self.assertEqual(cursor.read_astring(), data)
                 cursor.skip_space()
 
-    # Covers T7 of docs/develop/promises.md.
+    # Covers T7 of docs/develop/test-cases.md.
     @settings(deadline=None, max_examples=100)
     @given(text=st.text(max_size=40), keywords=st.lists(st.text(max_size=5), max_size=3))
     def test_imap_response_stays_on_one_line_despite_arbitrary_mailbox_names_and_keywords(

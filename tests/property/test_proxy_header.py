@@ -33,7 +33,7 @@ def outcome(chunks: list[bytes]) -> tuple[ForwardedOrigin, bytes] | str | None:
 
 
 class ReaderPropertyTests(SynchronousTestCase):
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     @settings(deadline=None, max_examples=300)
     @given(_HEADER, st.binary(max_size=30), st.lists(st.integers(1, 40), max_size=20))
     @example(line(), b"PROXY TCP4", [1] * 80)

@@ -117,7 +117,7 @@ def check(told, asked, there, *, complete: bool) -> None:
 
 
 class ResyncTests(unittest.SynchronousTestCase):
-    # Covers V6 of docs/develop/promises.md.
+    # Covers V6 of docs/develop/test-cases.md.
     @settings(deadline=None, max_examples=60, suppress_health_check=[HealthCheck.too_slow])
     @given(ACTIONS, st.integers(0, 3), st.integers(1, 3), st.booleans())
     def test_qresync_reports_every_expunged_uid_as_vanished(self, actions, subset, step, known):

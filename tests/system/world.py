@@ -103,7 +103,7 @@ class World:
         self.hours += 1
 
     def wait_for_new_accounts(self, cell: str) -> None:
-        """Wait for the catalogue of all accounts. One that is purged earlier may return in a rebuild (recovery.md)."""
+        """Wait for the catalogue of all accounts. One that is purged earlier may return in a rebuild."""
         sql = "SELECT FROM accounts WHERE id > 0 AND id NOT IN (SELECT account_id FROM catalogued WHERE state <> '')"
         eventually(lambda: expect(not self.installation.query(cell, sql), f"the catalogue is not written: {cell}"))
 

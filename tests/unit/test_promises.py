@@ -6,11 +6,11 @@ from pathlib import Path
 from twisted.trial import unittest
 
 ROOT = Path(__file__).resolve().parents[2]
-PROMISES_PAGE = ROOT / "docs" / "promises.md"
-PAGE = ROOT / "docs" / "develop" / "promises.md"
+PROMISES_PAGE = ROOT / "docs" / "reference" / "guarantees.md"
+PAGE = ROOT / "docs" / "develop" / "test-cases.md"
 DIALOGS = ROOT / "docs" / "develop" / "dialogs.md"
 NAMED = re.compile(r"`(tests/[\w./]+)(?:::(\w+))?`")
-COVERED = re.compile(r"# Covers ((?:[A-Z]\d+(?:, )?)+) of docs/develop/promises.md")
+COVERED = re.compile(r"# Covers ((?:[A-Z]\d+(?:, )?)+) of docs/develop/test-cases.md")
 CASES = (
     *("D1", "D2", "D3", "D4", "D5", "D6", "D7", "D8", "D9", "D10", "D11", "D12", "D13", "D14"),
     *("V1", "V2", "V3", "V4", "V5", "V6", "V7", "V8", "V9", "V10", "V11", "V12", "V13"),
@@ -48,7 +48,7 @@ def list_covered_cases() -> set[str]:
 
 
 class PromisesTests(unittest.SynchronousTestCase):
-    """docs/promises.md, and docs/develop/promises.md with the tests."""
+    """docs/reference/guarantees.md, and docs/develop/test-cases.md with the tests."""
 
     def test_every_test_cited_for_a_documented_guarantee_exists(self) -> None:
         self.assertEqual(missing(PAGE.read_text()), [])

@@ -109,7 +109,7 @@ class AdminTests(AdminCase):
         self.assertIn(("object-orphan", "domain/example.com/orphan"), {(one["kind"], one["where"]) for one in found})
         self.assertTrue(any("mailbox" in one["where"] for one in found), found)
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     async def test_storage_repair_fixes_everything_except_lost_bodies(self) -> None:
         await self.admin("accounts", "create", "--email", USER, "--password", "pass")
         (account,) = await self.store.accounts.list_accounts()

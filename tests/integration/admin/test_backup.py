@@ -187,7 +187,7 @@ class BackupCase(DatabaseTests):
 class BackupTests(BackupCase):
     """Backups of a server that runs."""
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_backup_contains_all_mail_that_was_acknowledged_before_it_started(self) -> None:
         packer = BodyPacker(self.store.bodies, PackingObjectStore(self.objects))
         uploader = Uploader(

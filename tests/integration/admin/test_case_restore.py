@@ -14,13 +14,13 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
 from tests.integration.database import PORT, DatabaseTests, binaries, server
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "operate" / "backup-and-restore.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "operate" / "back-up.md"
 
 
 class RestoreTests(DatabaseTests):
     """Statements of the page."""
 
-    # Covers P3 of docs/develop/promises.md.
+    # Covers P3 of docs/develop/test-cases.md.
     async def test_restore_gives_every_mailbox_a_higher_uidvalidity(self) -> None:
         account = await self.store.accounts.create("a@example.org", "hash", [NewMailbox("INBOX"), NewMailbox("Work")])
         inbox = await self.store.mailboxes.find(account, "INBOX")
@@ -40,7 +40,7 @@ class RestoreTests(DatabaseTests):
         self.assertGreater(min(now), last)
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_pg_restore_into_a_freshly_migrated_database_brings_back_all_mail(self) -> None:
         account = await self.store.accounts.create("a@example.org", "hash", [NewMailbox("INBOX")])
         inbox = (await self.store.mailboxes.find(account, "INBOX")).id

@@ -61,7 +61,7 @@ class RequiredHeaderCase(ProxiedPortCase):
 
     proxies = TrustedProxies(networks=LOOPBACK, timeout=0.2)
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_server_takes_the_client_address_from_the_proxy_protocol_header(self) -> None:
         for header in (line(), binary(checksum=True)):
             self.server = Recorder()
@@ -70,25 +70,25 @@ class RequiredHeaderCase(ProxiedPortCase):
             self.assert_echo(self.connect_and_send(header))
             self.assertEqual((self.server.origin, self.server.received), (ORIGIN, b"some words"))
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_proxy_protocol_header_is_parsed_even_if_it_arrives_one_octet_at_a_time(self) -> None:
         header = binary()
         client = self.connect_and_send(*(header[at : at + 1] for at in range(len(header))))
         self.assert_echo(client)
         self.assertEqual(self.server.origin, ORIGIN)
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_server_closes_a_connection_that_sends_a_second_proxy_protocol_header(self) -> None:
         self.assert_closed(self.connect_and_send(line() + binary()))
         self.assertIn("two PROXY headers", self.lines[0])
         self.assertEqual(self.more, [])
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_invalid_proxy_header_is_logged_with_the_reason(self) -> None:
         self.assert_closed(self.connect_and_send(line().replace(b"7", b"777", 1)))
         self.assertIn("it has a wrong address", self.lines[0])
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_server_closes_a_connection_that_lacks_the_required_proxy_protocol_header(self) -> None:
         self.assert_closed(self.connect_and_send(b"\x16\x03\x01 or a1 NOOP"))
         self.assertIn("begins without a PROXY header", self.lines[0])
@@ -134,7 +134,7 @@ class UntrustedProxyCase(ProxiedPortCase):
 
     proxies = TrustedProxies(networks=[ip_network("192.0.2.0/24")])
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_proxy_header_from_an_untrusted_address_is_refused(self) -> None:
         self.assert_closed(self.connect_and_send(line()))
         self.assertIn("trusted_networks names no proxy there", self.lines[0])

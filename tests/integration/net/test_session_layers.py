@@ -97,7 +97,7 @@ class StartTlsTests(ServiceTests):
 
         await in_thread(talk)
 
-    # Covers T1 of docs/develop/promises.md.
+    # Covers T1 of docs/develop/test-cases.md.
     async def test_commands_pipelined_after_starttls_are_not_executed(self) -> None:
         answers = await self.start_server(CLEAR)
 

@@ -90,7 +90,7 @@ class SniCase(TwoCertificateCase):
         ):
             self.assertEqual(self.served(host), whose.pem, host)
 
-    # Covers T6 of docs/develop/promises.md.
+    # Covers T6 of docs/develop/test-cases.md.
     def test_renewed_certificate_is_served_without_closing_connections(self) -> None:
         before = self.connect_tls("mail.example.net")
         self.until(lambda: self.more)
@@ -104,7 +104,7 @@ class SniCase(TwoCertificateCase):
         before.send(b"still here")
         self.assertEqual(self.read(before, 10), b"still here")
 
-    # Covers T6 of docs/develop/promises.md.
+    # Covers T6 of docs/develop/test-cases.md.
     def test_unknown_sni_names_are_not_cached(self) -> None:
         self.served("nobody.example")
         known = {name: repr(value) for name, value in vars(self.certificates).items()}

@@ -89,7 +89,7 @@ class PointInTimeTests(unittest.TestCase):
         check = StorageCheck(store.checks, objects, now=clock.seconds, contents=True)
         return [(finding.kind, finding.where.rpartition("(")[2].rstrip(")")) async for finding in check.list_findings()]
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     async def test_s3_versioning_can_bring_back_a_deleted_body_after_a_point_in_time_recovery(self) -> None:
         directory = Path(tempfile.mkdtemp(prefix="sora-test-archive-"))
         self.addCleanup(shutil.rmtree, directory)

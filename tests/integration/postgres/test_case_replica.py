@@ -57,7 +57,7 @@ class LaggingStandbyTests(DatabaseTests):
         """Return how many round trips the primary has had."""
         return self.store.pool.counters.round_trips
 
-    # Covers V5 of docs/develop/promises.md.
+    # Covers V5 of docs/develop/test-cases.md.
     async def test_rows_missing_on_the_standby_are_read_from_the_primary(self) -> None:
         await self.store.messages.insert([new_message(self.inbox, message(f"new {n}")) for n in range(2)])
         before = self.count_round_trips()
@@ -74,7 +74,7 @@ class LaggingStandbyTests(DatabaseTests):
             (list(listed.uids), len(listed.envelopes), self.count_round_trips()), ([1, 4, 5], 3, before + 1)
         )
 
-    # Covers V5 of docs/develop/promises.md.
+    # Covers V5 of docs/develop/test-cases.md.
     async def test_session_sees_its_own_writes_although_the_read_replica_lags(self) -> None:
         mailbox_states = MailboxStateCache(self.store.mailboxes, self.store.feed)
         mailbox = await mailbox_states.open(self.account, "INBOX", claim_recent=False)
@@ -95,7 +95,7 @@ class LaggingStandbyTests(DatabaseTests):
         self.assertIn(b"Subject: mine", row.header)
         mailbox.close()
 
-    # Covers V5 of docs/develop/promises.md.
+    # Covers V5 of docs/develop/test-cases.md.
     async def test_body_is_read_from_the_object_store_if_a_lagging_replica_still_shows_it_as_staged(self) -> None:
         objects = MemoryObjects(reactor)
         for upload in await self.store.bodies.claim_uploads(10, 60.0):
@@ -109,7 +109,7 @@ class LaggingStandbyTests(DatabaseTests):
         self.assertTrue(all(one.row.ref.staged for one in read), "the standby was not asked")
         self.assertEqual([one.data for one in read], [message(f"old {n}") for n in range(3)])
 
-    # Covers V5 of docs/develop/promises.md.
+    # Covers V5 of docs/develop/test-cases.md.
     async def test_fetching_messages_still_works_after_the_read_replica_fails(self) -> None:
         self.assertEqual(len(await self.store.messages.fetch(self.inbox, [1, 2, 3], ALL)), 3)
         server().drop(self.standby)
@@ -117,7 +117,7 @@ class LaggingStandbyTests(DatabaseTests):
             rows = await self.store.messages.fetch(self.inbox, [1, 2, 3], ALL)
             self.assertEqual([row.uid for row in rows], [1, 2, 3])
 
-    # Covers V5 of docs/develop/promises.md.
+    # Covers V5 of docs/develop/test-cases.md.
     async def test_change_notifications_come_from_the_primary_database_not_from_the_replica(self) -> None:
         heard: list[Any] = []
         told: Deferred[None] = Deferred()

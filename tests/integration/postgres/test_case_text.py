@@ -35,7 +35,7 @@ UNDECODABLE_BODIES = {
 class TextTests(unittest.TestCase):
     """A server in memory."""
 
-    # Covers L15 of docs/develop/promises.md.
+    # Covers L15 of docs/develop/test-cases.md.
     async def test_message_can_be_appended_and_searched_by_subject_even_if_its_body_is_undecodable(self) -> None:
         world = MemoryDialogServer(Dialog("text", [Account("demo@example.org", "secret", [])], {}, (), []))
         await world.set_up()

@@ -120,7 +120,7 @@ class AdapterTests(DatabaseTests):
         self.kill("%pg_sleep%")
         self.assertEqual(await reading, [(3,)])
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_database_write_is_not_retried_if_its_connection_dies(self) -> None:
         changing = start(self.database.change("SELECT 3 FROM pg_sleep(30)"))
         await self.until(lambda: self.sql(SLEEPERS)[0][0] > 0)
@@ -130,7 +130,7 @@ class AdapterTests(DatabaseTests):
             await changing
         self.assertEqual(self.pool.counters.round_trips, trips)
 
-    # Covers D6 of docs/develop/promises.md.
+    # Covers D6 of docs/develop/test-cases.md.
     async def test_cancelled_query_stops_in_postgresql_and_the_connection_stays_usable(self) -> None:
         await self.database.fetch("SELECT 1")
         waiting = start(self.database.fetch("SELECT pg_sleep(30)"))
@@ -143,7 +143,7 @@ class AdapterTests(DatabaseTests):
         self.assertEqual((self.pool.counters.cancelled, self.pool.counters.lost), (1, 0))
         self.assertEqual(await self.database.fetch("SELECT 1"), [(1,)])
 
-    # Covers D6 of docs/develop/promises.md.
+    # Covers D6 of docs/develop/test-cases.md.
     async def test_database_pool_rolls_back_an_open_transaction_before_reuse(self) -> None:
         with self.assertRaises(psycopg2.errors.DivisionByZero):
             await self.pool.run(lambda c: c.query("BEGIN; CREATE TABLE t (x int); SELECT 1 / 0"))
@@ -155,14 +155,14 @@ class AdapterTests(DatabaseTests):
             self.sql("SELECT count(*) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%'"), [(0,)]
         )
 
-    # Covers D6 of docs/develop/promises.md.
+    # Covers D6 of docs/develop/test-cases.md.
     async def test_database_pool_reuses_a_connection_after_rolling_back_its_open_transaction(self) -> None:
         store = await self.open(max_connections=1)
         await store.pool.run(lambda c: c.query("BEGIN"))
         self.assertEqual(await store.database.fetch("SELECT 1"), [(1,)])
         self.assertEqual((store.pool.counters.rolled_back, store.pool.counters.connected), (1, 1))
 
-    # Covers D6 of docs/develop/promises.md.
+    # Covers D6 of docs/develop/test-cases.md.
     async def test_cancelled_transaction_is_rolled_back(self) -> None:
         async def body(transaction: DatabaseTransaction) -> None:
             await transaction.fetch("CREATE TABLE t (x int)")
@@ -279,7 +279,7 @@ class AdapterTests(DatabaseTests):
         self.assertEqual(await self.database.transact(body), 3)
         self.sql("DROP TABLE t")
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     async def test_transaction_has_an_unknown_outcome_if_its_connection_dies_during_commit(self) -> None:
         async def body(transaction: DatabaseTransaction) -> None:
             await transaction.fetch("CREATE TEMPORARY TABLE t (x int PRIMARY KEY DEFERRABLE INITIALLY DEFERRED)")

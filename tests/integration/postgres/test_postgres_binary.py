@@ -100,7 +100,7 @@ class BinaryTests(DatabaseTests):
         self.assertEqual(await self.store.database.fetch("SELECT 1"), [(1,)])
         self.assertEqual(self.store.pool.counters.lost, 0)
 
-    # Covers D1 of docs/develop/promises.md.
+    # Covers D1 of docs/develop/test-cases.md.
     async def test_database_write_has_an_unknown_outcome_if_postgresql_exits_before_replying(self) -> None:
         await self.fetch_as_text_and_binary(LEAVE, number="0")
         with self.assertRaises(CommitUnknown):

@@ -119,7 +119,7 @@ class SettingsTests(unittest.SynchronousTestCase):
     def test_safe_postgresql_settings_give_no_warning(self) -> None:
         self.assertEqual((server_checks.find_complaints(GOOD), server_checks.find_advice(GOOD)), ([], []))
 
-    # Covers D13 of docs/develop/promises.md.
+    # Covers D13 of docs/develop/test-cases.md.
     def test_startup_check_reports_unsafe_postgresql_settings_such_as_fsync_off(self) -> None:
         for name, value in (
             ("fsync", "off"),
@@ -146,7 +146,7 @@ class SettingsTests(unittest.SynchronousTestCase):
 class StartTests(DatabaseTests):
     """The test server is weak on purpose."""
 
-    # Covers D13 of docs/develop/promises.md.
+    # Covers D13 of docs/develop/test-cases.md.
     async def test_startup_refuses_unsafe_postgresql_settings_by_default(self) -> None:
         with self.assertRaises(ConfigurationInvalid) as caught:
             await server_checks.examine_server(self.settings, reactor)
@@ -288,7 +288,7 @@ class AuditTests(DatabaseTests):
             self.assertEqual([one.after for one in mine[1:]], [one.upto for one in mine[:-1]])
             self.assertEqual((mine[0].after, mine[-1].upto), (0, None))
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     async def test_finished_upload_removes_the_body_from_the_database(self) -> None:
         (first, *_) = await self.store.checks.list_bodies(after=BodyId(0), limit=3)
         await self.store.checks.record_body_state(first.id, stored=True)
@@ -298,13 +298,13 @@ class AuditTests(DatabaseTests):
         self.assertEqual(self.sql("SELECT id FROM bodies WHERE stored"), [(first.id,)])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     async def test_storage_repair_discards_only_unreferenced_objects(self) -> None:
         (first, *_) = await self.store.checks.list_bodies(after=BodyId(0), limit=1)
         await self.store.checks.discard_objects([first.object_key, "nobody's"])
         self.assertEqual(self.sql("SELECT object_key FROM discarded_objects"), [("nobody's",)])
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     async def test_storage_repair_reschedules_overdue_uploads(self) -> None:
         self.sql("UPDATE staged_bodies SET staged_at = now() - interval '2 days', due_at = now() + interval '9 days'")
         for finding in await self.store.checks.find_contradictions():

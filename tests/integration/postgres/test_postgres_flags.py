@@ -283,7 +283,7 @@ class CrashTests(FlagTests):
         later = await other.mailboxes.read_changes(self.inbox, stored.modseq)
         self.assertEqual((list(later.columns.uids), later.is_complete), ([], False))
 
-    # Covers P3 of docs/develop/promises.md.
+    # Covers P3 of docs/develop/test-cases.md.
     async def test_uids_and_modseqs_jump_ahead_after_a_failover(self) -> None:
         """A standby that was promoted may lack mail, mailboxes and accounts that were acknowledged."""
         sequences = "SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = 'public'"
@@ -304,7 +304,7 @@ class CrashTests(FlagTests):
         again = await self.open()
         self.assertEqual((await again.mailboxes.find(self.account, "INBOX")).uid_next, inserted.uid + 1)
 
-    # Covers P3 of docs/develop/promises.md.
+    # Covers P3 of docs/develop/test-cases.md.
     async def test_failover_leaves_uidnext_unchanged_if_it_is_close_to_the_32_bit_maximum(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967000 WHERE id = %s", (self.inbox,))
         self.sql("TRUNCATE unbroken")

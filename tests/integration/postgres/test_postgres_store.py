@@ -183,7 +183,7 @@ class ParallelTests(StoreTests):
     async def open_stores(self, count: int) -> list[PostgresStore]:
         return [self.store, *[await self.open() for _ in range(count - 1)]]
 
-    # Covers V7 of docs/develop/promises.md.
+    # Covers V7 of docs/develop/test-cases.md.
     async def test_fifty_parallel_deliveries_get_fifty_successive_uids(self) -> None:
         stores = await self.open_stores(3)
         seen: list[list[int]] = []
@@ -199,7 +199,7 @@ class ParallelTests(StoreTests):
         self.assertEqual((await self.store.mailboxes.find(self.account, "INBOX")).uid_next, 51)
         await self.assert_consistent()
 
-    # Covers V4 of docs/develop/promises.md.
+    # Covers V4 of docs/develop/test-cases.md.
     async def test_polling_by_modseq_misses_no_concurrent_delivery(self) -> None:
         stores = await self.open_stores(3)
         deliveries = [stores[n % 3].messages.insert([new_message(self.inbox)]) for n in range(60)]
@@ -214,7 +214,7 @@ class ParallelTests(StoreTests):
         await pending
         self.assertEqual(known, list(range(1, 61)))
 
-    # Covers V9 of docs/develop/promises.md.
+    # Covers V9 of docs/develop/test-cases.md.
     async def test_recreated_mailbox_has_a_greater_uidvalidity(self) -> None:
         last = (await self.store.mailboxes.find(self.account, "Work")).uid_validity
         for _ in range(3):
@@ -224,7 +224,7 @@ class ParallelTests(StoreTests):
             last = again.uid_validity
         self.assertEqual(len(self.sql("SELECT 1 FROM former_mailboxes WHERE name = 'Work'")), 3)
 
-    # Covers V10 of docs/develop/promises.md.
+    # Covers V10 of docs/develop/test-cases.md.
     async def test_parallel_changes_of_different_flags_all_survive(self) -> None:
         (uid,) = await self.fill(1)
         stores = await self.open_stores(3)
@@ -237,7 +237,7 @@ class ParallelTests(StoreTests):
         self.assertEqual(list(columns.flags), [SEEN | FLAGGED | ANSWERED])
         self.assertEqual(set(columns.keywords[uid]), {"one", "two", "three"})
 
-    # Covers V10 of docs/develop/promises.md.
+    # Covers V10 of docs/develop/test-cases.md.
     async def test_only_one_of_several_parallel_flag_changes_with_unchangedsince_succeeds(self) -> None:
         (uid,) = await self.fill(1)
         stores = await self.open_stores(3)
@@ -250,7 +250,7 @@ class ParallelTests(StoreTests):
         )
         self.assertEqual(sorted(len(result.refused_uids) for (result,) in results), [0, 1, 1])
 
-    # Covers V11 of docs/develop/promises.md.
+    # Covers V11 of docs/develop/test-cases.md.
     async def test_mailbox_counters_stay_correct_after_concurrent_changes_by_several_processes(self) -> None:
         stores = await self.open_stores(3)
         chance = random.Random(7)  # noqa: S311  the same every time
@@ -278,7 +278,7 @@ class ParallelTests(StoreTests):
             await gather([step() for _ in range(10)])
         await self.assert_consistent()
 
-    # Covers V12 of docs/develop/promises.md.
+    # Covers V12 of docs/develop/test-cases.md.
     async def test_no_message_is_lost_when_concurrent_moves_go_in_opposite_directions(self) -> None:
         await self.fill(20)
         stores = await self.open_stores(3)
@@ -328,7 +328,7 @@ class ParallelTests(StoreTests):
         claimed = [upload.ref.id for uploads in claims for upload in uploads]
         self.assertEqual((len(claimed), len(set(claimed))), (20, 20))
 
-    # Covers D10 of docs/develop/promises.md.
+    # Covers D10 of docs/develop/test-cases.md.
     async def test_garbage_collection_keeps_the_body_of_a_message_that_is_delivered_at_the_same_time(self) -> None:
         stores = await self.open_stores(3)
         raw = message("again and again")
@@ -349,7 +349,7 @@ class ParallelTests(StoreTests):
 class ReadingTests(StoreTests):
     """What the packed columns and the change cursor must get right."""
 
-    # Covers V8 of docs/develop/promises.md.
+    # Covers V8 of docs/develop/test-cases.md.
     async def test_messages_with_uids_up_to_4294967295_can_be_stored_and_found(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967294 WHERE name = 'INBOX'")
         first = await self.fill(2)

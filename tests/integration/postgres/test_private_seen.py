@@ -45,7 +45,7 @@ class PrivateSeenTests(DatabaseTests):
         (stored,) = await self.store.messages.store_flags(self.work, [request], reader=reader)
         return int(stored.modseq) if stored.is_changed else 0
 
-    # Covers V11 of docs/develop/promises.md.
+    # Covers V11 of docs/develop/test-cases.md.
     async def test_number_of_unseen_messages_stays_correct_when_private_seen_flags_change_concurrently(self) -> None:
         chance = random.Random(11)  # noqa: S311  the same work each time
         everyone = [None, *self.readers]

@@ -48,7 +48,7 @@ class ImapProxyTests(ProxyTests):
         self.assertTrue(rest[-1].startswith(b"d OK"), rest)
         await self.wait_until_disconnected(sora)
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_imap_proxy_keeps_the_order_of_commands_that_are_pipelined_after_login(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
@@ -71,7 +71,7 @@ class ImapProxyTests(ProxyTests):
             tagged = [line.split(b" ")[0] for line in lines if line[:1] not in b"*+"]
             self.assertEqual(tagged, [b"a", *(b"%d" % number for number in range(200)), b"x"], lines[:5])
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_imap_proxy_pauses_the_backend_for_a_slow_client_and_loses_no_data(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
@@ -94,7 +94,7 @@ class ImapProxyTests(ProxyTests):
 
         self.assertEqual(await in_thread(read), hashlib.sha256(large).digest())
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_imap_proxy_stops_reading_from_the_client_while_the_backend_does_not_read(self) -> None:
         def stop_reading(server: ScriptedServer, tag: bytes) -> None:
             server.transport.write(tag + b" OK signed in\r\n")
@@ -116,7 +116,7 @@ class ImapProxyTests(ProxyTests):
         self.assertLess(passing.link.transport._size, 1_000_000)
         self.assertLess(sent, 50_000_000)
 
-    # Covers P2 of docs/develop/promises.md.
+    # Covers P2 of docs/develop/test-cases.md.
     async def test_imap_proxy_answers_unavailable_if_the_backend_dies_during_login(self) -> None:
         dying, _ = self.start_scripted_server(GREETING, {**WELCOME, b"LOGIN": hang_up})
         sora, port = await self.proxy("imap_proxy", dying, settings='remote_balance = "turns"')
@@ -128,7 +128,7 @@ class ImapProxyTests(ProxyTests):
         self.assertEqual(sum(one.startswith(b"a OK") for one in answers), 2, answers)
         await self.wait_until_disconnected(sora)
 
-    # Covers P2 of docs/develop/promises.md.
+    # Covers P2 of docs/develop/test-cases.md.
     async def test_imap_proxy_tries_the_next_backend_during_a_login_if_one_does_not_respond(self) -> None:
         backend = await self.backend()
         gone, _ = self.start_scripted_server(b"")
@@ -139,7 +139,7 @@ class ImapProxyTests(ProxyTests):
         pool = next(iter(sora.servers.find_factories("imap_proxy"))).services.pool
         self.assertEqual([one.is_unavailable for one in pool.backends], [True, False])
 
-    # Covers P2 of docs/develop/promises.md.
+    # Covers P2 of docs/develop/test-cases.md.
     async def test_imap_proxy_sends_bye_between_responses_if_the_backend_dies(self) -> None:
         whole = b"* 1 EXISTS\r\n"
         part = b"* 1 FETCH (BODY[] {1000}\r\nSubject: half\r\n\r\nof it\r\n"
@@ -159,7 +159,7 @@ class ImapProxyTests(ProxyTests):
             self.assertEqual(rest[len(said) :][: len(last) or 99], last)
             await self.wait_until_disconnected(sora)
 
-    # Covers P4 of docs/develop/promises.md.
+    # Covers P4 of docs/develop/test-cases.md.
     async def test_connection_counts_of_the_imap_proxy_return_to_zero_after_failed_logins(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="max_connections_per_user = 1")
@@ -182,7 +182,7 @@ class ImapProxyTests(ProxyTests):
         self.assertTrue((await in_thread(provoke_failures)).startswith(b"a NO [LIMIT]"))
         await self.wait_until_disconnected(sora)
 
-    # Covers A9 of docs/develop/promises.md.
+    # Covers A9 of docs/develop/test-cases.md.
     async def test_network_restriction_of_a_password_applies_to_the_real_client_behind_a_proxy(self) -> None:
         """A password that is restricted to a network or protocol is checked against the real client."""
         backend = await self.backend()
@@ -199,7 +199,7 @@ class ImapProxyTests(ProxyTests):
         self.assertTrue((await in_thread(try_login, "127.0.0.3")).startswith(b"a NO [AUTHENTICATIONFAILED]"))
         self.assertTrue((await in_thread(try_login, "127.0.0.2")).startswith(b"a OK"))
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     async def test_imap_proxy_disconnects_an_unauthenticated_client_that_sends_a_flood_of_data(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
@@ -218,7 +218,7 @@ class ImapProxyTests(ProxyTests):
         self.assertLess(limits.UNAUTHENTICATED_HELD_MAX, 100_000)
         await self.wait_until_disconnected(sora)
 
-    # Covers T1 of docs/develop/promises.md.
+    # Covers T1 of docs/develop/test-cases.md.
     async def test_imap_proxy_does_not_execute_commands_pipelined_after_starttls(self) -> None:
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="tls_use_starttls = true")
@@ -232,7 +232,7 @@ class ImapProxyTests(ProxyTests):
         self.assertNotIn(b"b ", answer)
         self.assertTrue(answer.startswith(b"a BAD"), answer)
 
-    # Covers T1, T2 of docs/develop/promises.md.
+    # Covers T1, T2 of docs/develop/test-cases.md.
     async def test_imap_proxy_sends_no_password_to_a_backend_whose_starttls_fails(self) -> None:
         behind = {
             "offers none": {b"STARTTLS": b"TAG BAD what\r\n"},
@@ -248,7 +248,7 @@ class ImapProxyTests(ProxyTests):
             self.assertTrue(answer.startswith(b"a NO [UNAVAILABLE]"), (what, answer))
             self.assertFalse([line for line in heard if b"AUTHENTICATE" in line or b"LOGIN" in line], what)
 
-    # Covers T2 of docs/develop/promises.md.
+    # Covers T2 of docs/develop/test-cases.md.
     async def test_imap_proxy_verifies_the_certificate_of_the_backend(self) -> None:
         backend = await self.backend()
         certificate = self.state / "backend" / "tls" / "tls-cert.pem"

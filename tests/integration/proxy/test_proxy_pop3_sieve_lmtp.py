@@ -13,7 +13,7 @@ PLAIN = b64encode(f"\0{ANNA}\0{PASSWORD}".encode())
 class Pop3ProxyTests(ProxyTests):
     """POP3."""
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_pop3_proxy_forwards_each_command_that_is_pipelined_after_the_login(self) -> None:
         backend = await self.backend(POP3)
         await in_thread(backend.deliver, message("one"))
@@ -49,7 +49,7 @@ class Pop3ProxyTests(ProxyTests):
         behind, shown = await in_thread(capabilities, backend.ports["pop3"]), await in_thread(capabilities, port)
         self.assertEqual((behind - shown, shown - behind), ({b"LANG\r\n", b"XSIGNOUT\r\n"}, {b"STLS\r\n"}))
 
-    # Covers T1 of docs/develop/promises.md.
+    # Covers T1 of docs/develop/test-cases.md.
     async def test_pop3_proxy_does_not_execute_commands_pipelined_after_stls(self) -> None:
         backend = await self.backend(POP3)
         _, port = await self.proxy("pop3_proxy", backend.ports["pop3"], settings="tls_use_starttls = true")
@@ -62,7 +62,7 @@ class Pop3ProxyTests(ProxyTests):
         answer = await in_thread(talk)
         self.assertEqual((answer[:5], answer.count(b"\r\n")), (b"-ERR ", 1), answer)
 
-    # Covers P2 of docs/develop/promises.md.
+    # Covers P2 of docs/develop/test-cases.md.
     async def test_pop3_proxy_reports_a_temporary_failure_if_the_backend_dies(self) -> None:
         greeting, capabilities = b"+OK ready\r\n", b"+OK\r\nSASL PLAIN\r\n.\r\n"
         for answers, said in (
@@ -83,7 +83,7 @@ class Pop3ProxyTests(ProxyTests):
             self.assertIn(b"-ERR [SYS/TEMP] ", answer)
             del sora
 
-    # Covers T2 of docs/develop/promises.md.
+    # Covers T2 of docs/develop/test-cases.md.
     async def test_pop3_proxy_sends_no_password_to_a_backend_that_refuses_stls(self) -> None:
         behind, heard = self.start_scripted_server(
             b"+OK ready\r\n", {b"STLS": b"-ERR what\r\n", b"CAPA": b"+OK\r\nUSER\r\n.\r\n"}
@@ -97,7 +97,7 @@ class Pop3ProxyTests(ProxyTests):
 class ManageSieveProxyTests(ProxyTests):
     """ManageSieve."""
 
-    # Covers P1 of docs/develop/promises.md.
+    # Covers P1 of docs/develop/test-cases.md.
     async def test_managesieve_proxy_forwards_commands_pipelined_after_login_in_order(self) -> None:
         backend = await self.backend(SIEVE)
         sora, port = await self.proxy("managesieve_proxy", backend.ports["managesieve"])
@@ -208,7 +208,7 @@ class LmtpProxyTests(ProxyTests):
         codes = [line[:3] for line in await in_thread(talk)]
         self.assertEqual(codes, [b"250", b"550", b"250", b"250", b"250", b"354", b"250", b"250", b"250", b"221"])
 
-    # Covers P2 of docs/develop/promises.md.
+    # Covers P2 of docs/develop/test-cases.md.
     async def test_lmtp_proxy_answers_451_if_the_backend_dies_during_data(self) -> None:
         answers = {b"LHLO": b"250 behind\r\n", b"MAIL": b"250 OK\r\n", b"RCPT": b"250 OK\r\n", b"DATA": b"354 go\r\n"}
         dying, _ = self.start_scripted_server(b"220 behind\r\n", {**answers, b"SUBJECT:": hang_up})

@@ -26,7 +26,7 @@ from sora import aio
 
 LABEL = "x-amz-meta-sora"
 ACCESS, SECRET, REGION = "AKIDEXAMPLE", "a/secret+key=", "eu-central-1"
-_STORAGE_PAGE = Path(__file__).parents[3] / "docs/operate/storage.md"
+_STORAGE_PAGE = Path(__file__).parents[3] / "docs/operate/object-store.md"
 DOCUMENTED_RIGHTS = frozenset(re.findall(r"^\| `(s3:\w+)` \|", _STORAGE_PAGE.read_text(), re.MULTILINE))
 """The rights that operators are told to grant. The store grants no others."""
 

@@ -56,7 +56,7 @@ class RetryingBodies(FakeBodies):
 class UploadUnderFaultsTests(S3Case):
     """Under any S3 fault, a body is recorded as uploaded only after it is stored."""
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     async def test_upload_job_marks_a_body_as_uploaded_only_after_s3_has_stored_it(self) -> None:
         def check(body: int, data: bytes) -> None:
             self.assertEqual(self.s3.objects[f"key/{body}"][0], data)

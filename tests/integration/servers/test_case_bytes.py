@@ -13,7 +13,7 @@ COUNT = 24
 class BytesInPostgresTests(DatabaseTests):
     """The same check as with the memory store, with fewer messages."""
 
-    # Covers V13 of docs/develop/promises.md.
+    # Covers V13 of docs/develop/test-cases.md.
     async def test_delivered_and_appended_mail_is_fetched_unchanged(self) -> None:
         world = TcpDialogServer(self.store, bytes_kept.SCENE, reactor)
         await world.set_up()

@@ -51,7 +51,7 @@ class DeliveryTests(DatabaseTests):
         """Return an inbox's messages as a node reads them."""
         return await (store or self.store).messages.fetch(self.inboxes[name], range(1, 100), FetchWant.BODY_REF)
 
-    # Covers D2 of docs/develop/promises.md.
+    # Covers D2 of docs/develop/test-cases.md.
     async def test_other_recipients_still_get_the_mail_if_one_inbox_has_run_out_of_uids(self) -> None:
         self.sql("UPDATE mailboxes SET uid_next = 4294967296 WHERE id = %s", (self.inboxes[NAMES[1]],))
         answers = await self.deliver(MAIL, *NAMES)
@@ -59,7 +59,7 @@ class DeliveryTests(DatabaseTests):
         self.assertEqual([len(await self.rows(name)) for name in NAMES], [1, 0, 1])
         self.assertEqual(await self.store.checks.find_contradictions(), [])
 
-    # Covers D3 of docs/develop/promises.md.
+    # Covers D3 of docs/develop/test-cases.md.
     async def test_delivery_retried_on_another_node_leaves_one_copy_in_each_mailbox(self) -> None:
         other = await self.open()
         await self.deliver(MAIL, *NAMES)
@@ -68,7 +68,7 @@ class DeliveryTests(DatabaseTests):
         await self.deliver(MAIL.replace(b"Shall", b"Shan't"), *NAMES, store=other)
         self.assertEqual([len(await self.rows(name)) for name in NAMES], [2, 2, 2])
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_message_body_stays_readable_on_another_node_throughout_the_upload(self) -> None:
         await self.deliver(MAIL, NAMES[0])
         other = await self.open()
@@ -86,7 +86,7 @@ class DeliveryTests(DatabaseTests):
         after = await self.read(other, row.ref)
         self.assertEqual((before, after, len(self.objects.objects)), (MAIL, MAIL, 1))
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_reading_a_missing_or_corrupt_body_gives_an_error_instead_of_empty_content(self) -> None:
         await self.deliver(MAIL, NAMES[0])
         (row,) = await self.rows(NAMES[0])
@@ -97,7 +97,7 @@ class DeliveryTests(DatabaseTests):
         self.objects.is_unavailable = True
         self.assertTrue(getattr(await self.read(self.store, row.ref), "temporary", False))
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_only_large_messages_are_deferred_during_an_object_store_outage(self) -> None:
         self.objects.is_unavailable = True
         (small,) = await self.deliver(MAIL, NAMES[0])

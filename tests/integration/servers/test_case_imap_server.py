@@ -53,7 +53,7 @@ class ImapServerTests(unittest.TestCase):
 
     # ------------------------------------------------------------ A1, A5
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     async def test_all_login_failures_get_the_same_response(self) -> None:
         world = await self.make_server()
         client = await self.connect_unauthenticated(world)
@@ -68,7 +68,7 @@ class ImapServerTests(unittest.TestCase):
         self.assertEqual(len(said), 1, said)
         self.assertTrue(said.pop().startswith(b"NO [AUTHENTICATIONFAILED] "))
 
-    # Covers A5 of docs/develop/promises.md.
+    # Covers A5 of docs/develop/test-cases.md.
     async def test_failed_sasl_exchange_does_not_affect_other_connections(self) -> None:
         world = await self.make_server()
         connection = await world.connect()
@@ -87,7 +87,7 @@ class ImapServerTests(unittest.TestCase):
 
     # ------------------------------------------------------------ D9, P10
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     async def test_fetch_skips_unreadable_message_and_returns_the_others(self) -> None:
         world = await self.make_server()
         client = await bytes_kept.signed_in(world)
@@ -106,7 +106,7 @@ class ImapServerTests(unittest.TestCase):
         self.assertEqual(len(await client.ok(b"FETCH 1:3 (FLAGS ENVELOPE RFC822.SIZE BODY.PEEK[HEADER])")), 3)
         self.assertEqual(await client.ok(b"SEARCH SUBJECT 1"), [b"* SEARCH 2"])
 
-    # Covers P10 of docs/develop/promises.md.
+    # Covers P10 of docs/develop/test-cases.md.
     async def test_imap_answers_unavailable_during_a_database_outage_and_the_session_survives(self) -> None:
         world = await self.make_server()
         client = await bytes_kept.signed_in(world)
@@ -129,7 +129,7 @@ class ImapServerTests(unittest.TestCase):
 
     # ------------------------------------------------------------ L1
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     async def test_server_buffers_only_a_limited_amount_of_input_before_login(self) -> None:
         world = await self.make_server()
         for flood in (
@@ -149,7 +149,7 @@ class ImapServerTests(unittest.TestCase):
             self.assertGreater(most, 2_000, "nothing was held at all")
             self.assertLessEqual(most, limits.UNAUTHENTICATED_HELD_MAX, flood[0])
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     async def test_imap_connection_is_closed_if_the_client_does_not_log_in_within_a_minute(self) -> None:
         world = await self.make_server()
         for idle in (b"", b"a LOGIN {10}\r\n", b"a AUTHENTICATE PLAIN\r\n", b"a NOOP\r\n"):
@@ -164,7 +164,7 @@ class ImapServerTests(unittest.TestCase):
 
     # ------------------------------------------------------------ L4
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     async def test_imap_server_refuses_oversized_arguments_and_keeps_the_session_open(self) -> None:
         world = await self.make_server()
         client = await bytes_kept.signed_in(world)
@@ -205,7 +205,7 @@ class ImapServerTests(unittest.TestCase):
 
     # ------------------------------------------------------------ L6
 
-    # Covers L6 of docs/develop/promises.md.
+    # Covers L6 of docs/develop/test-cases.md.
     async def test_imap_search_treats_special_characters_as_plain_text_and_stays_fast(self) -> None:
         await search_for_needles(self, await bytes_kept.signed_in(await self.make_server()))
 
@@ -215,7 +215,7 @@ class PostgresSearchTests(DatabaseTests):
 
     reuses_connections = True
 
-    # Covers L6 of docs/develop/promises.md.
+    # Covers L6 of docs/develop/test-cases.md.
     async def test_imap_search_in_postgresql_matches_special_characters_literally(self) -> None:
         world = TcpDialogServer(self.store, bytes_kept.SCENE, reactor)
         await world.set_up()
@@ -242,7 +242,7 @@ async def search_for_needles(test: unittest.TestCase, client: ImapClient) -> Non
 class HostileLineTests(unittest.SynchronousTestCase):
     """L6: the parsers' regular expressions take time linear in the input."""
 
-    # Covers L6 of docs/develop/promises.md.
+    # Covers L6 of docs/develop/test-cases.md.
     def test_lmtp_parser_handles_pathological_lines_quickly(self) -> None:
         for piece in (b'"', b'"a', b'"\\a', b'\\"', b"a@", b"@a,", b"@a", b"a.", b"a", b"<", b" a=a", b">"):
             path = (piece * limits.LMTP_LINE_MAX)[: limits.LMTP_LINE_MAX - 30]
@@ -258,7 +258,7 @@ class HostileLineTests(unittest.SynchronousTestCase):
                     parse_command(line % path)
                 self.assertLess(read_cpu_time() - begun, 0.25, (line, piece))
 
-    # Covers L6 of docs/develop/promises.md.
+    # Covers L6 of docs/develop/test-cases.md.
     def test_imap_parser_handles_pathological_arguments_quickly(self) -> None:
         for piece in (b'\\"', b'"', b"a", b"(", b"{1} ", b"}", b"%*", b"&", b"&A", b"1,", b"1:", b"[", b"BODY["):
             rest = (piece * limits.IMAP_LINE_MAX)[: limits.IMAP_LINE_MAX - 100]

@@ -70,7 +70,7 @@ class LargeMailboxTests(ServiceTests):
 
     timeout = 1_200
 
-    # Covers L12 of docs/develop/promises.md.
+    # Covers L12 of docs/develop/test-cases.md.
     async def test_imap_commands_on_a_huge_mailbox_do_not_block_the_event_loop(self) -> None:
         self.load_rows(FILL, {"count": MESSAGES})
         _, answers = await self.serve()

@@ -22,11 +22,11 @@ class UnauthenticatedClientTests(unittest.TestCase):
             await client.send(line)
         return float(world.clock.seconds() - begun)
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     async def test_failed_logins_do_not_extend_the_login_timeout(self) -> None:
         for line in (b"a LOGIN demo@example.org wrong\r\n", b"a LOGIN demo@example.org wrong\r\nb NOOP\r\n"):
             self.assertLessEqual(await self.measure_connected_time(line, 20), limits.UNAUTHENTICATED_TIME_MAX + 20)
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     async def test_valid_command_before_login_does_not_reset_the_error_count(self) -> None:
         self.assertLess(await self.measure_connected_time(b"a NONSENSE\r\nb NOOP\r\n", 1), limits.BAD_COMMANDS_MAX + 2)

@@ -1,4 +1,4 @@
-"""Backups, restores and rebuilds, as docs/operate/backup-and-restore.md and recovery.md describe them."""
+"""Backups, restores and rebuilds, as docs/operate describes them."""
 
 import contextlib
 import copy
@@ -30,7 +30,7 @@ def _run_perhaps_twice(world: World, command: str, cell: str) -> str:
         kill_command(world, command, cell, lambda: len(requests) >= last)
         world.pass_hour()
     code, output = world.try_command(command, cell)
-    # A body that no message has used, such as that of a forwarded letter, is left to the operator (recovery.md).
+    # A body that no message has used, such as that of a forwarded letter, is left to the operator.
     expect(code == 0 or "no known owner" in output, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
     return output
 

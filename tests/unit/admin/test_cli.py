@@ -330,7 +330,7 @@ class CheckTests(CliTestCase):
         self.assertEqual(summary, {"findings": 5, "repaired": 0, "complete": True, "bodies": 3, "objects": 4})
         self.assertEqual({one["repaired"] for one in found}, {False})
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     def test_storage_check_verifies_the_hashes_of_bodies_only_if_asked_to_check_the_contents(self) -> None:
         self.put("right")
         self.put("wrong", b"bodY")
@@ -342,7 +342,7 @@ class CheckTests(CliTestCase):
         kinds = [line.partition(" (")[0] for line in result.stdout.splitlines()[:-1]]
         self.assertCountEqual(kinds, ["object-hash: body 2", "object-size: body 3", "object-missing: body 4"])
 
-    # Covers D14 of docs/develop/promises.md.
+    # Covers D14 of docs/develop/test-cases.md.
     def test_storage_repair_fixes_what_it_safely_can_and_lists_the_rest(self) -> None:
         self.put("here")
         self.put("orphan")

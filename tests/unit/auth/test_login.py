@@ -148,7 +148,7 @@ class SignInTests(LoginTestCase):
         self.successResultOf(self.sign_in("p@example.org", "pässword"))
         self.successResultOf(self.sign_in("p@example.org", "pässword".encode()))
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     def test_all_login_refusals_have_the_same_text_and_hashing_cost(self) -> None:
         self.create("suspended@example.org", "secret")
         row = self.successResultOf(self.store.accounts.read_account("suspended@example.org"))
@@ -170,7 +170,7 @@ class SignInTests(LoginTestCase):
         for name, arguments in self.hashing.calls:
             self.assertEqual((name, arguments[2]), ("verify_evenly", COST))
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     def test_throttled_login_gets_the_same_refusal_text_as_a_wrong_password(self) -> None:
         self.authenticator = self.make(self.throttle)
         for _ in range(2):
@@ -220,7 +220,7 @@ class CacheTests(LoginTestCase):
         self.successResultOf(self.sign_in())
         self.assertEqual(self.hashing.verified, 2)
 
-    # Covers A3 of docs/develop/promises.md.
+    # Covers A3 of docs/develop/test-cases.md.
     def test_password_change_takes_effect_at_once(self) -> None:
         self.successResultOf(self.sign_in())
         self.successResultOf(
@@ -229,7 +229,7 @@ class CacheTests(LoginTestCase):
         self.assertEqual(self.refusal(password="secret"), REFUSAL_TEXT)
         self.successResultOf(self.sign_in(password="newer"))
 
-    # Covers A3 of docs/develop/promises.md.
+    # Covers A3 of docs/develop/test-cases.md.
     def test_login_is_refused_as_soon_as_the_account_is_suspended(self) -> None:
         self.successResultOf(self.sign_in())
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED))
@@ -237,7 +237,7 @@ class CacheTests(LoginTestCase):
         self.successResultOf(self.store.accounts.set_status(self.account, AccountStatus.ACTIVE))
         self.successResultOf(self.sign_in())
 
-    # Covers A3 of docs/develop/promises.md.
+    # Covers A3 of docs/develop/test-cases.md.
     def test_login_cache_uses_a_different_key_if_any_detail_of_the_login_differs(self) -> None:
         self.create("other@example.org", "secret")
         login = self.successResultOf(self.store.accounts.find_login_account(USER))
@@ -316,7 +316,7 @@ class AppPasswordTests(LoginTestCase):
     def listed(self) -> dict[str, CredentialRow]:
         return {row.name: row for row in self.successResultOf(self.store.credentials.list_credentials(self.account))}
 
-    # Covers A9 of docs/develop/promises.md.
+    # Covers A9 of docs/develop/test-cases.md.
     def test_app_password_is_refused_outside_its_allowed_protocols(self) -> None:
         self.add(protocols=("imap", "smtp"))
         self.successResultOf(self.sign_in(password="app"))
@@ -324,7 +324,7 @@ class AppPasswordTests(LoginTestCase):
         self.successResultOf(self.sign_in(password="app"))
         self.successResultOf(self.sign_in(protocol="pop3"))
 
-    # Covers A9 of docs/develop/promises.md.
+    # Covers A9 of docs/develop/test-cases.md.
     def test_app_password_is_refused_outside_its_allowed_networks(self) -> None:
         self.add(networks=(ip_network("192.0.2.0/24"), ip_network("2001:db8::/32")))
         for peer in (PEER, "2001:db8::1", "::ffff:192.0.2.9"):
@@ -334,7 +334,7 @@ class AppPasswordTests(LoginTestCase):
         self.add("here", networks=(ip_network("127.0.0.0/8"),))
         self.successResultOf(self.sign_in(password="here", peer=""))
 
-    # Covers A9 of docs/develop/promises.md.
+    # Covers A9 of docs/develop/test-cases.md.
     def test_expired_or_revoked_app_password_is_refused_at_once(self) -> None:
         until = self.store.state.now() + timedelta(seconds=60)
         self.add(expires_at=until)
@@ -593,7 +593,7 @@ class ProcessesTests(LoginTestCase):
         self.assertEqual(self.hashing.verified, 1)
         self.failureResultOf(self.sign_in_there("wrong"), AuthenticationFailed)
 
-    # Covers A3 of docs/develop/promises.md.
+    # Covers A3 of docs/develop/test-cases.md.
     def test_password_change_takes_effect_in_every_process(self) -> None:
         self.successResultOf(self.sign_in())
         newer = passwords.hash_password("newer", cost=COST)
@@ -705,7 +705,7 @@ class DelayTests(LoginTestCase):
         self.successResultOf(waiting)
         self.successResultOf(self.sign_in())
 
-    # Covers A4 of docs/develop/promises.md.
+    # Covers A4 of docs/develop/test-cases.md.
     def test_changing_case_or_subaddress_of_the_login_name_does_not_avoid_throttling(self) -> None:
         for other in (USER.upper(), "User@Example.ORG", "user+detail@example.org"):
             self.refusal(password="wrong")

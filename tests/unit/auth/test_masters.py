@@ -45,7 +45,7 @@ class MasterTests(LoginTestCase):
     def uses(self) -> list[MasterUse]:
         return [past.use for past in self.successResultOf(self.store.masters.list_uses(limit=10))]
 
-    # Covers A6 of docs/develop/promises.md.
+    # Covers A6 of docs/develop/test-cases.md.
     def test_login_of_a_master_user_is_recorded(self) -> None:
         user = self.successResultOf(self.open())
         self.assertEqual((user.account, user.address, user.master), (self.account, USER, "admin"))
@@ -80,7 +80,7 @@ class MasterTests(LoginTestCase):
         self.patch(self.store.masters, "record_use", lambda *_, **__: fail(DatabaseUnavailable("read only")))
         self.failureResultOf(self.open(), DatabaseUnavailable)
 
-    # Covers A6 of docs/develop/promises.md.
+    # Covers A6 of docs/develop/test-cases.md.
     def test_every_failed_login_of_a_master_user_gets_the_same_error_text(self) -> None:
         self.create("suspended@example.org", "secret")
         row = self.successResultOf(self.store.accounts.read_account("suspended@example.org"))
@@ -116,7 +116,7 @@ class MasterTests(LoginTestCase):
         self.assertEqual(self.refusal(MASTERED, "sesame"), REFUSAL_TEXT)
         self.successResultOf(self.open(password="newer"))
 
-    # Covers A6 of docs/develop/promises.md.
+    # Covers A6 of docs/develop/test-cases.md.
     def test_guessing_a_master_password_does_not_delay_normal_users(self) -> None:
         self.authenticator = self.make(self.throttle)
         for number in range(4):

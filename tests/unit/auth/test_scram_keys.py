@@ -58,7 +58,7 @@ class ProofsTests(SynchronousTestCase):
         self.add(account, "tablet", protocols=("imap",))
         self.assertIsNone(self.claimant().credential)
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     def test_scram_always_gives_an_unknown_user_the_same_fake_salt(self) -> None:
         self.create(scram=None)
         again = ProofVerifier(self.store.accounts, iterations=DEFAULT_ITERATIONS)

@@ -369,7 +369,7 @@ class BlockTests(unittest.SynchronousTestCase):
 class PrivacyTests(unittest.SynchronousTestCase):
     """Where a password may be sent (A5)."""
 
-    # Covers A5 of docs/develop/promises.md.
+    # Covers A5 of docs/develop/test-cases.md.
     def test_login_without_tls_is_allowed_only_from_localhost_or_a_trusted_network(self) -> None:
         trusted = [ip_network("10.0.0.0/8"), ip_network("2001:db8::/32")]
         permitted = {
@@ -390,7 +390,7 @@ class PrivacyTests(unittest.SynchronousTestCase):
         self.assertTrue(permits_plaintext(True, PEER))
         self.assertFalse(permits_plaintext(False, PEER))
 
-    # Covers A5 of docs/develop/promises.md.
+    # Covers A5 of docs/develop/test-cases.md.
     def test_insecure_auth_setting_permits_plaintext_passwords_from_any_peer(self) -> None:
         self.assertTrue(permits_plaintext(False, PEER, insecure_auth=True))
 

@@ -195,7 +195,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.advance(2)
         self.assertEqual(list(self.objects.in_flight), ["key/1"])
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     def test_body_is_recorded_as_uploaded_only_after_the_s3_put_completes(self) -> None:
         self.bodies.stage(1, b"one")
         self.uploader.startService()
@@ -323,7 +323,7 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.clock.advance(0.1)
         self.assertEqual(len(self.bodies.log), 11)
 
-    # Covers D8 of docs/develop/promises.md.
+    # Covers D8 of docs/develop/test-cases.md.
     def test_failed_upload_is_retried_with_growing_delay(self) -> None:
         for attempts, delay in ((0, 1.0), (3, 8.0), (30, 600.0)):
             self.bodies.stage(attempts, b"one", attempts=attempts)

@@ -107,7 +107,7 @@ class AppendTests(DeliverCase):
         inserted = self.successResultOf(self.append(SMALL))
         self.assertEqual(inserted.uid, 2)
 
-    # Covers D5 of docs/develop/promises.md.
+    # Covers D5 of docs/develop/test-cases.md.
     def test_append_reports_unknown_outcome_if_no_standby_confirms_the_commit(self) -> None:
         """PostgreSQL shows a commit whose wait for the standby was cancelled."""
         insert = self.messages.insert

@@ -106,7 +106,7 @@ class ReaderCase(unittest.SynchronousTestCase):
 class BodyLocationTests(ReaderCase):
     """Each place a body can be."""
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     def test_message_body_awaiting_upload_is_read_from_the_database(self) -> None:
         self.bodies.held[1] = b"staged"
         self.assertEqual(self.read(ref(1, b"staged", staged=True)), {1: b"staged"})
@@ -118,17 +118,17 @@ class BodyLocationTests(ReaderCase):
         self.assertEqual(self.read(*refs), self.bodies.held)
         self.assertEqual(self.bodies.calls, [[1, 2, 3, 4, 5]])
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     def test_body_reader_uses_the_object_store_if_a_staged_body_has_left_the_database(self) -> None:
         self.objects.held["key/1"] = b"uploaded"
         self.assertEqual(self.read(ref(1, b"uploaded", staged=True)), {1: b"uploaded"})
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     def test_body_reader_falls_back_to_the_database_if_the_object_store_lacks_the_body(self) -> None:
         self.bodies.held[1] = b"staged again"
         self.assertEqual(self.read(ref(1, b"staged again")), {1: b"staged again"})
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     def test_body_can_still_be_read_after_it_was_moved_into_a_pack(self) -> None:
         self.bodies.moved[1] = "pack/1"
         self.objects.held["pack/1"] = b"packed"
@@ -138,7 +138,7 @@ class BodyLocationTests(ReaderCase):
             )
             self.cache.held.clear()
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     def test_reading_a_lost_message_body_gives_an_error_and_never_empty_data(self) -> None:
         for staged in (True, False):
             self.assertIsInstance(self.read(ref(1, b"lost", staged=staged))[1], BodyUnavailable)
@@ -236,7 +236,7 @@ class BodyLocationTests(ReaderCase):
 class ReadFailureTests(ReaderCase):
     """What cannot be read."""
 
-    # Covers U8 of docs/develop/promises.md.
+    # Covers U8 of docs/develop/test-cases.md.
     def test_body_reader_returns_the_other_bodies_if_one_is_unreadable(self) -> None:
         self.objects.error = ObjectStoreUnavailable("away")
         self.bodies.held[2] = b"two"
@@ -302,7 +302,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.slow = True
         self.objects.held["key/1"] = b"one"
 
-    # Covers U8 of docs/develop/promises.md.
+    # Covers U8 of docs/develop/test-cases.md.
     def test_read_callback_can_request_the_same_message_body_again(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)

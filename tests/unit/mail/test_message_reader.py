@@ -109,7 +109,7 @@ class ReadTests(unittest.SynchronousTestCase):
         read(1, there=False)
         self.assertEqual(len(self.fixture.messages.calls), 3)
 
-    # Covers D9 of docs/develop/promises.md.
+    # Covers D9 of docs/develop/test-cases.md.
     def test_message_reader_returns_the_other_messages_if_one_body_is_unreadable(self):
         self.fixture.deliver(message("one"))
         self.fixture.deliver(body=new_body(message("two"), staged=False))

@@ -142,7 +142,7 @@ class ConversationTests(SynchronousTestCase):
         self.clock.pump([1.0] * 4)
         self.assertTrue(self.transport.disconnecting)
 
-    # Covers L10 of docs/develop/promises.md.
+    # Covers L10 of docs/develop/test-cases.md.
     def test_connection_is_aborted_if_the_peer_stops_reading(self) -> None:
         self.echo.dataReceived(b"a")
         self.echo.pauseProducing()
@@ -152,7 +152,7 @@ class ConversationTests(SynchronousTestCase):
         self.clock.pump([1.0] * 3)
         self.assertTrue(self.transport.aborting)
 
-    # Covers L10 of docs/develop/promises.md.
+    # Covers L10 of docs/develop/test-cases.md.
     def test_server_does_not_disconnect_a_client_that_reads_slowly_but_steadily(self) -> None:
         for _ in range(5):
             self.echo.pauseProducing()
@@ -162,13 +162,13 @@ class ConversationTests(SynchronousTestCase):
         self.assertFalse(self.transport.disconnecting)
         self.assertEqual(self.echo.expires_at, math.inf)
 
-    # Covers L10 of docs/develop/promises.md.
+    # Covers L10 of docs/develop/test-cases.md.
     def test_timeout_for_slow_readers_does_not_disconnect_an_idle_client(self) -> None:
         self.echo.dataReceived(b"a")
         self.clock.pump([60.0] * 100)
         self.assertFalse(self.transport.disconnecting)
 
-    # Covers L10 of docs/develop/promises.md.
+    # Covers L10 of docs/develop/test-cases.md.
     def test_server_stops_reading_input_while_the_client_does_not_read_its_responses(self) -> None:
         self.echo.pauseProducing()
         self.echo.dataReceived(b"abc")
@@ -177,7 +177,7 @@ class ConversationTests(SynchronousTestCase):
         self.echo.resumeProducing()
         self.assertEqual(self.echo.seen, [b"a", b"b", b"c"])
 
-    # Covers L10 of docs/develop/promises.md.
+    # Covers L10 of docs/develop/test-cases.md.
     def test_large_response_is_sent_in_pieces_and_pauses_while_the_client_is_not_reading(self) -> None:
         piece = limits.WRITE_PIECE_MAX
         sent = Deferred.fromCoroutine(self.echo.send_paced(b"x" * (3 * piece + 1)))
@@ -201,7 +201,7 @@ class ConversationTests(SynchronousTestCase):
         self.clock.pump([1.0] * 3)
         self.assertTrue(self.transport.aborting)
 
-    # Covers L12 of docs/develop/promises.md.
+    # Covers L12 of docs/develop/test-cases.md.
     def test_connection_with_many_pipelined_commands_yields_to_other_connections(self) -> None:
         self.echo.dataReceived(b"w")
         # The clock does not move while the coroutine works, unless it works long.
@@ -212,7 +212,7 @@ class ConversationTests(SynchronousTestCase):
         self.clock.advance(0)
         self.assertEqual(self.echo.seen, [b"w"] + [b"a"] * 1_000)
 
-    # Covers L12 of docs/develop/promises.md.
+    # Covers L12 of docs/develop/test-cases.md.
     def test_large_responses_do_not_starve_other_connections(self) -> None:
         def write(data: bytes) -> None:
             # Simulates the time for compression and encryption.
@@ -237,7 +237,7 @@ class ConversationTests(SynchronousTestCase):
         self.assertGreater(len(turns), 20)
         self.assertLessEqual(max(after - before for before, after in pairwise(turns)), 2)
 
-    # Covers L12 of docs/develop/promises.md.
+    # Covers L12 of docs/develop/test-cases.md.
     def test_protocol_handler_ends_if_the_client_disconnects_while_the_handler_awaits_its_turn(self) -> None:
         self.echo.dataReceived(b"w")
         self.clock.rightNow += 2 * limits.TURN_TIME_MAX

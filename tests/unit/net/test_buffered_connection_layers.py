@@ -87,7 +87,7 @@ class LayersTests(SynchronousTestCase):
         self.assertEqual(peer.decompress(self.transport.value()), b"3\n5\n")
         self.assertEqual(self.transport.value().count(b"\x00\x00\xff\xff"), 1)
 
-    # Covers L9 of docs/develop/promises.md.
+    # Covers L9 of docs/develop/test-cases.md.
     def test_highly_compressed_input_is_inflated_in_bounded_pieces(self) -> None:
         self.begin()
         self.lines.wheel.now = lambda: 0.0  # type: ignore[method-assign]
@@ -95,7 +95,7 @@ class LayersTests(SynchronousTestCase):
         self.assertLessEqual(self.lines.largest, limits.INFLATE_PIECE_MAX)
         self.assertGreaterEqual(self.lines.fed, 3_000_000)
 
-    # Covers L9 of docs/develop/promises.md.
+    # Covers L9 of docs/develop/test-cases.md.
     def test_deflate_stream_over_its_size_limit_closes_the_connection(self) -> None:
         self.begin()
         self.lines._unpacker._budget = 1_000_000  # type: ignore[union-attr]
@@ -105,7 +105,7 @@ class LayersTests(SynchronousTestCase):
         self.assertTrue(self.transport.disconnecting)
         self.assertLess(self.lines.fed, 1_000_000 + 60_000 * limits.INFLATE_RATIO_MAX)
 
-    # Covers L9 of docs/develop/promises.md.
+    # Covers L9 of docs/develop/test-cases.md.
     def test_invalid_deflate_stream_closes_the_connection(self) -> None:
         self.begin()
         self.lines.dataReceived(b"this is plain text\n")
@@ -119,7 +119,7 @@ class LayersTests(SynchronousTestCase):
         self.assertEqual(answer, b"5\n")
         self.assertTrue(self.transport.value().endswith(b"\xff4\n"))
 
-    # Covers T1 of docs/develop/promises.md.
+    # Covers T1 of docs/develop/test-cases.md.
     def test_input_buffered_before_starttls_is_discarded(self) -> None:
         self.lines.dataReceived(b"tls\nsecret\nmore\n")
         self.assertIs(self.transport.tls, self.lines)

@@ -269,7 +269,7 @@ class ClientConnectionTests(SynchronousTestCase):
             self.assertEqual(toy[0].is_starttls_offered, not tls)
             self.assertEqual(self.exchange(toy, b"pass ann secret"), [answer])
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_unexpected_proxy_header_closes_the_connection_and_is_logged(self) -> None:
         lines: list[str] = []
         self.patch(Toy, "log", Log(lines))

@@ -1,6 +1,6 @@
 """Determines and makes the changes to Postfix's main.cf and master.cf.
 
-The settings are those of `docs/operate/postfix-and-exim.md`. They are read and written with `postconf`, which leaves
+The settings are those of `docs/operate/postfix.md`. They are read and written with `postconf`, which leaves
 all other settings unchanged.
 """
 

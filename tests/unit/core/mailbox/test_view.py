@@ -48,7 +48,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
     def resolved(self, view, *ranges, by_uid=True):
         return [uid for _, uid in view.select_messages(UidSet(ranges), by_uid=by_uid)]
 
-    # Covers V8 of docs/develop/promises.md.
+    # Covers V8 of docs/develop/test-cases.md.
     def test_star_in_a_uid_set_resolves_correctly_at_the_maximum_uid(self):
         top = 2**32 - 1
         view = SessionView(version(5, 9, top), recent_from=1)
@@ -57,7 +57,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
         self.assertEqual(self.resolved(view, (STAR, 1)), [5, 9, top])
         self.assertEqual(self.resolved(view, (STAR, STAR)), [top])
 
-    # Covers V8 of docs/develop/promises.md.
+    # Covers V8 of docs/develop/test-cases.md.
     def test_uid_range_that_ends_in_an_asterisk_always_includes_the_last_message(self):
         view = SessionView(version(5, 9), recent_from=1)
         self.assertEqual(self.resolved(view, (2**32 - 1, STAR)), [9])
@@ -100,7 +100,7 @@ class MessageNumberTests(unittest.SynchronousTestCase):
 
 
 class ViewUpdateTests(unittest.SynchronousTestCase):
-    # Covers V2 of docs/develop/promises.md.
+    # Covers V2 of docs/develop/test-cases.md.
     def test_expunge_response_is_deferred_until_a_command_allows_it(self):
         first = version(1, 2, 3)
         view = SessionView(first, recent_from=9)
@@ -112,7 +112,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertEqual((news.expunged, news.exists, view.find_number(3)), ([2], None, 2))
         self.assertRaises(KeyError, view.flags, 2)
 
-    # Covers V2 of docs/develop/promises.md.
+    # Covers V2 of docs/develop/test-cases.md.
     def test_expunged_messages_keep_their_sequence_numbers_until_the_client_is_told(self):
         first = version(1, 2, 3)
         view = SessionView(first, recent_from=4)
@@ -124,7 +124,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertEqual((news.expunged, news.exists, news.changed), ([2, 1], None, [(1, 3)]))
         self.assertEqual(list(view.uids), [3, 4])
 
-    # Covers V3 of docs/develop/promises.md.
+    # Covers V3 of docs/develop/test-cases.md.
     def test_message_added_and_expunged_between_commands_is_not_reported(self):
         first = version(1)
         view = SessionView(first, recent_from=1)
@@ -132,7 +132,7 @@ class ViewUpdateTests(unittest.SynchronousTestCase):
         self.assertFalse(view.update(last, ExpungePolicy.ALLOWED))
         self.assertEqual(list(view.uids), [1])
 
-    # Covers V3 of docs/develop/promises.md.
+    # Covers V3 of docs/develop/test-cases.md.
     def test_session_is_not_told_about_the_expunge_of_a_message_that_it_never_saw(self):
         first = version()
         view = SessionView(first, recent_from=1)

@@ -243,7 +243,7 @@ class ThreadsTests(unittest.SynchronousTestCase):
         self.assertEqual(self.threads(), b"(1 2 3)")
         self.assertEqual(self.threads(9), b"")
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_threading_refuses_more_messages_than_its_limit(self) -> None:
         self.orders = MessageOrders(self.fixture.messages, thread_messages_max=2)
         self.failureResultOf(

@@ -206,21 +206,21 @@ class FramerTests(unittest.SynchronousTestCase):
         made.authenticated = True
         return made
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_imap_command_with_an_overlong_tag_is_reported_as_malformed(self) -> None:
         (event,) = self.framer().feed(b"a" * TAG_MAX + b" NOOP\r\n")
         self.assertIsInstance(event, ImapCommandLine)
         (event,) = self.framer().feed(b"a" * (TAG_MAX + 1) + b" NOOP\r\n")
         self.assertIsInstance(event, ImapLineMalformed)
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_overlong_imap_command_line_is_refused(self) -> None:
         for more, kind in ((0, ImapCommandLine), (1, ImapCommandRefused)):
             rest = b"x" * (limits.IMAP_LINE_MAX - len(b"a SELECT \r\n") + more + 1)
             (event,) = self.framer().feed(b"a SELECT " + rest + b"\r\n")
             self.assertIsInstance(event, kind, more)
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_oversized_imap_literal_is_refused_in_commands_other_than_append(self) -> None:
         for command in (b"SELECT", b"SEARCH TEXT", b"STATUS", b"SETMETADATA x (/private/a", b"SETACL x", b"ID ("):
             for size, kind in (
@@ -230,7 +230,7 @@ class FramerTests(unittest.SynchronousTestCase):
                 (event,) = self.framer().feed(b"a %b {%d}\r\n" % (command, size))
                 self.assertIsInstance(event, kind, command)
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_imap_append_and_replace_refuse_an_oversized_literal_as_the_mailbox_name(self) -> None:
         for command in (b"APPEND", b"REPLACE 1", b"UID REPLACE 1"):
             (event,) = self.framer().feed(b"a %b {%d}\r\n" % (command, limits.IMAP_LITERAL_MAX + 1))
@@ -240,12 +240,12 @@ class FramerTests(unittest.SynchronousTestCase):
 class SaslTests(unittest.SynchronousTestCase):
     """Case A7: what is bounded of a SASL response."""
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_overlong_sasl_line_is_refused(self) -> None:
         decode(b"A" * LINE_MAX)
         self.assertRaises(SaslError, decode, b"A" * (LINE_MAX + 4))
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_each_field_of_sasl_plain_has_a_length_limit(self) -> None:
         name, password = b"n" * ADDRESS_MAX, b"p" * limits.PASSWORD_MAX
         plain(b"\0".join((name, name, password)))

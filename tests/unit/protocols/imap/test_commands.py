@@ -180,7 +180,7 @@ class MailboxCommandTests(ParseCase):
             b"LIST", b'(FOO) "" *', b'(RECURSIVEMATCH) "" *', b'"" ()', b'"" * RETURN', b'"" * RETURN (FOO)', b'"" * X'
         )
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_patterns_of_imap_list_are_limited_in_length_and_number(self) -> None:
         self.assertRaises(LimitReached, read, b"LIST", b'"" ' + b"%*" * limits.IMAP_PATTERN_MAX)
         self.assertRaises(LimitReached, read, b"LIST", b"x" * 2000 + b" *")
@@ -243,7 +243,7 @@ class SelectedStateTests(ParseCase):
         self.assertEqual(read(b"UID EXPUNGE", b"3:5"), c.ExpungeCommand(UidSet(((3, 5),))))
         self.assert_refused(b"UID EXPUNGE", b"", b"x")
 
-    # Covers V8 of docs/develop/promises.md.
+    # Covers V8 of docs/develop/test-cases.md.
     def test_imap_parser_accepts_an_asterisk_and_the_largest_uid_in_a_sequence_set(self) -> None:
         for text, ranges in (
             (b"1:*", ((1, 0),)),
@@ -257,7 +257,7 @@ class SelectedStateTests(ParseCase):
             b"UID EXPUNGE", b"0", b"4294967296", b"1:", b":1", b"1,,2", b"1:2:3", b"**", b"01", b"1" * 50
         )
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_sequence_set_with_too_many_ranges_is_refused(self) -> None:
         text = b",".join([b"1"] * (limits.IMAP_SET_RANGES_MAX + 1))
         self.assertRaises(LimitReached, read, b"FETCH", text + b" FLAGS")
@@ -311,7 +311,7 @@ class SelectedStateTests(ParseCase):
             b"1 (UNCHANGEDSINCE 9999999999999999999) FLAGS ()",
         )
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_imap_store_with_too_many_flags_or_keywords_is_refused(self) -> None:
         many = b" ".join(b"k%d" % n for n in range(60))
         self.assertRaises(LimitReached, read, b"STORE", b"1 FLAGS (" + many + b")")

@@ -57,7 +57,7 @@ class SearchKeyTests(unittest.SynchronousTestCase):
         for field in set(SearchField) - {SearchField.FILE_NAMES}:
             self.assertEqual(program(field.name.encode() + b' "A b"'), (steps.TextCriterion(field, "a b"),))
 
-    # Covers L6 of docs/develop/promises.md.
+    # Covers L6 of docs/develop/test-cases.md.
     def test_imap_search_refuses_a_search_string_that_is_too_long(self) -> None:
         longest = b"x" * limits.IMAP_SEARCH_TEXT_MAX
         self.assertEqual(program(b"SUBJECT " + longest), (text(longest.decode()),))
@@ -140,7 +140,7 @@ class OperatorTests(unittest.SynchronousTestCase):
         mixed = b"OR OR SUBJECT a OR SUBJECT b SUBJECT c OR SUBJECT d SUBJECT e SUBJECT f"
         self.assertEqual(program(mixed), (*map(text, "abcde"), OrOperator(5), text("f"), AndOperator(2)))
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_nesting_depth_of_search_keys_is_limited(self) -> None:
         deep = limits.IMAP_NESTING_MAX + 1
         for keys in (b"(" * deep + b"ALL" + b")" * deep, b"NOT " * deep + b"ALL", b"OR ALL NOT " * deep + b"ALL"):
@@ -148,7 +148,7 @@ class OperatorTests(unittest.SynchronousTestCase):
                 search(keys)
         self.assertEqual(program(b"(" * (deep - 1) + b"ALL" + b")" * (deep - 1)), (steps.AllMessages(),))
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_number_of_search_keys_is_bounded(self) -> None:
         search(b" ".join([b"ALL"] * limits.IMAP_SEARCH_KEYS_MAX))
         with self.assertRaises(LimitReached):

@@ -131,7 +131,7 @@ class FetchItemTests(unittest.SynchronousTestCase):
             with self.assertRaises(ImapSyntaxError, msg=text):
                 fetch(text)
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_imap_parser_refuses_a_fetch_with_too_many_items_or_an_overlong_part_number(self) -> None:
         many = limits.IMAP_LIST_ITEMS_MAX + 1
         for text in (

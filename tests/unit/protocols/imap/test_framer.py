@@ -129,13 +129,13 @@ class LiteralTests(unittest.SynchronousTestCase):
         framer.accept_literal()
         self.assertEqual(framer.feed(b"\r\n"), [ImapCommandLine(b"a", b"X", (b"", b"", b" ", b"", b""))])
 
-    # Covers L2 of docs/develop/promises.md.
+    # Covers L2 of docs/develop/test-cases.md.
     def test_large_literal_before_login_is_refused_without_buffering(self) -> None:
         framer = ImapFramer()
         events = framer.feed(b"a LOGIN {4097}\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandRefused(b"a", b"LOGIN", ImapRefusalReason.LITERAL), NEXT])
 
-    # Covers L2 of docs/develop/promises.md.
+    # Covers L2 of docs/develop/test-cases.md.
     def test_large_non_synchronizing_literal_before_login_is_read_and_discarded(self) -> None:
         framer = ImapFramer()
         self.assertEqual(framer.feed(b"a LOGIN {50000+}\r\n" + b"x" * 40_000), [])
@@ -143,19 +143,19 @@ class LiteralTests(unittest.SynchronousTestCase):
         events = framer.feed(b"x" * 10_000 + b" {2+}\r\nab\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandRefused(b"a", b"LOGIN", ImapRefusalReason.LITERAL), NEXT])
 
-    # Covers L2 of docs/develop/promises.md.
+    # Covers L2 of docs/develop/test-cases.md.
     def test_huge_non_synchronizing_literal_closes_the_connection(self) -> None:
         for framer, size in ((ImapFramer(), 70_000), (signed_in(), limits.IMAP_DRAIN_MAX + 1), (signed_in(), 10**30)):
             events = framer.feed(b"a LOGIN {%d+}\r\n" % size)
             self.assertEqual([type(event) for event in events], [ImapStreamLost])
             self.assertEqual(framer.feed(b"z NOOP\r\n"), [])
 
-    # Covers L2 of docs/develop/promises.md.
+    # Covers L2 of docs/develop/test-cases.md.
     def test_imap_append_with_a_large_literal_is_refused_before_login(self) -> None:
         events = ImapFramer().feed(b"a APPEND INBOX {5000}\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandRefused(b"a", b"APPEND", ImapRefusalReason.LITERAL), NEXT])
 
-    # Covers L3 of docs/develop/promises.md.
+    # Covers L3 of docs/develop/test-cases.md.
     def test_total_size_of_literals_in_a_command_is_limited(self) -> None:
         framer = signed_in()
         events: list[Event] = framer.feed(b"a SEARCH")
@@ -165,12 +165,12 @@ class LiteralTests(unittest.SynchronousTestCase):
         events += framer.feed(b"\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandRefused(b"a", b"SEARCH", ImapRefusalReason.LITERALS), NEXT])
 
-    # Covers L3 of docs/develop/promises.md.
+    # Covers L3 of docs/develop/test-cases.md.
     def test_number_of_literals_in_a_command_is_limited(self) -> None:
         events = signed_in().feed(b"a SEARCH" + b" TO {1+}\r\nx" * 10_000 + b"\r\nz NOOP\r\n")
         self.assertEqual(events, [ImapCommandRefused(b"a", b"SEARCH", ImapRefusalReason.COUNT), NEXT])
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     def test_imap_parser_buffers_a_bounded_number_of_octets_before_login(self) -> None:
         framer = ImapFramer()
         framer.feed(b"a LOGIN")
@@ -286,7 +286,7 @@ class PausedFramerTests(unittest.SynchronousTestCase):
             framer.authenticated = accepted
             self.assertEqual([type(event) for event in framer.resume()], [expected])
 
-    # Covers T1 of docs/develop/promises.md.
+    # Covers T1 of docs/develop/test-cases.md.
     def test_imap_parser_does_not_parse_a_plaintext_command_that_is_pipelined_after_starttls(self) -> None:
         framer = ImapFramer()
         self.assertEqual(framer.feed(b"a STARTTLS\r\nb LOGIN x y\r\n"), [ImapCommandLine(b"a", b"STARTTLS", (b"",))])

@@ -60,7 +60,7 @@ class PatternTests(unittest.SynchronousTestCase):
         self.assertFalse(make_matcher("inbox*")("INBOXES"))
         self.assertFalse(make_matcher("sent")("SENT"))
 
-    # Covers L5 of docs/develop/promises.md.
+    # Covers L5 of docs/develop/test-cases.md.
     def test_imap_list_is_fast_for_a_pattern_with_hundreds_of_wildcards(self) -> None:
         started = read_cpu_time()
         for pattern in ("*%" * 512, "*a" * 512, "%a*" * 341, "*" * 1024):

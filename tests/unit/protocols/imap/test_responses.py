@@ -21,7 +21,7 @@ class StatusResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.continuation(), b"+ OK\r\n")
         self.assertEqual(r.challenge(b""), b"+ \r\n")
 
-    # Covers T7 of docs/develop/promises.md.
+    # Covers T7 of docs/develop/test-cases.md.
     def test_text_of_an_imap_response_cannot_inject_a_line_or_a_response_code(self) -> None:
         self.assertEqual(r.no(b"a", "x\r\n* BYE \0é"), b"a NO x?* BYE ?\r\n")
         self.assertEqual(r.ok(b"a", "[ALERT] x"), b"a OK ALERT] x\r\n")
@@ -30,7 +30,7 @@ class StatusResponseTests(unittest.SynchronousTestCase):
 
 
 class StringTests(unittest.SynchronousTestCase):
-    # Covers T7 of docs/develop/promises.md.
+    # Covers T7 of docs/develop/test-cases.md.
     def test_imap_strings_are_sent_as_literals_if_quoting_is_unsafe(self) -> None:
         for data, expected in (
             (b"", b'""'),
@@ -101,7 +101,7 @@ class FetchResponseTests(unittest.SynchronousTestCase):
         self.assertEqual(r.format_flags(flags.SEEN, recent=True), b"\\Seen \\Recent")
         self.assertEqual(r.format_flags(0, ("x",), recent=True), b"\\Recent x")
 
-    # Covers T7 of docs/develop/promises.md.
+    # Covers T7 of docs/develop/test-cases.md.
     def test_imap_flag_list_omits_keywords_with_invalid_characters(self) -> None:
         self.assertEqual(r.format_flags(0, ("a) b", "x\r\n", "ok")), b"ok")
         self.assertEqual(r.format_flags(0, ("a b",)), b"")

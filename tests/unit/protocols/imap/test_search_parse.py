@@ -66,7 +66,7 @@ class SortAndThreadTests(unittest.SynchronousTestCase):
         keys = ((SortKey.DATE, True), (SortKey.SUBJECT, False), (SortKey.DISPLAYFROM, True))
         self.assertEqual((command.keys, command.by_uid, command.returns), (keys, True, None))
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_imap_sort_with_too_many_sort_keys_is_refused(self) -> None:
         keys = b" ".join([b"DATE"] * IMAP_SORT_KEYS_MAX)
         read(b"SORT", b"(" + keys + b") UTF-8 ALL")
@@ -94,7 +94,7 @@ class MultiSearchTests(unittest.SynchronousTestCase):
         assert isinstance(command, sc.MultiSearchCommand)
         self.assertEqual(command.sources, ((SearchSource.SELECTED, ()),))
 
-    # Covers L4 of docs/develop/promises.md.
+    # Covers L4 of docs/develop/test-cases.md.
     def test_number_of_mailboxes_in_an_esearch_command_is_limited(self) -> None:
         with self.assertRaises(LimitReached):
             read(b"ESEARCH", b"IN (mailboxes (" + b" ".join([b"a"] * 1_001) + b")) ALL")

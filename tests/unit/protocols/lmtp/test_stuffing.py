@@ -12,7 +12,7 @@ from sora.protocols.lmtp.framer import DotStuffer, LmtpContent, LmtpFramer
 class StuffingTests(SynchronousTestCase):
     """A stuffed message is read back as the same single message."""
 
-    # Covers T3 of docs/develop/promises.md.
+    # Covers T3 of docs/develop/test-cases.md.
     @given(st.lists(st.text(alphabet="\r\n.x", max_size=6).map(str.encode), max_size=8))
     def test_dot_stuffed_message_has_exactly_one_end_of_data_marker(self, pieces: list[bytes]) -> None:
         stuffing = DotStuffer()

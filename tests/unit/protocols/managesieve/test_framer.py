@@ -85,7 +85,7 @@ class FramerTests(SynchronousTestCase):
         wanted = ManageSieveCommand("PUTSCRIPT", (b'"{9+}', b"stop;"))
         self.assertEqual(feed(b'PUTSCRIPT "\\"{9+}" {5+}\r\nstop;\r\n'), [wanted])
 
-    # Covers L1 of docs/develop/promises.md.
+    # Covers L1 of docs/develop/test-cases.md.
     def test_managesieve_limits_the_memory_that_literals_can_use_before_login(self) -> None:
         framer, held = ManageSieveFramer(), 0
         framer.feed(b"NOOP")

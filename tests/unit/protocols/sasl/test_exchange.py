@@ -47,17 +47,17 @@ class PlainTests(unittest.SynchronousTestCase):
         self.assertFalse(plain(b"me\0me\0x").acts_for_another)
         self.assertTrue(plain(b"you\0me\0x").acts_for_another)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_sasl_plain_messages_with_too_few_or_too_many_nuls_are_refused(self) -> None:
         for message in (b"", b"a", b"a\0b", b"\0a\0b\0c", b"\0a\0b\0", b"\0\0", b"\0\0\0"):
             self.assertRaises(SaslError, plain, message)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_sasl_plain_refuses_an_empty_name_or_password(self) -> None:
         for message in (b"\0\0password", b"\0name\0", b"as\0\0password"):
             self.assertRaises(SaslError, plain, message)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_sasl_plain_user_names_must_be_valid_utf8(self) -> None:
         self.assertEqual(plain("\0jörg@example.org\0pässword".encode()).authentication, "jörg@example.org")
         for message in (b"\0j\xf6rg\0x", "\0jö".encode()[:-1] + b"\0x", b"\xff\0me\0x", b"\0\xed\xa0\x80\0x"):
@@ -66,7 +66,7 @@ class PlainTests(unittest.SynchronousTestCase):
     def test_sasl_plain_password_need_not_be_utf8(self) -> None:
         self.assertEqual(plain(b"\0me\0p\xe4ss").password, b"p\xe4ss")
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_sasl_plain_refuses_overlong_names_and_passwords(self) -> None:
         name, password = b"n" * address.ADDRESS_MAX, b"p" * limits.PASSWORD_MAX
         self.assertEqual(plain(b"\0" + name + b"\0" + password).password, password)
@@ -95,7 +95,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
             PasswordEvidence(authorization="", authentication="me", password=b"pw"),
         )
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_asterisk_cancels_a_sasl_exchange_but_is_invalid_as_an_initial_response(self) -> None:
         exchange = SaslExchange(PlainMechanism())
         exchange.start()
@@ -103,7 +103,7 @@ class ExchangeTests(unittest.SynchronousTestCase):
         error = self.assertRaises(SaslError, SaslExchange(PlainMechanism()).start, b"*")
         self.assertNotIsInstance(error, SaslCancelled)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_finished_sasl_exchange_refuses_further_responses(self) -> None:
         for line in (b"*", b"!!!", base64.b64encode(b"nonsense"), base64.b64encode(b"\0me\0pw")):
             exchange = SaslExchange(PlainMechanism())
@@ -112,12 +112,12 @@ class ExchangeTests(unittest.SynchronousTestCase):
                 exchange.respond(line)
             self.assertRaises(SaslError, exchange.respond, base64.b64encode(b"\0me\0pw"))
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_sasl_response_with_invalid_base64_is_refused(self) -> None:
         for line in (b"A", b"AGE=AGI=", b"AGEA\nYg==", b"A GEA", b"AGEA-_", b"=", b"====", b"\xff\xfe", b"AGEAYg"):
             self.assertRaises(SaslError, decode, line)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_overlong_sasl_response_is_refused_before_it_is_decoded(self) -> None:
         error = self.assertRaises(SaslError, decode, b"A" * (LINE_MAX + 4))
         self.assertIn("too long", str(error))
@@ -172,7 +172,7 @@ class MechanismTests(unittest.SynchronousTestCase):
         )
         self.assertNotIn("vF9", repr(wanted))
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_malformed_oauthbearer_or_xoauth2_message_is_refused(self) -> None:
         for mechanism, message in (
             (OAuthBearerMechanism, b""),

@@ -226,7 +226,7 @@ class NewHashTests(unittest.SynchronousTestCase):
 class ConstantWorkTests(unittest.SynchronousTestCase):
     """A1: a failure costs the same work whatever the account has."""
 
-    # Covers A1 of docs/develop/promises.md.
+    # Covers A1 of docs/develop/test-cases.md.
     def test_failed_password_check_always_costs_as_much_as_one_bcrypt_hash(self) -> None:
         work: list[int] = []
 

@@ -57,7 +57,7 @@ class ScramTests(SynchronousTestCase):
         with self.assertRaises(WrongProof):
             self.sign_in(ScramMechanism(), password=b"pen")
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_replayed_scram_proof_is_refused(self) -> None:
         self.assertIsInstance(self.sign_in(ScramMechanism()), ProvenEvidence)
         again = ScramMechanism()
@@ -66,7 +66,7 @@ class ScramTests(SynchronousTestCase):
         with self.assertRaises(SaslError):
             again.handle_message(self.final)
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_scram_channel_binding_ties_the_proof_to_the_tls_connection(self) -> None:
         header = b"p=tls-server-end-point,,"
         bindings = {"tls-server-end-point": b"here"}
@@ -82,7 +82,7 @@ class ScramTests(SynchronousTestCase):
             self.assertRaises(SaslError, server.handle_message, first)
         self.assertEqual(ScramMechanism().handle_message(b"y,,n=user,r=abc"), SaslLookup("user"))
 
-    # Covers A7 of docs/develop/promises.md.
+    # Covers A7 of docs/develop/test-cases.md.
     def test_malformed_scram_messages_are_refused(self) -> None:
         for message in (
             b"",

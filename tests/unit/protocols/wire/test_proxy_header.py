@@ -26,12 +26,12 @@ class HeaderTests(SynchronousTestCase):
             error = self.assertRaises(ProxyHeaderMalformed, self.read, header)
             self.assertIn(words, str(error), header)
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_proxy_protocol_v1_header_gives_the_client_address(self) -> None:
         self.assertEqual(self.read(line() + b"a1 NOOP"), (ForwardedOrigin(address=CLIENT, port=56324), b"a1 NOOP"))
         self.assertEqual(self.read(line(CLIENT_6, SERVER_6)), (ForwardedOrigin(address=CLIENT_6, port=56324), b""))
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_proxy_protocol_header_that_says_unknown_or_local_gives_no_client_address(self) -> None:
         longest = b"PROXY UNKNOWN " + b"f" * 91 + b"\r\n"
         self.assertEqual(len(longest), 107)
@@ -48,7 +48,7 @@ class HeaderTests(SynchronousTestCase):
         ):
             self.assertEqual(self.read(header + b"x"), (ForwardedOrigin(), b"x"), header)
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_malformed_proxy_protocol_v1_header_is_refused(self) -> None:
         good = line().decode()
         for old, new, why in (
@@ -70,7 +70,7 @@ class HeaderTests(SynchronousTestCase):
         self.refused([b"PROXY TCP6 fe80::1%eth0 ::1 1 2\r\n"], "line")
         self.refused([b"PROXY UNKNOWN " + b"f" * 93, b"PROXY UNKNOWN " + b"f" * 92 + b"\r\n"], "does not end")
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_proxy_protocol_v2_header_gives_the_client_address_and_tlvs(self) -> None:
         tls = value(0x20, b"\x01\0\0\0\0" + value(0x21, b"TLSv1.3"))
         values = (value(0x02, b"mail.example.org"), value(0x05, b"id-1"), tls, value(0xE0, JA4.encode()))
@@ -97,7 +97,7 @@ class HeaderTests(SynchronousTestCase):
             (ForwardedOrigin(), b"x"),
         )
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_unknown_or_unusual_tlvs_in_a_proxy_protocol_header_are_tolerated(self) -> None:
         odd = (
             value(0xE1, b"a\r\nb"),
@@ -111,7 +111,7 @@ class HeaderTests(SynchronousTestCase):
             (ForwardedOrigin(address=CLIENT, port=56324, session="610d0a62"), b""),
         )
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_malformed_proxy_protocol_v2_header_is_refused(self) -> None:
         spoilt = bytearray(binary(checksum=True))
         spoilt[20] ^= 1
@@ -123,7 +123,7 @@ class HeaderTests(SynchronousTestCase):
         self.refused([binary(CLIENT, "192.0.2.1", one) for one in cut], "values is cut off")
         self.refused([binary(CLIENT, "192.0.2.1", value(0x20, b"\x01"))], "says of TLS")
 
-    # Covers T5 of docs/develop/promises.md.
+    # Covers T5 of docs/develop/test-cases.md.
     def test_oversized_proxy_protocol_header_is_refused_as_soon_as_its_length_is_known(self) -> None:
         fits = limits.PROXY_HEADER_MAX - 16 - 12 - 3
         self.assertIsNotNone(self.read(binary(CLIENT, "192.0.2.1", value(0x04, bytes(fits)))))

@@ -53,7 +53,7 @@ class CallsTests(ApiTestCase):
         self.clock.advance(1)
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [200, 401])
 
-    # Covers Z4 of docs/develop/promises.md.
+    # Covers Z4 of docs/develop/test-cases.md.
     def test_each_admin_api_request_on_a_connection_is_authenticated_separately(self) -> None:
         protocol, transport = self.connect()
         requests = [self.request("GET", "/api/v1/accounts", key=key) for key in (KEY, None, KEY, "wrong", None)]
@@ -61,7 +61,7 @@ class CallsTests(ApiTestCase):
         self.clock.pump([0.3] * 5)
         self.assertEqual([answer.status for answer in parse_responses(transport.value())], [200, 401, 200, 401, 401])
 
-    # Covers Z4 of docs/develop/promises.md.
+    # Covers Z4 of docs/develop/test-cases.md.
     def test_forged_proxy_header_cannot_bypass_the_ip_allowlist_of_the_admin_api(self) -> None:
         protocol, transport = self.connect(IPv4Address("TCP", "192.0.2.1", 1))
         self.assertTrue(transport.disconnected)
@@ -78,7 +78,7 @@ class CallsTests(ApiTestCase):
         protocol.connectionLost(Failure(ConnectionDone()))  # type: ignore[no-untyped-call]
         self.assertFalse(self.connect(UNIXAddress(b"/run/x"))[1].disconnected)
 
-    # Covers Z4 of docs/develop/promises.md.
+    # Covers Z4 of docs/develop/test-cases.md.
     def test_admin_api_sends_no_cors_headers_for_cross_origin_requests(self) -> None:
         asked = {"Origin": "https://example.com", "Access-Control-Request-Method": "POST"}
         for method in ("GET", "OPTIONS"):

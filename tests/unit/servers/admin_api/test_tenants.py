@@ -96,7 +96,7 @@ class TenantTests(ApiTestCase):
             for path in ("/accounts", *(f"/accounts/victim@one.example/{what}" for what in kinds))
         ]
 
-    # Covers Z2 of docs/develop/promises.md.
+    # Covers Z2 of docs/develop/test-cases.md.
     def test_api_key_limited_to_a_domain_can_neither_read_nor_change_another_domain(self) -> None:
         before = self.read_victim_state()
         self.assertFalse(self.call_ok("GET", "/accounts/v@two.example/exists", key="tenant")["exists"])
@@ -118,7 +118,7 @@ class TenantTests(ApiTestCase):
         self.assertIn(answer.status, refusals, (operation.name, answer.body))
         self.assertNotIn(b"victim", answer.body.replace(named["email"].encode(), b""))
 
-    # Covers Z2 of docs/develop/promises.md.
+    # Covers Z2 of docs/develop/test-cases.md.
     def test_api_key_limited_to_a_domain_lists_only_the_accounts_of_that_domain(self) -> None:
         self.assertEqual(
             [row["email"] for row in self.call_ok("GET", "/accounts", key="tenant")["accounts"]], ["own@two.example"]
@@ -126,7 +126,7 @@ class TenantTests(ApiTestCase):
         self.assertEqual(self.call_ok("GET", "/accounts?search=victim", key="tenant")["accounts"], [])
         self.refused(403, "GET", "/accounts?domain=one.example", key="tenant")
 
-    # Covers Z5 of docs/develop/promises.md.
+    # Covers Z5 of docs/develop/test-cases.md.
     def test_uppercase_address_does_not_bypass_the_domain_restriction_of_an_api_key(self) -> None:
         for email in ("Victim@ONE.example", "VICTIM%40One.Example"):
             self.refused(404, "GET", f"/accounts/{email}", key="tenant")

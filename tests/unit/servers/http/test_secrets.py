@@ -31,7 +31,7 @@ def find_compared_secrets(text: str) -> list[str]:
 
 
 class ComparisonTests(unittest.SynchronousTestCase):
-    # Covers A2 of docs/develop/promises.md.
+    # Covers A2 of docs/develop/test-cases.md.
     def test_source_code_never_compares_secrets_with_the_equality_operator(self) -> None:
         self.assertTrue(all((SOURCE / place).is_dir() for place in PLACES))
         found = {

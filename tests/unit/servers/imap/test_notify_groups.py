@@ -59,7 +59,7 @@ class GroupsTests(SynchronousTestCase):
         self.assertFalse(asked.other_events)
         self.assertEqual(asked.find_events("INBOX", subscribed=True), frozenset())
 
-    # Covers L5 of docs/develop/promises.md.
+    # Covers L5 of docs/develop/test-cases.md.
     def test_imap_notify_stays_fast_when_the_client_watches_1000_mailbox_names(self) -> None:
         names = tuple(f"tree{number}" for number in range(1_000))
         asked = groups(

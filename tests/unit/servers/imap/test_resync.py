@@ -23,7 +23,7 @@ def expanded(ranges):
 
 
 class VanishedTests(unittest.SynchronousTestCase):
-    # Covers V6 of docs/develop/promises.md.
+    # Covers V6 of docs/develop/test-cases.md.
     @settings(deadline=None, suppress_health_check=[HealthCheck.too_slow])
     @given(UIDS, UIDS, RANGES, st.integers(0, 20))
     def test_imap_vanished_response_lists_exactly_the_expunged_uids_that_the_client_knows(

@@ -44,7 +44,7 @@ class PrivacyTests(UserApiTestCase):
         )
         return [self.call("GET", path, token=self.his).body for path in paths]
 
-    # Covers Z2 of docs/develop/promises.md.
+    # Covers Z2 of docs/develop/test-cases.md.
     def test_no_user_api_operation_reads_or_changes_another_account(self) -> None:
         before = self.read_bobs_state()
         self.assertTrue(all(b"confidential" in body for body in before[1:7]), before)
@@ -73,7 +73,7 @@ class PrivacyTests(UserApiTestCase):
         self.assertLess(answer.status, 500, answer.body)
         self.assertNotIn(b"confidential", answer.body, operation.name)
 
-    # Covers Z4 of docs/develop/promises.md.
+    # Covers Z4 of docs/develop/test-cases.md.
     def test_each_user_api_request_on_a_connection_is_authenticated_separately(self) -> None:
         protocol, transport = self.connect()
         asked = (self.token, None, self.his, "forged")

@@ -76,7 +76,7 @@ class DirectoryTests(unittest.TestCase):
         for folder in (self.path, self.path / "objects", self.path / "objects" / "a+"):
             self.assertEqual(folder.stat().st_mode & 0o777, 0o700)
 
-    # Covers D1 of docs/develop/promises.md.
+    # Covers D1 of docs/develop/test-cases.md.
     async def test_disk_store_fsyncs_file_and_directories_before_a_put_completes(self) -> None:
         done: list[str] = []
         sync, rename = os.fsync, os.rename
