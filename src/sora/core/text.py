@@ -89,17 +89,39 @@ def fold_letters(text: str) -> str:
     """Return `text` without case, accents and invisible characters, with plain quotation marks, dashes and digits."""
     if text.isascii():
         return fold_text(text)
-    # The short i of Cyrillic is a letter of its own. An acute accent without a letter is typed for an apostrophe.
-    text = text.lower().replace("\u0438\u0306", _SHORT_I).replace(" \u0301", "'").replace("\0", "")
+    octets = simplify_letters(text.lower().replace("\0", "").encode("utf-8", "surrogatepass"))
+    text = octets.decode("utf-8", "surrogatepass")
+    return text if text.isascii() else normalize_text("NFC", text)
+
+
+def simplify_letters(octets: bytes) -> bytes:
+    """Return small letters in UTF-8, such as a stored text, as `fold_letters` does, but without composing them."""
     # Most texts have few different characters beyond ASCII, so this is much faster than normalising the whole.
-    letters = set(text.encode("utf-8", "ignore").translate(None, _ASCII).decode())
+    letters = set(octets.translate(None, _ASCII).decode("utf-8", "ignore"))
+    # The short i of Cyrillic is a letter of its own. An acute accent without a letter is typed for an apostrophe.
+    for mark, pair, meaning in (("\u0306", "\u0438\u0306", _SHORT_I), ("\u0301", " \u0301", "'")):
+        if mark in letters:
+            octets = octets.replace(pair.encode(), meaning.encode())
     changes = {letter: plain for letter in letters if (plain := _fold_letter(letter)) != letter}
     if len(changes) > _REPLACED_MAX:
-        text = text.translate({ord(letter): plain for letter, plain in changes.items()})
-    else:
-        for letter, plain in changes.items():
-            text = text.replace(letter, plain)
-    return text if text.isascii() else normalize_text("NFC", text)
+        table = {ord(letter): plain for letter, plain in changes.items()}
+        return octets.decode("utf-8", "surrogateescape").translate(table).encode("utf-8", "surrogateescape")
+    for letter, plain in changes.items():
+        octets = octets.replace(letter.encode(), plain.encode())
+    return octets
+
+
+def list_unchanged_pieces(folded: str) -> list[bytes]:
+    """Return pieces of a text folded for a reader that each text with it has after `simplify_letters` already."""
+    pieces = [""]
+    for letter in folded:
+        if letter == " " or unicodedata.combining(letter) or not unicodedata.is_normalized("NFD", letter):
+            pieces.append("")
+        elif re.match(UNSPACED, letter):
+            pieces += [letter, ""]
+        else:
+            pieces[-1] += letter
+    return sorted({piece.encode("utf-8", "surrogatepass") for piece in pieces if piece}, key=len, reverse=True)
 
 
 @lru_cache(maxsize=16_384)

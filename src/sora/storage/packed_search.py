@@ -5,7 +5,7 @@ from typing import Final
 
 from sora.core import criteria as keys
 from sora.core.ids import MailboxId
-from sora.core.text import fold_for_reader, fold_letters, remove_unread
+from sora.core.text import fold_for_reader, list_unchanged_pieces, remove_unread, simplify_letters
 from sora.core.uidset import find_runs
 from sora.core.value import value
 from sora.storage.interfaces.texts import TextSource
@@ -15,6 +15,8 @@ TextStep = keys.TextCriterion | keys.HeaderCriterion
 
 _TESTS_AT_ONCE: Final = 16_384
 """Messages times criteria in one portion. Collecting their results blocks the reactor for about 10 ms."""
+_PIECES_MAX: Final = 4
+"""The pieces of a sought text by which most texts are excluded before they are folded."""
 
 
 @value
@@ -51,16 +53,17 @@ def read_shown_text(table: TextTable, row: int, field: keys.SearchField) -> str:
 def make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], bool]:
     """Return a function that tells whether a reader sees the text of a criterion in a row."""
     needle, fields = step.needle, step.shown_fields
-    # The spaces of a text, which are costly to fold, do not matter for a single word in ASCII.
-    is_word = needle.isascii() and " " not in needle
-    fold = fold_letters if is_word else fold_for_reader
-    octets = needle.encode() if is_word else b""
+    pieces = list_unchanged_pieces(needle)[:_PIECES_MAX]
+
+    def may_match(stored: bytes) -> bool:
+        plain = stored if stored.isascii() else simplify_letters(stored)
+        return all(map(plain.__contains__, pieces))
 
     def test(table: TextTable, row: int) -> bool:
         for group, column in ((header_fields, "fields"), (body_fields, "body_text")):
-            if group and (octets in (stored := table.get_value(row, column)) or not stored.isascii()):
+            if group and may_match(table.get_value(row, column)):
                 for field in group:
-                    if needle in fold(read_shown_text(table, row, field)):
+                    if needle in fold_for_reader(read_shown_text(table, row, field)):
                         return True
         return False
 

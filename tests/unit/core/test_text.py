@@ -1,11 +1,21 @@
 """How texts are compared."""
 
+import random
 import unicodedata
 
 from twisted.trial import unittest
 
 from sora.core.ordering import make_collation_key
-from sora.core.text import fold_for_reader, fold_text, list_stored_forms, normalize_text, remove_unread, squeeze_spaces
+from sora.core.text import (
+    fold_for_reader,
+    fold_text,
+    list_stored_forms,
+    list_unchanged_pieces,
+    normalize_text,
+    remove_unread,
+    simplify_letters,
+    squeeze_spaces,
+)
 from sora.mime.describe import make_description
 from tests.cpu_time import read_cpu_time
 
@@ -44,6 +54,22 @@ class FoldingTests(unittest.SynchronousTestCase):
             for written, typed in pairs:
                 for stored in (written, *list_stored_forms(fold_text(written))):
                     self.assertIn(fold_for_reader(typed), fold_for_reader(stored), language)
+
+    def test_stored_text_has_the_unchanged_pieces_of_whatever_a_reader_finds_in_it(self) -> None:
+        chance = random.Random(1)  # noqa: S311  the cases must repeat
+        letters = sorted({*"".join(text for pairs in FOUND_BY_READERS.values() for pair in pairs for text in pair)})
+        for _ in range(3_000):
+            some = [*chance.sample(letters, 5), " ", "\u0301", "\u0306", "\u200b"]
+            written = "".join(chance.choices(some, k=12))
+            start = chance.randrange(6)
+            typed = fold_for_reader(written)[start : start + chance.randint(1, 6)]
+            for stored in list_stored_forms(fold_text(written)):
+                if typed in fold_for_reader(stored):
+                    for piece in list_unchanged_pieces(typed):
+                        self.assertIn(piece, simplify_letters(stored.encode()), ascii((written, typed)))
+
+    def test_unchanged_pieces_are_words_and_single_letters_of_unspaced_scripts(self) -> None:
+        self.assertEqual(list_unchanged_pieces("счет no 書"), [piece.encode() for piece in ("счет", "書", "no")])
 
     def test_stored_form_of_any_character_is_read_like_the_character(self) -> None:
         for code in (*range(0x3400), *range(0xFB00, 0x10000), *range(0x1D400, 0x1D800)):

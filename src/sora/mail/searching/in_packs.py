@@ -144,7 +144,7 @@ class PackedTextSearch:
         """Add the answers of packs: from their indexes, and from their texts for phrases or without an index."""
         candidates: dict[TextPackObject, dict[TextCriterion, set[int]] | None] = {}
         await self._run_slices(_ask_indexes(self._reader.cache, answers, steps, candidates), deadline)
-        is_reachable = True
+        is_reachable, unindexed = True, list[TextPackObject]()
 
         async def read_texts(pack: TextPackObject) -> None:
             nonlocal is_reachable
@@ -159,10 +159,15 @@ class PackedTextSearch:
                 return None
             await self._run_slices(_scan_texts(table, missing, candidates[pack], answers[pack]), deadline)
             if candidates[pack] is None:
-                self._request_index(pack)
+                unindexed.append(pack)
             return None
 
-        await aio.run_for_each(list(candidates), read_texts, concurrency=2)
+        try:
+            await aio.run_for_each(list(candidates), read_texts, concurrency=2)
+        finally:
+            # Only now, so that building them does not slow this search down.
+            for pack in unindexed:
+                self._request_index(pack)
 
     async def _run_slices(self, work: Iterator[None], deadline: float) -> None:
         while await self._reader.run_in_thread(_run_slice, work):
