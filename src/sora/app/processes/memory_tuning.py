@@ -17,6 +17,7 @@ one, which costs 5 % of a sign-in.
 """
 TRIM_INTERVAL: Final = 20.0
 """Seconds between two returns of free memory, which take about a millisecond."""
+_M_ARENA_MAX: Final = -8
 _USUAL_THRESHOLD: Final = gc.get_threshold()
 
 
@@ -56,7 +57,8 @@ class MemoryTrimmer(Service):
 
     def __init__(self, reactor: Reactor) -> None:
         self._reactor = reactor
-        self._trim = getattr(ctypes.CDLL(None), "malloc_trim", None)
+        self._library = ctypes.CDLL(None)
+        self._trim = getattr(self._library, "malloc_trim", None)
         """None: the C library has no such function."""
         self._call: IDelayedCall | None = None
 
@@ -64,6 +66,8 @@ class MemoryTrimmer(Service):
         """Schedule the first return."""
         super().startService()  # type: ignore[no-untyped-call]
         if self._trim is not None:
+            # All threads share one heap. The end of a thread's own heap is never returned: 4 MB after one text pack.
+            self._library.mallopt(_M_ARENA_MAX, 1)
             self._call = self._reactor.callLater(TRIM_INTERVAL, self._return_memory)
 
     def stopService(self) -> None:
