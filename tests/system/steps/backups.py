@@ -227,6 +227,32 @@ def restore_one_account(world: World) -> None:
     world.touched[person.name] = None
 
 
+@step(0.5, is_drastic=True)
+def restore_into_another_account(world: World) -> None:
+    """The mail that an account had in the backup is merged into somebody else's, and reaches nobody else."""
+    cell = world.pick(world.backups)
+    saved = world.pick(one for one in world.backups[cell].list_present() if one.cell == cell and one.list_copies())
+    heir = world.pick_user(lambda one: one.cell == cell and one.name != saved.name and one.quota is None)
+    require(saved.filed_topic is None and not heir.is_list and not any(heir.readers.values()))
+    world.run_command("restore --email {email} --into {heir}", cell, email=saved.address, heir=heir.address)
+    _adopt_mail(world, heir, heir.list_copies(), saved.count_letters(), heir.count_letters() + saved.count_letters())
+    heir.expunged = [one for one in heir.expunged if one[2][1] not in saved.count_letters()]
+
+
+@step(0.4, is_drastic=True)
+def restore_lost_bodies(world: World) -> None:
+    """The bucket loses bodies that a backup has. They return beside the running server."""
+    cell = world.pick_person().cell
+    wait_for_uploads(world, cell)
+    back_up(world)
+    objects = world.installation.buckets[cell].s3.objects
+    world.record(f"the bucket of {cell} loses all bodies")
+    for key in list(objects):
+        if "/texts/" not in key and "/catalogue/" not in key:
+            objects.pop(key, None)
+    _run_perhaps_twice(world, "restore --bodies", cell)
+
+
 @step(0.7, is_drastic=True)
 def rebuild_database(world: World) -> None:
     """The database is lost without a backup, some time after the last catalogue."""
