@@ -124,15 +124,17 @@ class Searcher:
         self,
         states: MailboxStateCache,
         account: AccountId,
+        mailbox: MailboxId,
         name: str,
         criteria: SearchCriteria,
         *,
         among: Sequence[int] | None = None,
     ) -> list[int]:
-        """Open a mailbox and `search` it. One that was deleted meanwhile has no matches."""
+        """Open a mailbox and `search` it. One that was deleted or renamed meanwhile has no matches."""
         with suppress(NoSuchMailbox), closing(await states.open(account, name, claim_recent=False)) as opened:
-            view = SessionView(opened.version, recent_from=opened.recent_from)
-            return await self.search(opened, view, criteria, among=among)
+            if opened.row.id == mailbox:
+                view = SessionView(opened.version, recent_from=opened.recent_from)
+                return await self.search(opened, view, criteria, among=among)
         return []
 
     async def search(

@@ -36,7 +36,9 @@ async def find_text(
     path = view.find_path(box.row.id)
     uids = await run_while_present(
         context.client,
-        services.searcher.search_by_name(services.mailbox_states, view.user, path, criteria, among=candidates),
+        services.searcher.search_by_name(
+            services.mailbox_states, view.user, box.row.id, path, criteria, among=candidates
+        ),
     )
     email_ids: set[int] = set()
     async for batch in context.budget.iterate_batches(uids):

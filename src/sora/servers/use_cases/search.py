@@ -144,7 +144,7 @@ async def search_everywhere(user: "MailReader", command: SearchFields) -> Messag
     criteria = _make_criteria(command) or SearchCriteria((AllMessages(),))
     total, latest = 0, []
     for id, name in names.items():
-        uids = await services.searcher.search_by_name(services.mailbox_states, user.account, name, criteria)
+        uids = await services.searcher.search_by_name(services.mailbox_states, user.account, id, name, criteria)
         if not uids:
             continue
         total += len(uids)

@@ -170,6 +170,14 @@ class SearchTests(unittest.SynchronousTestCase):
         self.assertEqual(run_search("o"), [2, 4])
         self.assertEqual(run_search(""), [2, 3, 4])
 
+    def test_search_by_name_finds_nothing_in_another_mailbox_that_has_got_the_name(self):
+        fixture, inbox = self.fixture, self.fixture.open().row.id
+        searcher = Searcher(fixture.messages, fixture.reader, IndexedTextSearch(fixture.store.text_indexes))
+        everything = SearchCriteria((keys.AllMessages(),))
+        for mailbox, expected in ((inbox, [1, 2, 3]), (inbox + 1_000, [])):
+            search = searcher.search_by_name(fixture.mailbox_states, fixture.account, mailbox, "INBOX", everything)
+            self.assertEqual(self.successResultOf(start(search)), expected)
+
     def test_search_for_out_of_range_uids_finds_nothing(self):
         self.open_inbox()
         beyond = keys.UidCriterion(UidSet(((700, 900),)))

@@ -8,7 +8,7 @@ import attrs
 from sora.core.flags import DELETED, FlagChangeMode
 from sora.mail.emails import account_view
 from sora.protocols.jmap.limits import JmapLimits
-from sora.servers.jmap import email_query, emails
+from sora.servers.jmap import email_query, email_sorting, emails
 from sora.storage.interfaces.model import FlagChange
 from tests.unit.servers.admin_api.api_case import HttpResponse
 from tests.unit.servers.jmap.jmap_case import CORE, MAIL, JmapTestCase
@@ -100,13 +100,13 @@ class CollationTests(JmapTestCase):
     def test_jmap_sort_by_subject_reuses_its_sort_keys_after_new_mail_arrives(self) -> None:
         self.patch(email_query, "_SAMPLES", 2)
         read: list[Any] = []
-        make_keys = email_query._make_sort_keys
+        make_keys = email_sorting._make_sort_keys
 
         def record_keys(*given: Any) -> Any:
             read.append(given)
             return make_keys(*given)
 
-        self.patch(email_query, "_make_sort_keys", record_keys)
+        self.patch(email_sorting, "_make_sort_keys", record_keys)
         for number in range(30):
             self.upload(b"Subject: m%d\r\n\r\n%d\r\n" % (number * 7 % 11, number))
         for is_ascending in (True, False):
