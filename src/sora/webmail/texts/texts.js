@@ -23,11 +23,21 @@ export function isMachineTranslated(language) {
   return !ORIGINALS.includes(language);
 }
 
-/** Load the texts of the chosen language, else of the first one that the browser prefers and that there is. */
+/** Return the chosen language, else the first one that the browser prefers and that there is. */
+export function findLanguage(preferred) {
+  return [preferred, ...navigator.languages, "en"].map(dropRegion).find((one) => LANGUAGES.includes(one));
+}
+
+/** Load the texts of `findLanguage`. */
 export async function loadTexts(preferred = readLanguage()) {
-  const language = [preferred, ...navigator.languages, "en"].map(dropRegion).find((one) => LANGUAGES.includes(one));
+  const language = findLanguage(preferred);
   const areas = await Promise.all(AREAS.map((area) => import(`./${language}/${area}.js`)));
-  texts = Object.assign({}, ...areas.map((area) => area.default));
+  useTexts(language, Object.assign({}, ...areas.map((area) => area.default)));
+}
+
+/** Use the texts of a language from now on. The admin page brings its own. */
+export function useTexts(language, loaded) {
+  texts = loaded;
   // Dates and numbers follow the browser's region; the forms of texts follow the language that they were written for.
   locale = navigator.languages.find((one) => dropRegion(one) === language) ?? language;
   plurals = new Intl.PluralRules(language);
