@@ -18,6 +18,7 @@ from typing import Any, Final
 from twisted.trial import unittest
 
 from sora.app.control.client import ServerNotRunning, send_control_request
+from sora.core.process_requests import CLUSTER_STATUS, CONNECTIONS_KICK
 from tests.faults.environment import SKIP_LONG
 from tests.faults.network_hosts import NetworkHosts, can_create_hosts
 
@@ -143,7 +144,7 @@ class ClusterPartitionTests(unittest.TestCase):
     def status(self, number: int) -> dict[str, Any]:
         """Return the cluster status of a server, or placeholders while it does not run."""
         try:
-            return dict(send_control_request(self.state / f"node-{number}", "cluster status")[0])
+            return dict(send_control_request(self.state / f"node-{number}", CLUSTER_STATUS, {})[0])
         except (ServerNotRunning, ValueError):
             return {"others": -1, "leader": ""}
 
@@ -212,7 +213,7 @@ class ClusterPartitionTests(unittest.TestCase):
         self.assertEqual({one.answer[:4] for one in further}, {"a OK"})
         self.until(lambda: full(3), LIMIT)
 
-        send_control_request(self.state / "node-1", "connections kick", name="ann@example.org")
+        send_control_request(self.state / "node-1", CONNECTIONS_KICK, {"name": "ann@example.org"})
         self.until(lambda: inside[1].ended and inside[2].ended, LIMIT)
         self.assertFalse(inside[3].ended)
         later = self.client(1)

@@ -55,14 +55,14 @@ class DatabaseOutageTests(DatabaseFaultCase):
         large = message("large", 5_000)
         self.add_fault(rb"add_messages?\(", direction=Direction.TO_SERVER)
         self.assertEqual(await self.deliver(large), 451)
-        assert sora.storage is not None
-        left = await sora.storage.objects.list_keys()
+        assert sora.roles.storage is not None
+        left = await sora.roles.storage.objects.list_keys()
         self.assertEqual(len(left), 1, "it is not certain that nothing refers to it, so it stays")
         clock: Any = _FutureClock()
-        check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
+        check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
         self.assertEqual([finding.kind async for finding in check.list_findings()], ["object-orphan"])
         self.assertEqual(await self.deliver(large), 250)
-        check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
+        check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
         self.assertEqual([finding.where async for finding in check.list_findings()], [left[0][0]])
 
     # Covers D7 of docs/develop/test-cases.md.
@@ -75,8 +75,8 @@ class DatabaseOutageTests(DatabaseFaultCase):
         (line,) = await self.command_ok(session, "UID FETCH 1 (BODY.PEEK[])")
         self.assertIn(large, line)
         clock: Any = _FutureClock()
-        assert sora.storage is not None
-        check = StorageCheck(self.store.checks, sora.storage.objects, now=clock.seconds)
+        assert sora.roles.storage is not None
+        check = StorageCheck(self.store.checks, sora.roles.storage.objects, now=clock.seconds)
         self.assertEqual([finding async for finding in check.list_findings()], [])
 
     # Covers P10 of docs/develop/test-cases.md.

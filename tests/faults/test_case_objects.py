@@ -141,7 +141,7 @@ class S3OutageTests(ObjectsTests):
             self.assertEqual(await self.deliver(message(f"number {number}")), 250)
         await self.wait_for_staged_count(0)
         await self.s3.stop_listening()
-        sora.storage.bodies.purge()
+        sora.roles.storage.bodies.purge()
         session = await self.open_imap()
         self.assertIn(b"1 2 3", b"".join(await self.command_ok(session, "SEARCH TEXT number")))
         await self.command_ok(session, "FETCH 1:* (BODY.PEEK[HEADER])")

@@ -70,10 +70,10 @@ class RunningServer:
     """The ports of a running server, and blocking client operations on them."""
 
     def __init__(self, sora: SingleProcessServer) -> None:
-        assert sora.servers is not None
+        assert sora.roles.servers is not None
         self.sora = sora
         self.ports: dict[str, int] = {}
-        for name, listener in sora.servers.listeners.items():
+        for name, listener in sora.roles.servers.listeners.items():
             assert isinstance(listener.bound_address, TcpAddress)
             self.ports[name] = listener.bound_address.port
 

@@ -7,6 +7,7 @@ which the same command may succeed later (EX_TEMPFAIL); 130 ended by Ctrl-C.
 import signal
 import sys
 from collections.abc import Awaitable, Callable
+from contextlib import closing
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, NoReturn, Protocol, TypeVar
 
@@ -27,9 +28,11 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
     from twisted.python.failure import Failure
 
-    from sora.admin.client.operation_caller import Handler, OperationCaller
+    from sora.admin.client.operation_caller import Handler, OperationCaller, ServerConnection
     from sora.aio import Reactor
     from sora.config.model import Configuration
+    from sora.directory.user_directory import UserDirectory
+    from sora.mail.body_reader import CachedBodyReader
     from sora.storage.interfaces.mail_store import MailStore
     from sora.storage.interfaces.objects import PackStore
 
@@ -56,6 +59,13 @@ class CommandStorage(Protocol):
     def objects(self) -> "PackStore":
         """The object store."""
 
+    @property
+    def user_directory(self) -> "UserDirectory | None":
+        """The directory of `[directory]`."""
+
+    def make_bulk_reader(self) -> "CachedBodyReader":
+        """Return a reader of bodies with limits of its own."""
+
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the object store has such uploads."""
 
@@ -75,11 +85,9 @@ class StorageOpener(Protocol):
 
 async def open_configured(configuration: "Configuration", reactor: "Reactor") -> CommandStorage:
     """Open the configured storage in the same way as the server."""
-    from sora.app.wiring.administration import open_for_administration
+    from sora.app.wiring.storage import open_for_administration
 
-    # The type checker rejects the PostgreSQL store here, because attributes of protocols are invariant.
-    storage: Any = await open_for_administration(configuration, reactor)
-    return storage  # type: ignore[no-any-return]
+    return await open_for_administration(configuration, reactor)
 
 
 def run_in_reactor(main: Callable[[Any], "Work[T]"]) -> T:
@@ -173,21 +181,6 @@ class Invocation:
             self._configuration = configuration.with_state_directory(self.state, self.find_config())
         return self._configuration
 
-    def ask_server(self, command: str, **details: str) -> list[Any]:
-        """Send a request to the running server on this host, and return the answers of its processes.
-
-        If the server does not run or refuses, the command ends.
-        """
-        from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
-
-        try:
-            return send_control_request(self.load_configuration().embedded.state, command, **details)
-        except ServerNotRunning as error:
-            self.explain_config()
-            exit_with_error(error)
-        except ControlRequestRefused as error:
-            exit_refused(str(error))
-
     def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]") -> T:
         """Open the storage, run `work` and close the storage. An expected error ends the command with its text."""
         from sora.admin.command_audit import record_command
@@ -209,38 +202,50 @@ class Invocation:
         return self._run_to_exit(lambda: self.run(work))  # type: ignore[no-any-return]
 
     def run_with_api(
-        self,
-        work: "Callable[[OperationCaller], Work[T]]",
-        *,
-        database: bool = True,
-        is_heavy: bool = False,
-        without_server: Callable[[], T] | None = None,
+        self, work: "Callable[[OperationCaller], Work[T]]", *, database: bool = True, is_heavy: bool = False
     ) -> T:
-        """Run `work` with the operations of the HTTP API.
+        """Run `work` with the operations of the HTTP API: in a server if `find_server` has one, or in this process.
 
-        They are called over HTTP if `[admin_cli]` names a server. Otherwise the running server of this host runs them,
-        or this process if no server runs. `database`: whether the operations need the database; some only ask the
-        running server. `is_heavy`: they take long or have large messages, and must not burden the server.
-        `without_server` is called instead of `work` if neither server can be asked.
+        `database`: whether the operations need the database; some only ask the running server.
         """
-        if not is_heavy and self.cell is None and self.open_storage is open_configured:
+        server = self.find_server(is_recorded=database, is_heavy=is_heavy)
+        return self._run_here(work, database=database) if server is None else self.run_in_server(server, work)
+
+    def find_server(self, *, is_recorded: bool, is_heavy: bool) -> "ServerConnection | None":
+        """Return the server that `[admin_cli]` names, or else the one that runs on this host with this configuration.
+
+        `is_recorded`: the command goes into the audit trail. `is_heavy`: its operations take long or have large
+        messages, and must not burden the server of this host.
+        """
+        if self.cell is not None:
+            return None
+        if not is_heavy and self.open_storage is open_configured:
             from sora.admin.client.server_caller import connect_to_server
 
-            server = connect_to_server(self.find_config(), self.state, is_recorded=database)
-            if server is not None:
-                return self._run_to_exit(lambda: _run_without_reactor(work(server)))
+            # This comes first, because it is quicker than loading the configuration. It leaves out `[admin_cli]`.
+            if (server := connect_to_server(self.find_config(), self.state, is_recorded=is_recorded)) is not None:
+                return server
         configuration = self.load_configuration()
-        if configuration.admin_cli.addr is not None and self.cell is None:
-            return self._run_to_exit(lambda: _run_remotely(configuration, work))
+        if configuration.admin_cli.addr is None:
+            return None
+        return self._run_to_exit(lambda: _connect_remotely(configuration))
 
-        if without_server is not None:
-            return without_server()
+    def run_in_server(self, server: "ServerConnection", work: "Callable[[OperationCaller], Work[T]]") -> T:
+        """Run `work` with the operations of a server. An expected error ends the command with its text."""
+        with closing(server):
+            return self._run_to_exit(lambda: _run_without_reactor(work(server)))
+
+    def _run_here(self, work: "Callable[[OperationCaller], Work[T]]", *, database: bool) -> T:
+        from sora.admin.client.local_caller import make_caller_without_database, make_local_caller
+
+        configuration = self.load_configuration()
         if not database:
-            return self._run_to_exit(lambda: _run_without_database(configuration, work))
+            return self._run_to_exit(lambda: _run_without_reactor(work(make_caller_without_database(configuration))))
 
-        from sora.admin.client.local_caller import make_local_caller
+        def run_operations(storage: Any, reactor: "Reactor") -> "Work[T]":
+            return work(make_local_caller(configuration, storage, reactor))
 
-        return self.run_with_storage(lambda storage, reactor: work(make_local_caller(configuration, storage, reactor)))
+        return self.run_with_storage(run_operations)
 
     def call(self, handler: "Handler[T]", /, **values: Any) -> T:
         """Call one operation of the HTTP API, and return its result."""
@@ -288,21 +293,11 @@ async def _select_cell(configuration: "Configuration", reactor: "Reactor") -> "C
     return await select_account_cell(configuration, reactor, account, has_own_database=has_own_database)
 
 
-def _run_remotely(configuration: "Configuration", work: "Callable[[OperationCaller], Work[T]]") -> T:
+def _connect_remotely(configuration: "Configuration") -> "ServerConnection":
     from sora.admin.client.remote_caller import RemoteOperationCaller
 
     configuration.require_references("admin_cli")
-    remote = RemoteOperationCaller(configuration.admin_cli)
-    try:
-        return _run_without_reactor(work(remote))
-    finally:
-        remote.close()
-
-
-def _run_without_database(configuration: "Configuration", work: "Callable[[OperationCaller], Work[T]]") -> T:
-    from sora.admin.client.local_caller import make_server_caller
-
-    return _run_without_reactor(work(make_server_caller(configuration)))
+    return RemoteOperationCaller(configuration.admin_cli)
 
 
 def _run_without_reactor(coroutine: "Work[T]") -> T:

@@ -1,4 +1,4 @@
-"""A child process of the server, forked by `template` with a channel to its parent.
+"""A child process of the server, forked by the fork server with a channel to its parent.
 
 The child is a worker, which serves sockets that the parent has bound, or the jobs process. It ends when the parent
 tells it to drain, on SIGTERM, or when the parent is gone.
@@ -9,7 +9,6 @@ import os
 import signal
 import socket
 from collections.abc import Sequence
-from importlib import import_module
 from typing import TYPE_CHECKING, Any, Final
 
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
@@ -19,17 +18,17 @@ from twisted.logger import Logger, globalLogBeginner
 from sora import aio
 from sora.aio import Reactor, SharedResult
 from sora.app import control_requests
-from sora.app.control.client import COMMAND_KEY, OPERATION_COMMANDS
 from sora.app.hostname import find_hostname
-from sora.app.monitoring import health
-from sora.app.monitoring.process_metrics import ProcessFigures, read_process_metrics
+from sora.app.monitoring.process_metrics import ProcessFigures
 from sora.app.processes import memory_tuning, process_channel
 from sora.app.processes.monotonic_clock import use_monotonic_clock
-from sora.app.wiring.proxy_listeners import ProxyListeners, ProxyOnlyServer
+from sora.app.roles import ProcessPlan, ProcessRoles, RoleName
 from sora.app.wiring.startup_retry import retry_while_starting
 from sora.auth.throttle import ThrottleFact
 from sora.config.model import Configuration
+from sora.core import process_requests as requests
 from sora.core.errors import ConfigurationInvalid, SoraError
+from sora.core.process_requests import RequestMessage
 from sora.embedded.orphaned import EmbeddedPostgresBond
 from sora.observe import log as server_log
 from sora.observe.meters import Snapshot
@@ -39,9 +38,6 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed
 
 if TYPE_CHECKING:
-    from sora.app.processes.parsing_pool import ParsingPool
-    from sora.app.wiring.api import HttpApiServers
-    from sora.app.wiring.background import BackgroundJobs
     from sora.app.wiring.storage import OpenStorage
     from sora.mail.searching.shared_search_cache import SharedSearchCache
 
@@ -66,17 +62,13 @@ class ChildServer:
         self._descriptors = descriptors
         self.channel = _ChildChannel(self)
         self._orders: process_channel.ChildOrders | None = None
-        self._storage: OpenStorage | None = None
-        self._servers: ProxyListeners | None = None
-        self._background: BackgroundJobs | None = None
-        self._apis: HttpApiServers | None = None
-        self._parsing: ParsingPool | None = None
+        self.roles = ProcessRoles(reactor)
         self._postgres_bond: EmbeddedPostgresBond | None = None
         self._feed: ForwardedFeed | None = None
         self._figures = ProcessFigures("")
         self._sent_metrics: Snapshot = {}
+        """The metrics that the parent knows."""
         self._metrics_lock = DeferredLock()
-        """The names of the metrics that the parent knows."""
         self._new_configuration: Configuration | None = None
         """The last configuration that the parent has sent after the orders."""
         self._starting: Deferred[None] | None = None
@@ -97,13 +89,13 @@ class ChildServer:
         elif word == process_channel.SETTINGS:
             self._apply_configuration(process_channel.unpickle_content(content, Configuration))
         elif word == process_channel.REQUEST:
-            self._answer_request(json.loads(content))
+            aio.start(self._answer_request(json.loads(content)))
         elif word == process_channel.REOPEN:
             server_log.reopen_file()
         elif word == process_channel.SCRAPE:
             aio.start(self._send_metrics())
-        elif word in process_channel.WORKER_FACTS and self._servers is not None:
-            self._servers.apply_fact(word, json.loads(content))
+        elif word in process_channel.WORKER_FACTS:
+            self.roles.apply_fact(word, json.loads(content))
         elif word == process_channel.CHANGED and self._feed is not None:
             self._feed.receive_changes(content.decode())
 
@@ -121,78 +113,38 @@ class ChildServer:
         if self._starting is not None:
             return
         server_log.apply_settings(configuration.logging, find_hostname(configuration))
-        for served in (self._servers, self._apis, self._background):
-            try:
-                if served is not None:
-                    served.apply_configuration(configuration)
-            except ConfigurationInvalid as error:
-                self.log.error(
-                    "this process keeps its old settings: {error}",
-                    event="settings-kept",
-                    error="; ".join(error.complaints),
-                )
+        try:
+            self.roles.apply_configuration(configuration)
+        except ConfigurationInvalid as error:
+            self.log.error(
+                "this process keeps its old settings: {error}", event="settings-kept", error="; ".join(error.complaints)
+            )
 
-    def _answer_request(self, request: dict[str, Any]) -> None:
-        """Run a request of `sora-admin`, and send the result under the request's number."""
+    async def _answer_request(self, request: RequestMessage) -> None:
+        """Run a request, and send its answer or its error under the request's number."""
         outcome: dict[str, Any] = {"number": request.pop("number")}
-        if request[COMMAND_KEY] == health.WORKER_HEALTH_COMMAND:
-            aio.start(self._send_health(outcome)).addErrback(
-                lambda failure: self.log.failure(
-                    "the health of this process could not be checked", failure, event="health-unknown"
-                )
-            )
-            return
-        if request[COMMAND_KEY] == control_requests.TROUBLE_COMMAND:
-            self._send_json(process_channel.REQUEST, {**outcome, "answer": control_requests.list_recent_warnings()})
-            return
-        if request[COMMAND_KEY] in OPERATION_COMMANDS:
-            aio.start(self._send_operation_answer(request, outcome))
-            return
         try:
-            outcome["answer"] = None if self._servers is None else control_requests.run_request(self._servers, request)
-        except ValueError as error:
-            outcome["error"] = str(error)
-        self._send_json(process_channel.REQUEST, outcome)
-
-    async def _send_health(self, outcome: dict[str, Any]) -> None:
-        """Tell the parent why this process cannot serve; an empty answer means that it can."""
-        answer = await health.check_process(self._storage, self._servers, self._reactor)
-        self._send_json(process_channel.REQUEST, {**outcome, "answer": answer})
-
-    async def _send_operation_answer(self, request: dict[str, Any], outcome: dict[str, Any]) -> None:
-        """Run an operation of the HTTP API for `sora-admin`, and send its result."""
-        try:
-            if self._apis is None:
-                # The import would block the reactor for a fifth of a second.
-                await aio.run_in_own_thread(self._reactor, import_module, "sora.app.wiring.api")
-            answer = await self._ensure_apis({}).run_operation(request)
+            content = json.dumps({**outcome, "answer": await self._run_request(request)})
         except (ValueError, SoraError) as error:
-            self._send_json(process_channel.REQUEST, {**outcome, "error": str(error)})
+            content = json.dumps({**outcome, "error": str(error)})
         except Exception:  # noqa: BLE001  the boundary: nothing above it would answer the request
-            self.log.failure("a request of sora-admin failed", event="errand-broke")
-            self._send_json(process_channel.REQUEST, {**outcome, "error": "an internal error; it has been logged"})
-        else:
-            content = json.dumps({**outcome, "answer": answer}).encode()
-            if len(content) > process_channel.CONTENT_MAX:
-                content = json.dumps({**outcome, "error": "the answer is too long: ask for less at once"}).encode()
-            self.channel.send_message(process_channel.REQUEST, content)
+            if requests.WORKER_HEALTH.matches(request):
+                self.log.failure("the health of this process could not be checked", event="health-unknown")
+            else:
+                self.log.failure("a request of sora-admin failed", event="errand-broke")
+            content = json.dumps({**outcome, "error": "an internal error; it has been logged"})
+        if len(content) > process_channel.CONTENT_MAX:
+            content = json.dumps({**outcome, "error": "the answer is too long: ask for less at once"})
+        self.channel.send_message(process_channel.REQUEST, content.encode())
 
-    def _ensure_apis(self, sockets: dict[str, socket.socket]) -> "HttpApiServers":
-        """Return the HTTP API of the jobs process, started if necessary. Raises `ValueError` if it cannot be started.
-
-        A server that does not offer the API over HTTP needs it only from the first command of `sora-admin` on.
-        """
-        if self._apis is None:
-            from sora.app.wiring.api import HttpApiServers
-
-            if self._orders is None or self._storage is None or self._parsing is None or self._is_draining:
-                raise ValueError("this process runs no operations")
-            configuration = self._new_configuration or self._orders.configuration
-            self._apis = HttpApiServers(
-                configuration, self._storage, self._reactor, sockets=sockets, parsing=self._parsing
-            )
-            self._apis.start()
-        return self._apis
+    async def _run_request(self, request: RequestMessage) -> Any:
+        if requests.WORKER_HEALTH.matches(request):
+            return await self.roles.check_health()
+        if requests.RECENT_WARNINGS.matches(request):
+            return control_requests.list_recent_warnings()
+        if control_requests.is_for_operations(request):
+            return await self.roles.run_operation(request)
+        return self.roles.run_request(request)
 
     def _send_json(self, word: bytes, content: Any) -> None:
         self.channel.send_message(word, json.dumps(content).encode())
@@ -203,7 +155,7 @@ class ChildServer:
 
     async def _send_metrics(self) -> None:
         async with self._metrics_lock:
-            snapshot = await read_process_metrics(self._reactor, self._figures, self._storage, self._servers)
+            snapshot = await self.roles.read_metrics(self._figures)
             self.channel.send_message(process_channel.METRICS, encode_changes(self._sent_metrics, snapshot))
             self._sent_metrics = snapshot
 
@@ -233,75 +185,55 @@ class ChildServer:
         self._figures = ProcessFigures(orders.slot)
         if orders.state is not None:
             self._postgres_bond = EmbeddedPostgresBond(orders.state)
-        sockets = {name: socket.socket(fileno=self._descriptors[index]) for name, index in orders.sockets.items()}
         if orders.database is not None:
-            # Proxies do not import the mail store: that saves memory.
-            from sora.app.wiring.storage import open_storage
-
-            change_page = None
-            if orders.change_page is not None:
-                change_page = ChangePage(self._descriptors[orders.change_page], slot=orders.page_slot)
-                self._feed = ForwardedFeed(change_page)
-            self._storage = await retry_while_starting(
-                lambda: open_storage(
-                    orders.configuration,
-                    self._reactor,
-                    database=orders.database,
-                    change_page=change_page,
-                    forwarded_feed=self._feed,
-                ),
-                self._reactor,
-                is_embedded=orders.state is not None,
-            )
-        if self._storage is None:
-            self._servers = ProxyOnlyServer(
-                orders.configuration,
-                self._reactor,
-                sockets=sockets,
-                on_sign_in=self._send_sign_in,
-                sign_in_key=orders.sign_in_key,
-            )
-        elif orders.slot == process_channel.JOBS_SLOT:
-            from sora.app.wiring.background import BackgroundJobs
-
-            parsing = self._parsing = self._make_parsing_pool(orders)
-            self._background = BackgroundJobs(orders.configuration, self._storage, self._reactor, parsing=parsing)
-            if sockets:
-                self._ensure_apis(sockets)
-            self._background.start(mail=orders.configuration.uses_mail_storage())
-        else:
-            from sora.app.wiring.servers import MailListeners
-
-            self._parsing = self._make_parsing_pool(orders)
-            self._servers = MailListeners(
-                orders.configuration,
-                self._storage,
-                self._reactor,
-                sockets=sockets,
-                parsing_pool=self._parsing,
-                search_cache=self._open_search_cache(orders),
-                delivery_octets_max=orders.octets,
-                on_sign_in=self._send_sign_in,
-                sign_in_key=orders.sign_in_key,
-            )
-        if self._servers is not None:
-            self._servers.report_facts(self._send_json)
-            await self._servers.start()
-        memory_tuning.freeze_objects()
+            self.roles.storage = await self._open_storage(orders)
+        await self.roles.start(orders.configuration, self._make_plan(orders))
         ReactorWatchdog(self._reactor).startService()
         memory_tuning.MemoryTrimmer(self._reactor).startService()
 
-    def _make_parsing_pool(self, orders: process_channel.ChildOrders) -> "ParsingPool":
-        from sora.app.processes.parsing_pool import ParsingPool
+    async def _open_storage(self, orders: process_channel.ChildOrders) -> "OpenStorage":
+        # Proxies do not import the mail store: that saves memory.
+        from sora.app.wiring.storage import open_storage
 
-        return ParsingPool(self._reactor, orders.configuration.parsing, fork_server=self._fork_server)
+        change_page = None
+        if orders.change_page is not None:
+            change_page = ChangePage(self._descriptors[orders.change_page], slot=orders.page_slot)
+            self._feed = ForwardedFeed(change_page)
+        return await retry_while_starting(
+            lambda: open_storage(
+                orders.configuration,
+                self._reactor,
+                database=orders.database,
+                change_page=change_page,
+                forwarded_feed=self._feed,
+            ),
+            self._reactor,
+            is_embedded=orders.state is not None,
+        )
+
+    def _make_plan(self, orders: process_channel.ChildOrders) -> ProcessPlan:
+        sockets = {name: socket.socket(fileno=self._descriptors[index]) for name, index in orders.sockets.items()}
+        if orders.slot == process_channel.JOBS_SLOT:
+            roles = [RoleName.APIS, RoleName.JOBS] if sockets else [RoleName.JOBS]
+        else:
+            roles = [RoleName.LISTENERS]
+        return ProcessPlan(
+            roles=roles,
+            sockets=sockets,
+            fork_server=self._fork_server,
+            search_cache=self._open_search_cache(orders),
+            delivery_octets_max=orders.octets,
+            on_sign_in=self._send_sign_in,
+            sign_in_key=orders.sign_in_key,
+            report_fact=self._send_json,
+        )
 
     def _open_search_cache(self, orders: process_channel.ChildOrders) -> "SharedSearchCache | None":
         """Return the search cache that all workers of this database share."""
-        from sora.mail.searching import shared_search_cache
-
         if orders.search_cache is None or (settings := orders.database) is None:
             return None
+        from sora.mail.searching import shared_search_cache
+
         database = settings.hosts, settings.port, settings.socket_dir, settings.name
         return shared_search_cache.open_shared_cache(self._descriptors[orders.search_cache], database=database)
 
@@ -332,18 +264,9 @@ class ChildServer:
             starting, self._starting = self._starting, None
             starting.cancel()
             await starting
-        if self._servers is not None:
-            await self._servers.stop()
-        if self._apis is not None:
-            await self._apis.stop()
-        if self._background is not None:
-            await self._background.stop()
-        if self._parsing is not None:
-            self._parsing.stop()
+        await self.roles.stop()
         await self._send_metrics()
-        if self._storage is not None:
-            storage, self._storage = self._storage, None
-            await storage.close()
+        await self.roles.close_storage()
         if self._postgres_bond is not None:
             if self._is_orphaned:
                 await self._postgres_bond.stop_postgres_if_last(self._reactor)

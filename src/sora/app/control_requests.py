@@ -1,4 +1,4 @@
-"""Requests of `sora-admin` to a running server: one function each, called in every process that serves."""
+"""Answers the requests that every worker runs (`core/process_requests`), with one function for each."""
 
 import os
 import time
@@ -11,9 +11,10 @@ from typing import TYPE_CHECKING, Any, Final, cast
 import attrs
 
 from sora import __version__
-from sora.app.control.client import BEGIN_COMMAND, COMMAND_KEY
 from sora.auth.networks import parse_ip
 from sora.config.model import Configuration
+from sora.core import process_requests as requests
+from sora.core.process_requests import NAME_KEY, A, D, NoDetails, ProcessRequest, RequestMessage
 from sora.observe import log as server_log
 from sora.observe import metrics, storage_metrics
 from sora.observe.meters import read_value
@@ -21,7 +22,7 @@ from sora.observe.meters import read_value
 if TYPE_CHECKING:
     # The parent process knows the requests, but runs none.
     from sora.app.wiring.proxy_listeners import ProxyListeners
-    from sora.app.wiring.servers import MailListeners
+    from sora.app.wiring.services import ProcessServices
 
 TROUBLE_MESSAGE_MAX: Final = 1_000
 """Maximum length of a reported warning, in characters."""
@@ -30,15 +31,28 @@ ENTRIES_MAX: Final = 1_000
 """Maximum number of entries that one process lists."""
 
 
-def throttle_list(servers: "ProxyListeners", request: dict[str, Any]) -> list[dict[str, Any]]:
+RequestFunction = Callable[["ProxyListeners", D], A]
+
+_FUNCTIONS: Final[dict[str, RequestFunction[Any, Any]]] = {}
+"""By the names of their requests."""
+
+
+def _answers(request: ProcessRequest[D, A]) -> Callable[[RequestFunction[D, A]], RequestFunction[D, A]]:
+    """Return a decorator that makes a function the one that answers a request."""
+    return lambda function: _FUNCTIONS.setdefault(request.name, function)
+
+
+@_answers(requests.THROTTLE_LIST)
+def list_throttled(servers: "ProxyListeners", details: requests.ThrottleFilter) -> list[requests.ThrottleFigures]:
     """Return the throttled and blocked names and networks, optionally only one name or network."""
-    entries = servers.authenticator.throttle.list_entries(str(request.get("name", "")), str(request.get("network", "")))
-    return [attrs.asdict(entry) for entry in islice(entries, ENTRIES_MAX)]
+    entries = servers.authenticator.throttle.list_entries(details.get("name", ""), details.get("network", ""))
+    return [cast(requests.ThrottleFigures, attrs.asdict(entry)) for entry in islice(entries, ENTRIES_MAX)]
 
 
-def throttle_clear(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+@_answers(requests.THROTTLE_CLEAR)
+def clear_throttle(servers: "ProxyListeners", details: requests.ThrottleFilter) -> None:
     """Forget the failures and blocks of a name or a network, or all."""
-    servers.authenticator.throttle.clear_entries(str(request.get("name", "")), str(request.get("network", "")))
+    servers.authenticator.throttle.clear_entries(details.get("name", ""), details.get("network", ""))
 
 
 @attrs.frozen
@@ -55,7 +69,7 @@ class ConnectionEntry:
     end: Callable[[], None]
 
 
-def _list_connections(servers: "ProxyListeners") -> Iterator[ConnectionEntry]:
+def _walk_connections(servers: "ProxyListeners") -> Iterator[ConnectionEntry]:
     for factory in servers.find_factories():
         for connection in list(factory.connections):
             yield ConnectionEntry(
@@ -66,23 +80,21 @@ def _list_connections(servers: "ProxyListeners") -> Iterator[ConnectionEntry]:
                 connection.duration,
                 connection.close_for_administrator,
             )
-    if servers.has_mail:
-        for user in list(_require_mail_listeners(servers).event_listeners):
-            yield ConnectionEntry(user.address, HTTP_PROTOCOL, user.peer, user.session, user.duration, user.end)
+    for user in list(servers.event_listeners):
+        yield ConnectionEntry(user.address, HTTP_PROTOCOL, user.peer, user.session, user.duration, user.end)
 
 
-def _find_connections(servers: "ProxyListeners", request: dict[str, Any]) -> Iterator[ConnectionEntry]:
+def _find_connections(servers: "ProxyListeners", details: requests.ConnectionFilter) -> Iterator[ConnectionEntry]:
     """Yield the connections and the waiting HTTP event requests that match all conditions of a request.
 
-    `lasted` is the minimum age in seconds, and `except` has one address in each line. Before the sign-in, a connection
-    is found only by its own address or session.
+    Before the sign-in, a connection is found only by its own address or session.
     """
-    name, domain = str(request.get("name", "")), str(request.get("domain", ""))
-    protocol, session = str(request.get("protocol", "")), str(request.get("session", ""))
-    network = ip_network(str(request["network"]), strict=False) if request.get("network") else None
-    lasted = float(request.get("lasted", 0.0))
-    excepted = set(str(request.get("except", "")).split("\n")) - {""}
-    for connection in _list_connections(servers):
+    name, domain = details.get("name", ""), details.get("domain", "")
+    protocol, session = details.get("protocol", ""), details.get("session", "")
+    network = ip_network(details["network"], strict=False) if details.get("network") else None
+    lasted = details.get("lasted", 0.0)
+    excepted = set(details.get("except", "").split("\n")) - {""}
+    for connection in _walk_connections(servers):
         if (
             (connection.email or ((network is not None or session) and not domain))
             and (not name or connection.email == name)
@@ -96,10 +108,11 @@ def _find_connections(servers: "ProxyListeners", request: dict[str, Any]) -> Ite
             yield connection
 
 
-def connections_list(servers: "ProxyListeners", request: dict[str, Any]) -> dict[str, Any]:
+@_answers(requests.CONNECTIONS_LIST)
+def list_connections(servers: "ProxyListeners", details: requests.ConnectionFilter) -> requests.ConnectionListing:
     """Return the signed-in connections, optionally of one account or domain, and their number."""
-    connections = list(_find_connections(servers, request))
-    listed = [
+    connections = list(_find_connections(servers, details))
+    listed: list[requests.ListedConnection] = [
         {
             "email": connection.email,
             "protocol": connection.protocol,
@@ -111,28 +124,31 @@ def connections_list(servers: "ProxyListeners", request: dict[str, Any]) -> dict
     return {"total": len(connections), "connections": listed}
 
 
-def connections_count(servers: "ProxyListeners", request: dict[str, Any]) -> dict[str, int]:
+@_answers(requests.CONNECTIONS_COUNT)
+def count_connections(servers: "ProxyListeners", details: requests.ConnectionFilter) -> dict[str, int]:
     """Return the number of signed-in connections by protocol."""
-    return dict(Counter(connection.protocol for connection in _find_connections(servers, request)))
+    return dict(Counter(connection.protocol for connection in _find_connections(servers, details)))
 
 
-def connections_kick(servers: "ProxyListeners", request: dict[str, Any]) -> int:
+@_answers(requests.CONNECTIONS_KICK)
+def kick_connections(servers: "ProxyListeners", details: requests.ConnectionFilter) -> int:
     """Close the matching connections, and return their number."""
-    connections = list(_find_connections(servers, request))
+    connections = list(_find_connections(servers, details))
     for connection in connections:
         connection.end()
     return len(connections)
 
 
-def _require_mail_listeners(servers: "ProxyListeners") -> "MailListeners":
-    if not servers.has_mail:
+def _require_services(servers: "ProxyListeners") -> "ProcessServices":
+    if servers.services is None:
         raise ValueError("this node has only proxies and stores no messages")
-    return cast("MailListeners", servers)
+    return servers.services
 
 
-def cache_stats(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, Any]:
+@_answers(requests.CACHE_STATS)
+def read_cache_figures(servers: "ProxyListeners", _: NoDetails) -> requests.CacheFigures:
     """Return the size and hit counts of the body cache. Raises `ValueError` if there is none."""
-    cache = _require_mail_listeners(servers).storage.cache
+    cache = _require_services(servers).storage.cache
     read = {
         source: int(read_value(metrics.BODY_READS.labels(source))) for source in ("memory", "disk", "staged", "object")
     }
@@ -147,16 +163,18 @@ def cache_stats(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, Any]:
     }
 
 
-def cache_purge(servers: "ProxyListeners", request: dict[str, Any]) -> dict[str, Any]:
+@_answers(requests.CACHE_PURGE)
+def purge_caches(servers: "ProxyListeners", _: NoDetails) -> requests.CacheFigures | None:
     """Empty the caches of bodies, text packs and message descriptions, and return what the body cache held."""
-    held = cache_stats(servers, request)
-    _require_mail_listeners(servers).storage.bodies.purge()
-    _require_mail_listeners(servers).storage.texts.purge()
-    _require_mail_listeners(servers).item_cache.forget(None)
+    held, services = read_cache_figures(servers, {}), _require_services(servers)
+    services.storage.bodies.purge()
+    services.storage.texts.purge()
+    services.message_reader.item_cache.forget(None)
     return held
 
 
-def sign_ins(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, int]:
+@_answers(requests.SIGN_IN_CACHE)
+def read_sign_in_cache(servers: "ProxyListeners", _: NoDetails) -> requests.SignInCacheFigures:
     """Return how many sign-ins are cached, and how often the cache was used."""
     return {
         "entries": servers.authenticator.cached_count,
@@ -165,7 +183,8 @@ def sign_ins(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, int]:
     }
 
 
-def backends_list(servers: "ProxyListeners", _: dict[str, Any]) -> list[dict[str, Any]]:
+@_answers(requests.BACKENDS_LIST)
+def list_backends(servers: "ProxyListeners", _: NoDetails) -> list[requests.BackendFigures]:
     """Return the state of the backends behind proxies."""
     return [
         {
@@ -180,73 +199,55 @@ def backends_list(servers: "ProxyListeners", _: dict[str, Any]) -> list[dict[str
     ]
 
 
-def backends_drain(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+@_answers(requests.BACKENDS_DRAIN)
+def drain_backend(servers: "ProxyListeners", details: requests.BackendChoice) -> None:
     """Send no new sessions to a backend."""
-    servers.drain_backend(str(request.get("backend", "")))
+    servers.drain_backend(details["backend"])
 
 
-def backends_maintenance(servers: "ProxyListeners", request: dict[str, Any]) -> int:
+@_answers(requests.BACKENDS_MAINTENANCE)
+def maintain_backend(servers: "ProxyListeners", details: requests.BackendChoice) -> int:
     """Send no new sessions to a backend, and close its connections gradually; returns their number."""
-    return servers.drain_backend(str(request.get("backend", "")), ends_connections=True)
+    return servers.drain_backend(details["backend"], ends_connections=True)
 
 
-def backends_undrain(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+@_answers(requests.BACKENDS_UNDRAIN)
+def undrain_backend(servers: "ProxyListeners", details: requests.BackendChoice) -> None:
     """Let a backend take new sessions again."""
-    servers.undrain_backend(str(request.get("backend", "")))
+    servers.undrain_backend(details["backend"])
 
 
-def affinity_list(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, str]:
+@_answers(requests.AFFINITY_LIST)
+def list_affinities(servers: "ProxyListeners", _: NoDetails) -> dict[str, str]:
     """Return the accounts that an operator has bound to a backend."""
     return servers.affinities
 
 
-def affinity_set(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+@_answers(requests.AFFINITY_SET)
+def set_affinity(servers: "ProxyListeners", details: requests.UserBinding) -> None:
     """Bind an account to a backend."""
-    servers.set_affinity(str(request["user"]), str(request.get("backend", "")))
+    servers.set_affinity(details["user"], details["backend"])
 
 
-def affinity_delete(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+@_answers(requests.AFFINITY_DELETE)
+def delete_affinity(servers: "ProxyListeners", details: requests.UserChoice) -> None:
     """Remove the binding of an account to a backend."""
-    servers.set_affinity(str(request["user"]), None)
+    servers.set_affinity(details["user"], None)
 
 
-def export_sign_ins(servers: "ProxyListeners", _: dict[str, Any]) -> dict[str, Any] | None:
+@_answers(requests.EXPORT_THROTTLE)
+def export_throttle(servers: "ProxyListeners", _: NoDetails) -> dict[str, Any]:
     """Return the sign-in data that a new process needs."""
     return servers.authenticator.throttle.export_state()
 
 
-def import_sign_ins(servers: "ProxyListeners", request: dict[str, Any]) -> None:
+@_answers(requests.IMPORT_THROTTLE)
+def import_throttle(servers: "ProxyListeners", details: requests.ThrottleHandOver) -> None:
     """Take the sign-in data of another process."""
-    servers.authenticator.throttle.import_state(request["told"])
+    servers.authenticator.throttle.import_state(details["told"])
 
 
-HISTORY_COMMAND: Final = "history"
-"""The requests that the parent answers with what the server did recently."""
-TROUBLE_COMMAND: Final = "trouble"
-"""The request for the warnings and errors that each process has logged, the jobs process included."""
-_ADMIN_COMMANDS: Final[dict[str, Callable[["ProxyListeners", dict[str, Any]], Any]]] = {
-    "cache purge": cache_purge,
-    "cache stats": cache_stats,
-    "connections count": connections_count,
-    "connections kick": connections_kick,
-    "affinity delete": affinity_delete,
-    "affinity list": affinity_list,
-    "affinity set": affinity_set,
-    "backends list": backends_list,
-    "backends drain": backends_drain,
-    "backends maintenance": backends_maintenance,
-    "backends undrain": backends_undrain,
-    "connections list": connections_list,
-    "sign-ins": sign_ins,
-    "throttle list": throttle_list,
-    "throttle clear": throttle_clear,
-}
-"""The requests that the control socket accepts."""
-_PARENT_COMMANDS: Final = {"tell sign-ins": export_sign_ins, "hear sign-ins": import_sign_ins}
-"""The requests that the parent sends to its workers."""
-
-
-def list_recent_warnings() -> list[dict[str, Any]]:
+def list_recent_warnings() -> list[requests.LoggedWarning]:
     """Return the latest warnings and errors of this process."""
     return [
         {
@@ -260,21 +261,26 @@ def list_recent_warnings() -> list[dict[str, Any]]:
     ]
 
 
-def run_request(servers: "ProxyListeners", request: dict[str, Any]) -> Any:
+def run_request(servers: "ProxyListeners", message: RequestMessage) -> Any:
     """Run a request in this process, and return its result. Raises `ValueError` for wrong details."""
-    return {**_ADMIN_COMMANDS, **_PARENT_COMMANDS}[request[COMMAND_KEY]](servers, request)
+    return _FUNCTIONS[message[NAME_KEY]](servers, message)
 
 
-def require_same_server(request: dict[str, Any], configuration: Configuration) -> None:
+def is_for_operations(message: RequestMessage) -> bool:
+    """Tell whether the process with the HTTP API answers a request."""
+    return requests.BEGIN_COMMAND.matches(message) or requests.RUN_OPERATION.matches(message)
+
+
+def require_same_server(command: requests.CommandStart, configuration: Configuration) -> None:
     """Raise `ValueError` if a command has another version or configuration than this server."""
-    if request.get(COMMAND_KEY) == BEGIN_COMMAND:
-        if request.get("version") != __version__:
-            raise ValueError(f"this server has version {__version__}: restart it to use the installed one")
-        if request.get("configuration") != configuration.digest:
-            raise ValueError("this server has not read the present configuration file")
+    if command.get("version") != __version__:
+        raise ValueError(f"this server has version {__version__}: restart it to use the installed one")
+    if command.get("configuration") != configuration.digest:
+        raise ValueError("this server has not read the present configuration file")
 
 
-def require_admin_command(request: dict[str, Any]) -> None:
-    """Raise `ValueError` unless the control socket accepts a command."""
-    if str(request.get(COMMAND_KEY)) not in _ADMIN_COMMANDS:
+def require_admin_request(message: RequestMessage) -> None:
+    """Raise `ValueError` unless the workers answer a request that came over the control socket."""
+    is_internal = requests.EXPORT_THROTTLE.matches(message) or requests.IMPORT_THROTTLE.matches(message)
+    if is_internal or str(message.get(NAME_KEY)) not in _FUNCTIONS:
         raise ValueError("this server does not know this command: its version may differ from that of sora-admin")

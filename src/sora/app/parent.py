@@ -13,8 +13,7 @@ from twisted.logger import Logger
 from sora import aio
 from sora.aio import Reactor
 from sora.app.configuration_changes import SOCKET_SETTINGS, ConfigurationChanges, SettingEffect
-from sora.app.control.client import COMMAND_KEY
-from sora.app.control_requests import TROUBLE_COMMAND, list_recent_warnings
+from sora.app.control_requests import list_recent_warnings
 from sora.app.monitoring import health
 from sora.app.monitoring.process_metrics import read_process_metrics
 from sora.app.processes import process_channel, process_limits
@@ -28,12 +27,16 @@ from sora.app.processes.supervisor import ChildSupervisor
 from sora.app.server_service import ServerService
 from sora.app.shared_state.saved_sign_ins import SavedSignIns
 from sora.app.wiring.certificates import get_certificate_settings, load_certificates
+from sora.app.wiring.closers import Closers, close_all
+from sora.app.wiring.database import find_or_start_database
 from sora.app.wiring.startup_retry import retry_while_starting
-from sora.app.wiring.storage import Closers, close_all, find_or_start_database, open_for_parent
+from sora.app.wiring.storage import open_for_parent
 from sora.auth.shared_login_cache import compute_size
 from sora.config.model import Configuration
 from sora.config.servers import JOBS_PROCESS_TYPES, METRICS, SINGLE_PROCESS_TYPES
+from sora.core import process_requests as requests
 from sora.core.errors import SoraError
+from sora.core.process_requests import A, D, NoDetails, ProcessRequest, RequestMessage
 from sora.mail.searching import shared_search_cache
 from sora.net import lean_reactor
 from sora.observe import metric_sums, metrics
@@ -245,11 +248,11 @@ class ParentServer(ServerService):
         for source, counts in self.nodes.connection_tally.list_other_counts(_name_process(child)):
             child.channel.send_message(process_channel.CONNECTIONS, json.dumps([source, counts]).encode())
         for other in list(self._processes):
-            if other is not child and other.slot != process_channel.JOBS_SLOT and other.ready.is_done:
-                outcome = await self._request_outcome(other, {COMMAND_KEY: "tell sign-ins"})
-                if outcome.get("answer"):
-                    await self._request_outcome(child, {COMMAND_KEY: "hear sign-ins", "told": outcome["answer"]})
-                    return
+            if other is child or other.slot == process_channel.JOBS_SLOT or not other.ready.is_done:
+                continue
+            if known := await self._ask_child(other, requests.EXPORT_THROTTLE, NoDetails()):
+                await self._ask_child(child, requests.IMPORT_THROTTLE, requests.ThrottleHandOver(told=known))
+                return
 
     def _handle_fact(self, child: ChildProcess, kind: bytes, content: bytes) -> None:
         """Report a fact of a worker to the other workers and nodes."""
@@ -314,7 +317,7 @@ class ParentServer(ServerService):
         ):
             self.log.info("all child processes were replaced", event="rolled")
 
-    async def run_in_processes(self, request: dict[str, Any]) -> list[Any]:
+    async def run_in_processes(self, request: RequestMessage) -> list[Any]:
         """Run a request in all workers, and return their answers; None for a worker that does not answer in time."""
         workers = [
             child for child in self._processes if child.slot != process_channel.JOBS_SLOT and child.ready.is_done
@@ -325,7 +328,7 @@ class ParentServer(ServerService):
                 raise ValueError(outcome["error"])
         return [outcome.get("answer") for outcome in outcomes]
 
-    async def run_operation(self, request: dict[str, Any]) -> Any:
+    async def run_operation(self, request: RequestMessage) -> Any:
         """Run an operation for `sora-admin` in the jobs process, without a time limit."""
         for child in self._processes:
             if child.slot == process_channel.JOBS_SLOT and child.ready.is_done:
@@ -337,12 +340,17 @@ class ParentServer(ServerService):
 
     async def collect_recent_warnings(self) -> list[Any]:
         """Return the recent warnings and errors of each process."""
-        request = {COMMAND_KEY: TROUBLE_COMMAND}
-        outcomes = await aio.gather([aio.start(self._request_outcome(child, request)) for child in self._processes])
-        return [list_recent_warnings(), *(outcome["answer"] for outcome in outcomes if "answer" in outcome)]
+        asking = [aio.start(self._ask_child(child, requests.RECENT_WARNINGS, NoDetails())) for child in self._processes]
+        return [list_recent_warnings(), *(answer for answer in await aio.gather(asking) if answer is not None)]
+
+    async def _ask_child(
+        self, child: ChildProcess, request: ProcessRequest[D, A], details: D, limit: float = REQUEST_TIMEOUT
+    ) -> A | None:
+        """Return the answer of a child; None if it gives none in time."""
+        return (await self._request_outcome(child, request.make_message(details), limit)).get("answer")
 
     async def _request_outcome(
-        self, child: ChildProcess, request: dict[str, Any], limit: float = REQUEST_TIMEOUT
+        self, child: ChildProcess, request: RequestMessage, limit: float = REQUEST_TIMEOUT
     ) -> dict[str, Any]:
         try:
             return await aio.timeout(child.send_request(request), limit, self._reactor, TimeoutError)
@@ -363,8 +371,8 @@ class ParentServer(ServerService):
         return await health.find_best_health([aio.start(self._check_worker(worker)) for worker in workers])
 
     async def _check_worker(self, worker: ChildProcess, limit: float = health.WORKER_TIMEOUT) -> str:
-        outcome = await self._request_outcome(worker, {COMMAND_KEY: health.WORKER_HEALTH_COMMAND}, limit)
-        return str(outcome.get("answer", health.NO_WORKER_ANSWERS))
+        problem = await self._ask_child(worker, requests.WORKER_HEALTH, NoDetails(), limit)
+        return health.NO_WORKER_ANSWERS if problem is None else problem
 
     async def scrape_children(self) -> None:
         """Ask all children for their metrics, and count those that do not answer."""

@@ -12,13 +12,11 @@ from twisted.python.components import Componentized
 from sora import aio
 from sora.aio import Reactor, get_reactor, returns_deferred
 from sora.app.configuration_changes import ConfigurationChanges, compare_configurations
-from sora.app.control.client import COMMAND_KEY, HEALTH_COMMAND, OPERATION_COMMANDS
 from sora.app.control.server import ControlSocketServer
 from sora.app.control_requests import (
-    HISTORY_COMMAND,
-    TROUBLE_COMMAND,
+    is_for_operations,
     list_recent_warnings,
-    require_admin_command,
+    require_admin_request,
     require_same_server,
 )
 from sora.app.hostname import find_hostname
@@ -27,11 +25,13 @@ from sora.app.monitoring.history import FigureHistory
 from sora.app.monitoring.metrics_servers import MetricsServers
 from sora.app.monitoring.process_metrics import DiskFigures, ProcessFigures, run_scrape_step
 from sora.app.ports import explain_taken_port
-from sora.app.shared_state.nodes import CLUSTER_PREFIX, ClusterNodes
+from sora.app.shared_state.nodes import ClusterNodes
 from sora.app.wiring.certificates import CertificateExpiryMetrics
 from sora.config.model import Configuration
 from sora.config.servers import HTTP_API
+from sora.core import process_requests as requests
 from sora.core.errors import ConfigurationInvalid, SoraError
+from sora.core.process_requests import RequestMessage
 from sora.embedded.postgres import EmbeddedPostgres
 from sora.observe import log as server_log
 from sora.observe import metric_sums, metrics
@@ -98,27 +98,33 @@ class ServerService(MultiService):
     def print_demo_commands(self) -> None:
         """Print the commands to try with the demonstration account."""
 
-    async def handle_request(self, request: dict[str, Any]) -> list[Any]:
+    async def handle_request(self, request: RequestMessage) -> list[Any]:
         """Run a request of `sora-admin` or the HTTP API. Raises `ValueError` and `SoraError`."""
-        if request.get(COMMAND_KEY) == HEALTH_COMMAND:
+        if requests.HEALTH.matches(request):
             return [await self.check_health()]
-        if request.get(COMMAND_KEY) == HISTORY_COMMAND:
-            return [self.history.make_lines(float(request.get("seconds", 3_600)))]
-        if request.get(COMMAND_KEY) == TROUBLE_COMMAND:
+        if requests.HISTORY.matches(request):
+            return [self.history.make_lines(float(requests.HISTORY.read_details(request)["seconds"]))]
+        if requests.RECENT_WARNINGS.matches(request):
             return await self.collect_recent_warnings()
-        if request.get(COMMAND_KEY) in OPERATION_COMMANDS:
-            require_same_server(request, self.configuration)
+        if requests.BEGIN_COMMAND.matches(request):
+            require_same_server(requests.BEGIN_COMMAND.read_details(request), self.configuration)
+        if is_for_operations(request):
             return [await self.run_operation(request)]
-        if str(request.get(COMMAND_KEY)).startswith(CLUSTER_PREFIX):
-            return [self.nodes.run_cluster_request(request)]
-        require_admin_command(request)
+        if requests.CLUSTER_STATUS.matches(request):
+            return [self.nodes.describe_status()]
+        if requests.CLUSTER_MEMBERS.matches(request):
+            return [self.nodes.list_members()]
+        if requests.CLUSTER_LEAVE.matches(request):
+            self.nodes.leave_cluster()
+            return [None]
+        require_admin_request(request)
         answers = await self.run_in_processes(request)
         self.nodes.publish_request(request)
         return answers
 
     @abstractmethod
-    async def run_operation(self, request: dict[str, Any]) -> Any:
-        """Run a request of `OPERATION_COMMANDS` where the HTTP API runs. Raises `ValueError` and `SoraError`."""
+    async def run_operation(self, request: RequestMessage) -> Any:
+        """Run a request that `is_for_operations` where the HTTP API runs. Raises `ValueError` and `SoraError`."""
 
     @abstractmethod
     async def check_health(self) -> str:
@@ -156,7 +162,7 @@ class ServerService(MultiService):
         return [list_recent_warnings()]
 
     @abstractmethod
-    async def run_in_processes(self, request: dict[str, Any]) -> list[Any]:
+    async def run_in_processes(self, request: RequestMessage) -> list[Any]:
         """Run a request of `sora-admin` in each serving process, and return the answers. Raises `ValueError`."""
 
     @abstractmethod

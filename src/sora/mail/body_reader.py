@@ -32,6 +32,9 @@ HASH_SLICE_MAX: Final = 2_097_152
 """Octets that are hashed without a pause: 2 ms."""
 MEMORY_SHARE: Final = 8
 """Only bodies up to 1/8 of the memory cache are kept in it."""
+READS_AT_ONCE: Final = 16
+READ_TIME: Final = 20.0
+"""Seconds after which a body counts as unavailable."""
 QUIET_TIME: Final = 30.0
 """Seconds without a use after which the memory cache is emptied, if the disk cache has its bodies, too."""
 
@@ -47,8 +50,8 @@ class CachedBodyReader:
         *,
         clock: IReactorTime,
         memory_max: int = 33_554_432,
-        concurrency: int = 16,
-        deadline: float = 20.0,
+        concurrency: int = READS_AT_ONCE,
+        deadline: float = READ_TIME,
     ) -> None:
         self._bodies = bodies
         self._objects = objects

@@ -45,8 +45,8 @@ class ApiTests(ServiceTests):
 
     async def serve_api(self, *tables: str) -> tuple[Any, str]:
         sora, answers = await self.serve(TABLE, *tables)
-        assert sora.apis is not None
-        bound = sora.apis.listeners["http_api"].bound_address
+        assert sora.roles.apis is not None
+        bound = sora.roles.apis.listeners["http_api"].bound_address
         assert isinstance(bound, TcpAddress)
         return answers, f"{HOST}:{bound.port}"
 

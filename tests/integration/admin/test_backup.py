@@ -24,7 +24,7 @@ from sora.admin.backup.create import BackupRun, BackupSource
 from sora.admin.backup.database_dump import DumpReader, connect_to_database
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
-from sora.app.wiring.storage import Closers, close_all
+from sora.app.wiring.closers import Closers, close_all
 from sora.config.load import parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration

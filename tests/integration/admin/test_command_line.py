@@ -82,8 +82,8 @@ class CommandLineTests(ServiceTests):
 
     async def test_remote_administration_needs_trusted_certificate_and_api_key(self) -> None:
         sora, answers = await self.serve(API)
-        assert sora.apis is not None
-        bound = sora.apis.listeners["http_api"].bound_address
+        assert sora.roles.apis is not None
+        bound = sora.roles.apis.listeners["http_api"].bound_address
         assert isinstance(bound, TcpAddress)
         table = f'[admin_cli]\naddr = "https://localhost:{bound.port}"\napi_key = "env:SORA_API_KEY"\n'
         self.config.write_text(table)

@@ -12,7 +12,7 @@ from sora.admin.backup.later_mail import save_present_mail
 from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_backup
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
-from sora.app.wiring.storage import Closers, close_all
+from sora.app.wiring.closers import Closers, close_all
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights

@@ -28,6 +28,7 @@ from sora.config.load import load_configuration
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
+from sora.mail.body_reader import CachedBodyReader
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import Actor, FlagChange, MailboxRow, NewMailbox
@@ -44,6 +45,9 @@ class OpenStores:
 
     store: Any
     objects: Any
+
+    def make_bulk_reader(self) -> CachedBodyReader:
+        return CachedBodyReader(self.store.bodies, self.objects, clock=reactor, memory_max=0)
 
 
 class MaildirCase(AdminCase):

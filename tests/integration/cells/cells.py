@@ -8,9 +8,11 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.aio import get_reactor
-from sora.app.wiring.cells import CellStorages
+from sora.app.wiring.cells import CellMaintenance
+from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.node_presence import describe_node
-from sora.app.wiring.storage import Closers, close_all, make_key_ring, name_object_store, open_cell_stores
+from sora.app.wiring.objects import make_key_ring, name_object_store
+from sora.app.wiring.storage import open_cell_stores
 from sora.config.load import parse_configuration
 from sora.config.model import Configuration
 from sora.storage.postgres.cells.own_cell import OwnCell
@@ -42,7 +44,7 @@ def write_database(section: str, name: str) -> str:
 class CellTests(unittest.TestCase):
     """A test with `self.cells`: `one` is cell 0, and `two` is cell 1. Both are empty."""
 
-    cells: CellStorages
+    cells: CellMaintenance
     home: Path
     databases: dict[str, str]
     """The names of the databases of `one`, `two` and `directory`."""
@@ -67,12 +69,12 @@ class CellTests(unittest.TestCase):
             await self.cells.create_directory("one")
             await self.cells.add_cell("two")
 
-    async def open_cells(self, settings: str = "", *, serving: bool = False) -> CellStorages:
+    async def open_cells(self, settings: str = "", *, serving: bool = False) -> CellMaintenance:
         """Open the directory and the cells as another process would. `settings` are lines of `[cells]`."""
         closers: Closers = []
         self.addCleanup(lambda: Deferred.fromCoroutine(close_all(closers)))
         configuration = self.make_configuration(self.write_cells(settings))
-        return CellStorages(
+        return CellMaintenance(
             await open_cell_stores(configuration, get_reactor(), closers, serving=serving), get_reactor()
         )
 

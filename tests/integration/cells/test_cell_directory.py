@@ -8,7 +8,7 @@ from typing import Any
 
 from sora import aio
 from sora.aio import get_reactor, returns_deferred
-from sora.app.wiring.cells import CellStorages
+from sora.app.wiring.cells import CellMaintenance
 from sora.core.errors import (
     AccountExists,
     AccountMoved,
@@ -32,7 +32,7 @@ class DirectoryTests(CellTests):
     async def create(self, cell: str, address: str, *aliases: str) -> Any:
         return await (await self.cells.open_cell(cell)).store.accounts.create(address, None, INBOX, aliases=aliases)
 
-    async def open_following(self, settings: str = "") -> CellStorages:
+    async def open_following(self, settings: str = "") -> CellMaintenance:
         """Return the cells of a server that has loaded the routes, and reads changes only when it is asked to."""
         cells = await self.open_cells(f'refresh_interval = "1h"\ntimeout = "60s"\n{settings}', serving=True)
         while not cells.router.cached_count:

@@ -50,8 +50,8 @@ class CellRoutingTests(CellTests):
                 f'[servers.{kind}]\naddr = "{host}:{port}"\n{extras.get(kind, "")}' for kind, port in self.ports.items()
             )
             node = self.nodes[cell] = await self.start(cell, self.write_node(cell, _CELL_SETTINGS) + servers)
-            assert node.apis is not None
-            api_address: Any = node.apis.listeners["http_api"].bound_address
+            assert node.roles.apis is not None
+            api_address: Any = node.roles.apis.listeners["http_api"].bound_address
             self.ports = {**RunningServer(node).ports, "http_api": api_address.port}
         await self.cells.directory.place("two", domains=["b.example"])
         for address in (ANN, BEN):

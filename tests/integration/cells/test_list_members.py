@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 
 from sora.admin.move.placement import place_domain
 from sora.app.wiring.forwards import make_member_cells
-from sora.app.wiring.use_cases import UseCases
+from sora.app.wiring.services import ParsingInThreads, ProcessServices
 from sora.core.errors import AccountMoved, ListWithoutMembers, OverQuota
 from sora.core.quota import QuotaLimits
 from sora.jobs.hand_overs import HandOverReceiver
@@ -41,9 +41,9 @@ class ListMemberTests(MoveTestCase):
         for name in ("one", "two"):
             storage: Any = await self.cells.open_cell(name)
             configuration, accounts = self.cells.configuration.select_cell(name), storage.store.accounts
-            cases = UseCases(configuration, storage, run_parsing=run_here, run_scripts=run_here, hostname="mx")
+            services = ProcessServices(configuration, storage, Clock(), ParsingInThreads(run_here))
             cells: Any = make_member_cells(storage.store)
-            self.deliverers[name] = cases.make_deliverer()
+            self.deliverers[name] = services.make_deliverer("mx")
             self.couriers[name] = MemberCourier(self.deliverers[name], accounts, cells)
             self.receivers[name] = HandOverReceiver(cells, self.couriers[name], accounts, clock=Clock(), interval=1)
 

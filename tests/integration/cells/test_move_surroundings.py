@@ -57,8 +57,8 @@ class MoveSurroundingTests(CellTests):
         await node.ready
         port = RunningServer(node).ports["imap"]
         ann, ben = [await in_thread(self.sign_in, port, address) for address in (ANN, BEN)]
-        assert isinstance(node.servers, MailListeners)
-        feed = node.servers.storage.store.feed
+        assert isinstance(node.roles.servers, MailListeners)
+        feed = node.roles.storage.store.feed
         assert isinstance(feed, PostgresFeed)
         await feed.stop()
         await self.move_ann()

@@ -9,7 +9,7 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
-from sora.app.wiring.administration import open_for_administration
+from sora.app.wiring.storage import open_for_administration
 from sora.config.load import load_configuration
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password

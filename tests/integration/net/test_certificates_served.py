@@ -35,8 +35,8 @@ class ServedCertificatesTests(ServiceTests):
     reuses_connections = True
 
     def port(self, sora: SingleProcessServer) -> int:
-        assert sora.apis is not None
-        bound = sora.apis.listeners["acme"].bound_address
+        assert sora.roles.apis is not None
+        bound = sora.roles.apis.listeners["acme"].bound_address
         assert isinstance(bound, TcpAddress)
         return bound.port
 

@@ -62,19 +62,21 @@ class ClusterFactTests(ServiceTests):
         for number in range(3):
             client = await in_thread(signed_in, self.at_one.ports["imap"], f"LOGIN {ANNA} wrong{number}".encode())
             client.close()
-        await self.until(lambda: any(one.blocked for one in self.two.servers.authenticator.throttle.list_entries()))  # type: ignore[union-attr]
+        await self.until(
+            lambda: any(one.blocked for one in self.two.roles.servers.authenticator.throttle.list_entries())
+        )  # type: ignore[union-attr]
         refused = await in_thread(signed_in, self.at_two.ports["imap"])
         self.addCleanup(refused.close)
         self.assertTrue(refused.greeting.startswith(b"a NO "), refused.greeting)
         await self.ask(self.two, "throttle clear", name=ANNA)
-        await self.until(lambda: not list(self.one.servers.authenticator.throttle.list_entries()))  # type: ignore[union-attr]
+        await self.until(lambda: not list(self.one.roles.servers.authenticator.throttle.list_entries()))  # type: ignore[union-attr]
         good = await in_thread(signed_in, self.at_one.ports["imap"])
         self.addCleanup(good.close)
         self.assertTrue(good.greeting.startswith(b"a OK"), good.greeting)
 
     async def test_api_and_command_line_list_cluster_members(self) -> None:
-        assert self.one.apis is not None
-        bound = self.one.apis.listeners["http_api"].bound_address
+        assert self.one.roles.apis is not None
+        bound = self.one.roles.apis.listeners["http_api"].bound_address
 
         def ask(path: str, method: str = "GET") -> Any:
             """Ask the first node."""
@@ -116,8 +118,8 @@ class ClusterFactTests(ServiceTests):
 
     def count_remote_connections(self, sora: SingleProcessServer) -> int:
         """Return how many connections on other nodes this node knows of."""
-        assert sora.servers is not None
-        return sora.servers.remote_counts.count_for_account("narrow", self.account)
+        assert sora.roles.servers is not None
+        return sora.roles.servers.remote_counts.count_for_account("narrow", self.account)
 
     async def test_kicking_a_user_closes_connections_on_all_nodes_but_allows_a_new_login(self) -> None:
         clients = [await in_thread(signed_in, at.ports["imap"]) for at in (self.at_one, self.at_two)]
@@ -151,8 +153,8 @@ class ProxyFactTests(ProxyTests):
 
     def states(self, sora: SingleProcessServer) -> dict[str, str]:
         """Return the state of each backend as a node sees it."""
-        assert sora.servers is not None
-        rows = control_requests.run_request(sora.servers, {"errand": "backends list"})
+        assert sora.roles.servers is not None
+        rows = control_requests.run_request(sora.roles.servers, {"errand": "backends list"})
         return {row["backend"].rpartition(":")[2]: row["state"] for row in rows}
 
     async def test_proxy_tells_other_nodes_about_drained_backends_and_backend_affinities(self) -> None:
@@ -161,8 +163,8 @@ class ProxyFactTests(ProxyTests):
         await one.handle_request({"errand": "backends drain", "backend": f"{HOST}:{ports[0]}"})
         await self.until(lambda: self.states(two)[str(ports[0])] == "drained")
         await two.handle_request({"errand": "affinity set", "user": ANNA, "backend": f"{HOST}:{ports[1]}"})
-        assert one.servers is not None
-        homes = one.servers.affinities
+        assert one.roles.servers is not None
+        homes = one.roles.servers.affinities
         await self.until(lambda: homes.get(ANNA) == f"{HOST}:{ports[1]}")
         await one.handle_request({"errand": "backends undrain", "backend": HOST})
         await self.until(lambda: self.states(two)[str(ports[0])] == "serves")
@@ -170,9 +172,9 @@ class ProxyFactTests(ProxyTests):
     async def test_proxy_node_checks_a_backend_itself_when_another_node_reports_it_down(self) -> None:
         (port,) = [self.start_scripted_server(b"* OK ready\r\n")[0]]
         one, two = await self.nodes(port)
-        assert one.servers is not None and two.servers is not None
+        assert one.roles.servers is not None and two.roles.servers is not None
         looked: list[str] = []
-        (watched,) = two.servers.pools.values()
+        (watched,) = two.roles.servers.pools.values()
         call = watched.connect_backend
 
         async def record_probe(backend: Backend, *rest: object, **details: bool) -> object:
@@ -180,7 +182,7 @@ class ProxyFactTests(ProxyTests):
             return await call(backend, *rest, **details)  # type: ignore[arg-type]
 
         self.patch(watched, "connect_backend", record_probe)
-        (pool,) = one.servers.pools.values()
+        (pool,) = one.roles.servers.pools.values()
         for _ in range(3):
             pool.record_failure(pool.backends[0], BackendUnavailable("it is cut off from here", proven=True))
         await self.until(lambda: f"{HOST}:{port}" in looked, 5.0)

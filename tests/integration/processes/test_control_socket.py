@@ -13,6 +13,7 @@ from twisted.trial import unittest
 from sora.admin.cli import main
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request, shorten_socket_path
 from sora.app.control.server import LINE_MAX, ControlSocketServer
+from sora.core.process_requests import THROTTLE_LIST, ProcessRequest
 
 ENTRY = {"name": "ann@example.org", "network": "192.0.2.7", "failures": 20, "delay": 0.0, "blocked": 890.5}
 WAITING = {"name": "bob@example.org", "network": "2001:db8::/64", "failures": 4, "delay": 4.0, "blocked": 0.0}
@@ -84,10 +85,10 @@ class ControlSocketTests(unittest.TestCase):
     async def test_admin_socket_is_accessible_only_to_its_owner(self) -> None:
         self.assertEqual(self.server.path.stat().st_mode & 0o777, 0o600)
         with self.assertRaises(ControlRequestRefused) as refused:
-            await deferToThread(send_control_request, self.state, "nonsense")
+            await deferToThread(send_control_request, self.state, ProcessRequest("nonsense"), {})
         self.assertEqual(str(refused.exception), "unheard of")
         with self.assertRaises(ControlRequestRefused):
-            await deferToThread(send_control_request, self.state, "a bug")
+            await deferToThread(send_control_request, self.state, ProcessRequest("a bug"), {})
         self.assertEqual(len(self.flushLoggedErrors(KeyError)), 1)
 
     async def test_control_socket_refuses_malformed_and_overlong_requests(self) -> None:
@@ -99,5 +100,5 @@ class ControlSocketTests(unittest.TestCase):
     async def test_admin_command_exits_with_75_if_the_server_is_down(self) -> None:
         await self.server.close()
         with self.assertRaises(ServerNotRunning):
-            await deferToThread(send_control_request, self.state, "throttle list")
+            await deferToThread(send_control_request, self.state, THROTTLE_LIST, {})
         self.assertEqual((await self.admin("list")).exit_code, 75)

@@ -10,8 +10,8 @@ from tests.integration.serving import ServiceTests, in_thread
 class MissedEndingTests(ServiceTests):
     async def test_delayed_kick_closes_only_connections_that_were_open_when_the_kick_was_issued(self) -> None:
         node, running = await self.serve()
-        assert isinstance(node.servers, MailListeners)
-        feed = node.servers.storage.store.feed
+        assert isinstance(node.roles.servers, MailListeners)
+        feed = node.roles.storage.store.feed
         assert isinstance(feed, PostgresFeed)
         earlier = await in_thread(running.connect)
         self.addCleanup(earlier.shutdown)
@@ -26,8 +26,8 @@ class MissedEndingTests(ServiceTests):
 
     async def test_connection_of_a_password_that_was_turned_off_is_closed_when_the_feed_is_back(self) -> None:
         node, running = await self.serve()
-        assert isinstance(node.servers, MailListeners)
-        feed = node.servers.storage.store.feed
+        assert isinstance(node.roles.servers, MailListeners)
+        feed = node.roles.storage.store.feed
         assert isinstance(feed, PostgresFeed)
         client = await in_thread(running.connect)
         self.addCleanup(client.shutdown)

@@ -199,7 +199,7 @@ class LifecycleTests(ServiceTests):
         await self.until(lambda: threads(before) == {"cache", "hashing", "objects"})
         await sora.stopService()
         self.assertRegex((await in_thread(idler.rest))[-1].decode(), r"\* BYE ")
-        self.assertIsNone(sora.storage)
+        self.assertIsNone(sora.roles.storage)
         self.assertEqual(listening(), [])
         self.assertEqual(threads(before), set())
         # What is left is the test's own store with its feed.

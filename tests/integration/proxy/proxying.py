@@ -148,8 +148,8 @@ remote_addrs = [{addresses}]
 
     async def wait_until_disconnected(self, sora: SingleProcessServer) -> None:
         """Wait until a proxy's connection counts are zero (P4)."""
-        assert sora.servers is not None
-        for factory in sora.servers.find_factories(*PROXIES):
+        assert sora.roles.servers is not None
+        for factory in sora.roles.servers.find_factories(*PROXIES):
             services = factory.services
             gate = services.connection_limits.gate
             await self.until(lambda: not (factory.connections or services.connection_limits.connection_count))  # noqa: B023  awaited at once

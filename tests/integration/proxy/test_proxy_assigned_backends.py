@@ -40,18 +40,22 @@ remote_addrs = [{addresses}]
         ports = [one.ports["imap"] for one in backends]
         sora, port = await self.start_proxy_with_database("imap_proxy", *ports)
         # A proxy needs no object store.
-        self.assertFalse(sora.background_jobs.uploader.running)  # type: ignore[union-attr]
+        self.assertEqual(sora.roles.jobs.mail_jobs, [])  # type: ignore[union-attr]
 
         async def serving() -> list[bool]:
             return [
-                any(one.user for factory in there.sora.servers.find_factories("imap") for one in factory.connections)
+                any(
+                    one.user
+                    for factory in there.sora.roles.servers.find_factories("imap")
+                    for one in factory.connections
+                )
                 for there in backends
             ]  # type: ignore[union-attr]
 
         for number in (0, 1, 0):
             await self.store.accounts.set_backend(self.account, f"{HOST}:{ports[number]}")
             # Proxies learn of the change with a delay.
-            known = sora.servers.login_account_cache.find_login_account  # type: ignore[union-attr]
+            known = sora.roles.servers.services.login_account_cache.find_login_account  # type: ignore[union-attr]
             while (await known(ANNA)).backend != f"{HOST}:{ports[number]}":
                 await self.pause(0.01)
             client = await in_thread(signed_in, port)
@@ -83,7 +87,7 @@ remote_addrs = [{addresses}]
         self.assertTrue((await in_thread(before.rest)).startswith(b"* BYE "))
         waiting = in_thread(signed_in, port)
         await self.until(
-            lambda: any(not one.user for one in sora.servers.find_factories("imap_proxy").__next__().connections)
+            lambda: any(not one.user for one in sora.roles.servers.find_factories("imap_proxy").__next__().connections)
         )  # type: ignore[union-attr]
         self.assertFalse(waiting.called)
         self.assertTrue(await self.store.accounts.move_to_backend(self.account, ports[1], is_served_here=True))
@@ -91,7 +95,8 @@ remote_addrs = [{addresses}]
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)
         served = [
-            [one.user for one in there.sora.servers.find_factories("imap").__next__().connections] for there in backends
+            [one.user for one in there.sora.roles.servers.find_factories("imap").__next__().connections]
+            for there in backends
         ]  # type: ignore[union-attr]
         self.assertEqual([len(users) for users in served], [0, 1])
 
@@ -112,7 +117,7 @@ remote_addrs = [{addresses}]
         client = await in_thread(begin)
         self.addCleanup(client.close)
         await self.store.accounts.pause(self.account, 30)
-        residents = sora.servers.assigned_accounts  # type: ignore[union-attr]
+        residents = sora.roles.servers.assigned_accounts  # type: ignore[union-attr]
         await self.until(lambda: all(one.has_moved for here in residents.routes.values() for one in here))  # type: ignore[union-attr]
         self.assertTrue((await in_thread(client.ask, b".")).startswith(b"451 4.4.2 "))
         self.assertNotIn(b".", heard)

@@ -31,7 +31,7 @@ class HttpProxyTests(ProxyTests):
         backend = await self.backend(TABLE)
         await in_thread(backend.deliver, message("large", 2_000_000))
         sora, port = await self.proxy("user_api_proxy", backend.ports["http_user_api"])
-        self.assertIsNone(sora.storage)
+        self.assertIsNone(sora.roles.storage)
 
         def talk() -> tuple[Any, int, bytes]:
             browser = Browser(port)

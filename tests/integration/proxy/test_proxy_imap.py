@@ -30,7 +30,7 @@ class ImapProxyTests(ProxyTests):
     async def test_imap_proxy_without_a_database_lets_the_backend_check_the_password(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"])
-        self.assertIsNone(sora.storage)
+        self.assertIsNone(sora.roles.storage)
 
         def talk() -> tuple[bytes, bytes, bytes, list[bytes]]:
             client = Client(port)
@@ -80,8 +80,8 @@ class ImapProxyTests(ProxyTests):
         client = await in_thread(signed_in, port)
         self.addCleanup(client.close)
         await in_thread(client.say, b"b SELECT INBOX\r\nc FETCH 1 BODY.PEEK[]\r\n")
-        assert sora.servers is not None
-        (passing,) = next(iter(sora.servers.find_factories("imap_proxy"))).connections
+        assert sora.roles.servers is not None
+        (passing,) = next(iter(sora.roles.servers.find_factories("imap_proxy"))).connections
         await self.until(lambda: passing.transport._size > 0)
         await self.pause(0.5)
         self.assertLess(passing.transport._size, 1_000_000)
@@ -111,8 +111,8 @@ class ImapProxyTests(ProxyTests):
                 sent += client.socket.send(bytes(1_000_000))
             except BlockingIOError:
                 await self.pause(0.01)
-        assert sora.servers is not None
-        (passing,) = next(iter(sora.servers.find_factories("imap_proxy"))).connections
+        assert sora.roles.servers is not None
+        (passing,) = next(iter(sora.roles.servers.find_factories("imap_proxy"))).connections
         self.assertLess(passing.link.transport._size, 1_000_000)
         self.assertLess(sent, 50_000_000)
 
@@ -135,8 +135,8 @@ class ImapProxyTests(ProxyTests):
         sora, port = await self.proxy("imap_proxy", gone, backend.ports["imap"], settings="connect_timeout = '1s'")
         for _ in range(4):
             await in_thread(lambda: signed_in(port).close())
-        assert sora.servers is not None
-        pool = next(iter(sora.servers.find_factories("imap_proxy"))).services.pool
+        assert sora.roles.servers is not None
+        pool = next(iter(sora.roles.servers.find_factories("imap_proxy"))).services.pool
         self.assertEqual([one.is_unavailable for one in pool.backends], [True, False])
 
     # Covers P2 of docs/develop/test-cases.md.
@@ -286,7 +286,9 @@ class ImapProxyTests(ProxyTests):
         backend = await self.backend()
         _, port = await self.proxy("imap_proxy", backend.ports["imap"])
         client = await in_thread(lambda: signed_in(port, source="127.0.0.9"))
-        self.assertEqual([one.peer for one in backend.sora.servers.imap[0].connections if one.user], ["127.0.0.9"])
+        self.assertEqual(
+            [one.peer for one in backend.sora.roles.servers.imap[0].connections if one.user], ["127.0.0.9"]
+        )
         client.close()
 
     async def test_imap_proxy_forwards_a_large_message_with_tls_on_both_sides(self) -> None:

@@ -264,9 +264,9 @@ class LmtpProxyTests(ProxyTests):
         self.assertEqual(await in_thread(talk, port), [b"250", b"250", b"354"])
         self.assertLessEqual(set(said), set(heard))
         sora, port = await self.proxy("lmtp_proxy", able, unable)
-        assert sora.servers is not None
+        assert sora.roles.servers is not None
         await self.until(
-            lambda: all(one.capabilities is not None for one in sora.servers.pools["lmtp_proxy"].backends)  # type: ignore[union-attr]
+            lambda: all(one.capabilities is not None for one in sora.roles.servers.pools["lmtp_proxy"].backends)  # type: ignore[union-attr]
         )
         self.assertEqual((await in_thread(talk, port))[0], b"555")
 

@@ -44,8 +44,8 @@ def _welcome(served: list[ScriptedServer], server: ScriptedServer, tag: bytes) -
 class ReuseTests(ProxyTests):
     def pool(self, sora: SingleProcessServer) -> BackendPool:
         """Return the servers behind the proxy of a node."""
-        assert sora.servers is not None
-        pool: BackendPool = next(iter(sora.servers.find_factories("imap_proxy"))).services.pool
+        assert sora.roles.servers is not None
+        pool: BackendPool = next(iter(sora.roles.servers.find_factories("imap_proxy"))).services.pool
         return pool
 
     async def test_proxy_tells_the_backend_the_new_client_ip_when_it_reuses_a_connection(self) -> None:
@@ -58,7 +58,7 @@ class ReuseTests(ProxyTests):
         served = set()
         for number in range(3):
             client = await in_thread(visit, f"127.0.0.{number + 5}")
-            (there,) = [one for one in backend.sora.servers.imap[0].connections if one.user]
+            (there,) = [one for one in backend.sora.roles.servers.imap[0].connections if one.user]
             self.assertEqual(there.peer, f"127.0.0.{number + 5}")
             served.add(there)
             self.assertTrue((await in_thread(client.ask, b"b SELECT INBOX")).startswith(b"*"))
@@ -108,7 +108,7 @@ class ReuseTests(ProxyTests):
         self.addCleanup(client.close)
         self.assertTrue((await in_thread(client.ask, b"b UNAUTHENTICATE")).startswith(b"b NO "))
         await in_thread(client.ask, b'c ID ("x-originating-ip" "192.0.2.9")')
-        self.assertEqual([served.peer for served in backend.sora.servers.imap[0].connections], ["127.0.0.1"])
+        self.assertEqual([served.peer for served in backend.sora.roles.servers.imap[0].connections], ["127.0.0.1"])
 
     async def test_closed_proxy_session_no_longer_counts_towards_the_connection_limit_of_the_user(self) -> None:
         backend = await self.backend()
@@ -136,7 +136,7 @@ class ReuseTests(ProxyTests):
             answers = await in_thread(visit, f"127.0.0.{left + 5}")
             self.assertEqual(answers[1], b"+OK %d messages\r\n" % left)
             self.assertEqual(answers[3:], [b"+OK 1 deleted, goodbye\r\n", b""])
-            (there,) = next(iter(backend.sora.servers.find_factories("pop3"))).connections
+            (there,) = next(iter(backend.sora.roles.servers.find_factories("pop3"))).connections
             self.assertEqual((there.user, there.peer), (None, f"127.0.0.{left + 5}"))
             served.add(there)
         self.assertEqual(len(served), 1)

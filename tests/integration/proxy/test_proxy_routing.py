@@ -38,7 +38,7 @@ class MasterTests(ProxyTests):
             f'master_sasl_username = "front"\nmaster_sasl_password = "{PASSWORD}"\n',
             state=self.state / "front",
         )
-        self.assertIsNotNone(sora.storage)
+        self.assertIsNotNone(sora.roles.storage)
         return answers.ports["imap_proxy"]
 
     async def test_new_password_closes_a_proxied_connection_that_is_never_idle(self) -> None:
@@ -58,7 +58,7 @@ class MasterTests(ProxyTests):
         self.addCleanup(good.close)
         self.assertTrue(good.greeting.startswith(b"a OK"), good.greeting)
         served = [
-            one.user for one in backend.sora.servers.find_factories("imap") for one in one.connections if one.user
+            one.user for one in backend.sora.roles.servers.find_factories("imap") for one in one.connections if one.user
         ]  # type: ignore[union-attr]
         self.assertEqual([(one.address, one.master) for one in served], [(ANNA, "front")])
         wrong = await in_thread(signed_in, port, b"LOGIN anna@example.org wrong")
@@ -86,8 +86,8 @@ class MaintenanceTests(ProxyTests):
 
     def send_request(self, sora: SingleProcessServer, command: str, **details: str) -> Any:
         """Send a proxy a control request, as `sora-admin backends` does."""
-        assert sora.servers is not None
-        return control_requests.run_request(sora.servers, {"errand": command, **details})
+        assert sora.roles.servers is not None
+        return control_requests.run_request(sora.roles.servers, {"errand": command, **details})
 
     async def served_by(self, sora: SingleProcessServer, port: int) -> str:
         """Return the backend that a new login gets."""
@@ -137,8 +137,8 @@ class MaintenanceTests(ProxyTests):
         sora, port = await self.proxy("imap_proxy", elsewhere)
         server = sora.configuration.servers["imap_proxy"]
         changed = attrs.evolve(server, remote_addrs=(f"{HOST}:{backend.ports['imap']}",))
-        assert sora.servers is not None
-        sora.servers.apply_configuration(attrs.evolve(sora.configuration, servers={"imap_proxy": changed}))
+        assert sora.roles.servers is not None
+        sora.roles.servers.apply_configuration(attrs.evolve(sora.configuration, servers={"imap_proxy": changed}))
         client = await in_thread(signed_in, port)
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)

@@ -5,6 +5,7 @@ import time
 from collections.abc import Callable
 
 from sora.app.control.client import SOCKET_NAME, send_control_request
+from sora.core.process_requests import BACKENDS_LIST
 from tests.integration.processes.test_service_process import LIMIT, ProcessTests
 from tests.integration.processes.worker_processes import HOST, children
 
@@ -21,7 +22,7 @@ class ProxyWorkerTests(ProcessTests):
 
     def list_backends(self) -> list[list[str]]:
         """Return the servers that each worker knows."""
-        return [[one["backend"] for one in answer] for answer in send_control_request(self.state, "backends list")]
+        return [[one["backend"] for one in answer] for answer in send_control_request(self.state, BACKENDS_LIST, {})]
 
     def until(self, question: Callable[[], bool]) -> None:
         """Wait until something is true."""

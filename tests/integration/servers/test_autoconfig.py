@@ -62,8 +62,8 @@ class AutoconfigTests(ServiceTests):
         (folder / "key.pem").write_bytes(LEAF.private())
         (folder / "root.pem").write_bytes(ROOT.pem)
         sora, answers = await self.serve(TABLES.format(folder=folder))
-        assert sora.apis is not None
-        bound = sora.apis.listeners["autoconfig"].bound_address
+        assert sora.roles.apis is not None
+        bound = sora.roles.apis.listeners["autoconfig"].bound_address
         assert isinstance(bound, TcpAddress)
         self.port = bound.port
         thunderbird = await self.fetch("/mail/config-v1.1.xml?emailaddress=nobody@example.org")

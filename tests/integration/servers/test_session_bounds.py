@@ -66,8 +66,8 @@ class ConnectionsTests(ServiceTests):
             await in_thread(visit, answers)
         await in_thread(answers.deliver, message("hello"))
         self.assertEqual([await in_thread(idler.next_exists) for idler in idlers], [1] * WATCHED)
-        assert sora.servers is not None
-        users = [factory.services.connection_limits.gate.connections_by_account for factory in sora.servers.imap]
+        assert sora.roles.servers is not None
+        users = [factory.services.connection_limits.gate.connections_by_account for factory in sora.roles.servers.imap]
         self.assertEqual(sorted(map(list, map(dict.values, users))), [[], [WATCHED]])
         for idler in idlers:
             idler.client.send(b"DONE\r\nlast LOGOUT\r\n")

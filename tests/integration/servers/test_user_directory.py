@@ -529,11 +529,12 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertEqual(statuses, [AccountStatus.SUSPENDED, AccountStatus.ACTIVE])
         self.assertEqual(metrics.DIRECTORY_SYNC_PROBLEMS.labels("held")._value.get(), 1)
         self.assertGreater(metrics.LAST_DIRECTORY_SYNC._value.get(), 1.7e9)
-        caller: Any = SimpleNamespace(services=SimpleNamespace(store=self.attached))
+        storage = SimpleNamespace(user_directory=self.users)
+        caller: Any = SimpleNamespace(services=SimpleNamespace(storage=storage))
         status, detail = await health._check_user_directory(caller)
         self.assertEqual((status, "fails" in detail, "holds" in detail), (health.Status.DEGRADED, True, True))
         service: Any = SimpleNamespace(
-            configuration=SimpleNamespace(directory=self.users.section), storage=caller.services, format_command=str
+            configuration=SimpleNamespace(directory=self.users.section), storage=storage, format_command=str
         )
         self.assertEqual([finding.text for finding in await check_user_directory(service)], [detail])
         await self.attach(self.make_text())

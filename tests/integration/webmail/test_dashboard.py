@@ -41,8 +41,8 @@ def send(port: int, method: str, path: str, body: Any = None, **headers: str) ->
 class DashboardTests(ServiceTests):
     async def test_admin_page_needs_the_main_password_of_an_active_administrator(self) -> None:
         sora, running = await self.serve(TABLE)
-        assert sora.apis is not None
-        bound = sora.apis.listeners["http_api"].bound_address
+        assert sora.roles.apis is not None
+        bound = sora.roles.apis.listeners["http_api"].bound_address
         assert isinstance(bound, TcpAddress)
         await in_thread(self.try_sessions, bound.port, running.ports["http_user_api"])
 
@@ -82,8 +82,8 @@ class DashboardTests(ServiceTests):
         if program() is None:
             self.skipTest("there is no Chromium")
         sora, _ = await self.serve(TABLE)
-        assert sora.apis is not None
-        bound = sora.apis.listeners["http_api"].bound_address
+        assert sora.roles.apis is not None
+        bound = sora.roles.apis.listeners["http_api"].bound_address
         assert isinstance(bound, TcpAddress)
         await in_thread(self.browse, f"http://{HOST}:{bound.port}/dashboard")
 

@@ -19,6 +19,7 @@ from sora.admin.invocation import Invocation
 from sora.auth import new_password
 from sora.config.model import Configuration
 from sora.core.errors import DatabaseUnavailable
+from sora.mail.body_reader import CachedBodyReader
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.checks import CheckFinding, IdSlice
@@ -37,10 +38,15 @@ class MemoryStorage:
     objects: MemoryObjects
     remarked: tuple[str, ...] = ()
     closed: int = 0
+    user_directory: None = None
+    cell_router: None = None
 
     @property
     def bodies(self) -> UncachedBodyReader:
         return UncachedBodyReader(self.store.bodies, self.objects)
+
+    def make_bulk_reader(self) -> CachedBodyReader:
+        return CachedBodyReader(self.store.bodies, self.objects, clock=Clock(), memory_max=0)
 
     async def try_abort(self, key: str) -> None:
         await self.objects.read_size(key)

@@ -11,12 +11,12 @@ from twisted.trial import unittest
 
 from sora.aio import start
 from sora.app.child import ChildServer
-from sora.app.control.client import COMMAND_KEY, OPERATION_COMMAND
 from sora.app.processes import process_channel
 from sora.app.wiring.proxy_listeners import ProxyListeners
 from sora.auth.build import make_authenticator
 from sora.auth.shared_login_cache import SharedLoginCache, compute_size
 from sora.config.access import AuthSection
+from sora.core.process_requests import RUN_OPERATION
 from sora.protocols.sasl.passwords import hash_password
 from sora.storage.postgres.connection.change_page import ChangePage, create_page
 from tests.memory.store import MemoryStore
@@ -50,7 +50,7 @@ class SignInTests(unittest.SynchronousTestCase):
         made.set_shared_key(b"the database's")
         servers: Any = SimpleNamespace(authenticator=made)
         servers.apply_fact = partial(ProxyListeners.apply_fact, servers)
-        self.patch(child, "_servers", servers)
+        child.roles.servers = servers
         return child
 
     def pass_on(self, word: bytes, content: bytes) -> None:
@@ -59,7 +59,7 @@ class SignInTests(unittest.SynchronousTestCase):
         self.there.handle_message(word, content)
 
     def throttle(self, child: ChildServer) -> Any:
-        servers: Any = child._servers
+        servers: Any = child.roles.servers
         return servers.authenticator.throttle
 
     def test_failed_logins_on_one_worker_delay_logins_on_another(self) -> None:
@@ -82,7 +82,7 @@ class SignInTests(unittest.SynchronousTestCase):
         self.successResultOf(self.store.accounts.create("ann@example.org", hash, ()))
         hashing = FakeHashing()
         for child in (self.here, self.there):
-            servers: Any = child._servers
+            servers: Any = child.roles.servers
             self.patch(servers.authenticator._passwords, "_hashing", hashing)
             self.patch(servers.authenticator._passwords, "bcrypt_cost", 4)
             how = {"mechanism": "PLAIN", "protocol": "imap", "peer": PEER}
@@ -98,10 +98,10 @@ class OperationTests(unittest.SynchronousTestCase):
 
         child = ChildServer(Clock())  # type: ignore[arg-type]
         sent: list[tuple[bytes, bytes]] = []
-        self.patch(child, "_apis", SimpleNamespace(run_operation=run_operation))
+        self.patch(child.roles, "apis", SimpleNamespace(run_operation=run_operation))
         self.patch(child.channel, "send_message", lambda word, content: sent.append((word, content)))
         for number, size in enumerate((1, process_channel.MESSAGE_MAX)):
-            request = {"number": number, COMMAND_KEY: OPERATION_COMMAND, "size": size}
+            request = RUN_OPERATION.make_message({"number": number, "size": size})
             child.handle_message(process_channel.REQUEST, json.dumps(request).encode())
         outcomes = [json.loads(content) for _, content in sent]
         self.assertEqual(outcomes[0], {"number": 0, "answer": {"status": 200, "value": "x"}})

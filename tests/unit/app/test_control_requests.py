@@ -18,7 +18,7 @@ class ConnectionRequestTests(TestCase):
         )
         for one in (ann, bob):
             one.connection_limits = SimpleNamespace(protocol="imap")
-        servers = Mock(spec=ProxyOnlyServer, has_mail=False)
+        servers = Mock(spec=ProxyOnlyServer, event_listeners=set())
         servers.find_factories.return_value = [SimpleNamespace(connections={ann, bob})]
         self.assertEqual(run_request(servers, {"errand": "connections kick", "name": "ann@example.org"}), 1)
         ann.close_for_administrator.assert_called_once_with()

@@ -5,7 +5,7 @@ from pathlib import Path
 from twisted.internet import reactor
 from twisted.trial import unittest
 
-from sora.app.wiring.storage import open_objects
+from sora.app.wiring.objects import open_objects
 from sora.certificates.vault import PrivateKeyVault
 from sora.config.load import parse_configuration
 from sora.core.errors import ObjectStoreUnavailable

@@ -9,7 +9,8 @@ from typing import TYPE_CHECKING, Final
 import attrs
 
 from sora.admin.backup.repository import BackupFailed, BackupRepository
-from sora.app.wiring.storage import OBJECTS_DIRECTORY, Closers, open_stored_objects
+from sora.app.wiring.closers import Closers
+from sora.app.wiring.objects import OBJECTS_DIRECTORY, open_stored_objects
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid

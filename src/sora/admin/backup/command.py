@@ -52,7 +52,7 @@ def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, 
     progress = TerminalProgress("backup")
 
     async def work(reactor: "Reactor") -> dict[str, Any]:
-        from sora.app.wiring.storage import Closers, close_all
+        from sora.app.wiring.closers import Closers, close_all
 
         closers: Closers = []
         try:
@@ -89,7 +89,7 @@ async def _make_backup(
     from sora.admin.backup.database_dump import pin_primary, read_history
     from sora.admin.backup.host_files import collect_host_files
     from sora.admin.backup.restore import report_damages
-    from sora.app.wiring.administration import open_for_administration
+    from sora.app.wiring.storage import open_for_administration
     from sora.storage.interfaces.backups import BackupRecord
 
     configuration, config = invocation.load_configuration(), invocation.find_config()

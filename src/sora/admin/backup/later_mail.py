@@ -11,8 +11,9 @@ from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
 from sora.admin.rebuild.run import RebuildOptions, run_rebuild
 from sora.aio import Reactor
-from sora.app.wiring.administration import AdministrationStorage
-from sora.app.wiring.storage import Closers, check_and_migrate, close_all, open_database
+from sora.app.wiring.closers import Closers, close_all
+from sora.app.wiring.database import check_and_migrate
+from sora.app.wiring.storage import OpenStorage, open_database
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
 from sora.core.ids import BodyId
@@ -50,9 +51,7 @@ async def open_storage(
     try:
         examined = await check_and_migrate(configuration, settings, reactor)
         store = await open_database(configuration, settings, reactor, closers)
-        storage = AdministrationStorage(store, configuration, reactor, closers, settings, examined, cells=None)
-        store.policy.texts.source = storage
-        yield storage
+        yield OpenStorage(store, configuration, settings, reactor, closers, examined)
     finally:
         await close_all(closers)
 

@@ -29,7 +29,7 @@ from sora.admin.quickstart.files import TextFile, find_unused_name, keep_copy
 from sora.admin.quickstart.plan import UNIT_FOLDER
 from sora.admin.quickstart.run import set_up_restored_host
 from sora.admin.terminal import print_text
-from sora.app.wiring.storage import Closers
+from sora.app.wiring.closers import Closers
 from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration

@@ -44,7 +44,9 @@ from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.mail_files.reading import examine_all
 from sora.admin.quickstart.unit import ACCOUNT
 from sora.aio import Reactor
-from sora.app.wiring.storage import Closers, check_and_migrate, find_or_start_database, mark_state, read_bodies_in
+from sora.app.wiring.closers import Closers
+from sora.app.wiring.database import check_and_migrate, find_or_start_database
+from sora.app.wiring.objects import mark_state, read_bodies_in
 from sora.config.host_resources import count_usable_processors
 from sora.config.location import has_state
 from sora.config.model import Configuration

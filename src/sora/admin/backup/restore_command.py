@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from sora.admin.backup.repository import Backup, BackupListing, BackupRepository
     from sora.admin.backup.restore import BackupCheckResult, BackupRestoreResult, ChosenBackup, RestoreRun
     from sora.aio import Reactor
-    from sora.app.wiring.storage import Closers
+    from sora.app.wiring.closers import Closers
     from sora.config.model import Configuration
 
 T = TypeVar("T")
@@ -196,7 +196,7 @@ class _RestoreRequest:
         async def main(reactor: "Reactor") -> T:
             from sora.admin.backup.backup_location import find_place_nearby, open_place
             from sora.admin.backup.repository import BackupFailed
-            from sora.app.wiring.storage import close_all
+            from sora.app.wiring.closers import close_all
 
             closers: Closers = []
             try:

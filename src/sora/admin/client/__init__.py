@@ -1,1 +1,1 @@
-"""How commands call the operations of the HTTP API: in their own process, in the running server, or on another host."""
+"""How commands call the operations of the HTTP API: in a server, on this host or another, or in their own process."""

@@ -1,26 +1,29 @@
 """Runs operations of the HTTP API in this process, with direct access to the database."""
 
 import time
-from functools import partial
-from types import SimpleNamespace
-from typing import TYPE_CHECKING, Any, cast
+from functools import cache, partial
+from typing import TYPE_CHECKING, Any, NoReturn, cast
 
 import attrs
 
 from sora.admin.client.operation_caller import Handler, OperationCaller, T, find_operation, make_declined, make_request
 from sora.app.control.client import ControlRequestRefused, send_control_request
 from sora.app.hostname import find_hostname
-from sora.app.wiring.operations import LazyService, make_api_services, make_local_administrator
+from sora.app.wiring.operations import add_cells, make_api_services, make_local_administrator
 from sora.config import host_resources
 from sora.config.model import Configuration
 from sora.core.errors import Impossible
-from sora.servers.admin_api.caller import ApiServices
+from sora.core.process_requests import A, D, ProcessRequest
+from sora.servers.admin_api.caller import ApiServices, BlockingRun, OperationStorage
 from sora.servers.admin_api.cell_routing import route_caller
 from sora.servers.http.operation import parse_request
 from sora.servers.http.problem import RequestProblem
 
 if TYPE_CHECKING:
+    from collections.abc import Callable
+
     from sora.aio import Reactor
+    from sora.app.wiring.services import ProcessServices
 
 
 class LocalOperationCaller:
@@ -45,24 +48,54 @@ class _WallClock:
     seconds = staticmethod(time.time)
 
 
+class _NoStorage:
+    """The storage of a command whose operations only ask the running server."""
+
+    def _refuse(self) -> NoReturn:
+        raise RuntimeError("the operation needs a database that was not opened")
+
+    store = objects = bodies = user_directory = cell_router = property(_refuse)
+
+
 def make_local_caller(configuration: Configuration, storage: Any, reactor: "Reactor") -> OperationCaller:
-    """Return a caller that runs operations with an open storage."""
+    """Return a caller that runs operations with the `OpenStorage` of a command."""
     from twisted.internet.defer import maybeDeferred
     from twisted.internet.interfaces import IReactorThreads
 
     from sora import aio
 
-    background: Any = maybeDeferred
+    run_in_thread: Any = maybeDeferred
     if IReactorThreads.providedBy(reactor):
         reactor.suggestThreadPoolSize(host_resources.count_usable_processors())
-        background = partial(aio.run_in_thread, reactor, reactor.getThreadPool())
-    return _make_caller(configuration, storage, reactor, background)
+        run_in_thread = partial(aio.run_in_thread, reactor, reactor.getThreadPool())
+
+    @cache
+    def load_services() -> "ProcessServices":
+        from sora.app.wiring.services import ParsingInThreads, ProcessServices
+
+        return ProcessServices(configuration, storage, reactor, ParsingInThreads(run_in_thread))
+
+    services = _make_services(configuration, storage, reactor, load_services, run_in_thread)
+    return LocalOperationCaller(add_cells(services, configuration, storage, reactor, load_services))
 
 
-def _make_caller(configuration: Configuration, storage: Any, clock: "Reactor", background: Any) -> OperationCaller:
-    async def ask_server(command: str, details: dict[str, str]) -> list[Any]:
+def make_caller_without_database(configuration: Configuration) -> OperationCaller:
+    """Return a caller for operations that only ask the running server. They need neither a database nor a reactor."""
+    missing: Any = None
+    clock = cast("Reactor", _WallClock())
+    return LocalOperationCaller(_make_services(configuration, _NoStorage(), clock, missing, missing))
+
+
+def _make_services(
+    configuration: Configuration,
+    storage: OperationStorage,
+    clock: "Reactor",
+    load_services: "Callable[[], ProcessServices]",
+    run_in_thread: BlockingRun,
+) -> ApiServices:
+    async def ask_processes(request: ProcessRequest[D, A], details: D) -> list[A]:
         try:
-            return send_control_request(configuration.embedded.state, command, **details)
+            return send_control_request(configuration.embedded.state, request, details)
         except ControlRequestRefused as error:
             raise Impossible(str(error)) from None
 
@@ -70,21 +103,10 @@ def _make_caller(configuration: Configuration, storage: Any, clock: "Reactor", b
         configuration,
         storage,
         clock,
-        run_in_thread=background,
-        ask_processes=ask_server,
+        load_services=load_services,
+        run_in_thread=run_in_thread,
+        run_parsing=run_in_thread,
+        ask_processes=ask_processes,
         hostname=find_hostname(configuration),
-        construct=LazyService,
     )
-    return LocalOperationCaller(attrs.evolve(services, now=clock.seconds))
-
-
-def make_server_caller(configuration: Configuration) -> OperationCaller:
-    """Return a caller for operations that only ask the running server and need no database."""
-    storage = SimpleNamespace(store=LazyService(_refuse_database))
-    return _make_caller(
-        attrs.evolve(configuration, cells=None), storage, cast("Reactor", _WallClock()), background=None
-    )
-
-
-def _refuse_database() -> Any:
-    raise RuntimeError("the operation needs a database that was not opened")
+    return attrs.evolve(services, now=clock.seconds)

@@ -1,4 +1,4 @@
-"""Calls operations of the HTTP API for commands, in this process or on another server.
+"""Calls operations of the HTTP API for commands, in this process or in a server.
 
     async def work(api: OperationCaller) -> Account:
         return await api(get_account, email="ann@example.org")
@@ -49,6 +49,13 @@ class OperationCaller(Protocol):
 
     async def __call__(self, handler: Handler[T], /, **values: Any) -> T:
         """Call the operation that a handler implements; returns its result and raises its errors."""
+
+
+class ServerConnection(OperationCaller, Protocol):
+    """Calls operations in a server. The calls block, so that coroutines that use them never wait."""
+
+    def close(self) -> None:
+        """Close the connection."""
 
 
 def find_operation(handler: Any) -> Operation[Any]:

@@ -17,16 +17,9 @@ from sora.admin.client.operation_caller import (
     make_result,
 )
 from sora.admin.command_audit import describe_command
-from sora.app.control.client import (
-    BEGIN_COMMAND,
-    COMMAND_KEY,
-    OPERATION_COMMAND,
-    ControlRequestRefused,
-    ServerNotRunning,
-    exchange_lines,
-    send_control_request,
-)
+from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.location import locate_server
+from sora.core.process_requests import BEGIN_COMMAND, RUN_OPERATION, CommandStart, OperationCall
 from sora.servers.http.operation import Operation, OperationRequest
 
 
@@ -42,7 +35,7 @@ class ServerOperationCaller:
         operation = find_operation(handler)
         request = make_request(operation, values)
         try:
-            [answer] = exchange_lines(self._state, _make_control_request(operation, request), timeout=None)
+            [answer] = send_control_request(self._state, RUN_OPERATION, _make_call(operation, request), timeout=None)
         except ControlRequestRefused as error:
             raise OperationPostponed(f"the server did not complete this: {error}") from None
         status, value = answer["status"], answer["value"]
@@ -50,10 +43,12 @@ class ServerOperationCaller:
             raise make_refusal(status, value)
         return make_result(operation, status, value)  # type: ignore[no-any-return]
 
+    def close(self) -> None:
+        """Do nothing: each call has a connection of its own."""
 
-def _make_control_request(operation: Operation[Any], request: OperationRequest) -> dict[str, Any]:
+
+def _make_call(operation: Operation[Any], request: OperationRequest) -> OperationCall:
     return {
-        COMMAND_KEY: OPERATION_COMMAND,
         "operation": operation.name,
         "path": request.path,
         "query": request.query,
@@ -72,10 +67,9 @@ def connect_to_server(config: Path | None, state: Path | None, *, is_recorded: b
     if location is None:
         return None
     event = describe_command() if is_recorded else None
+    command: CommandStart = {"version": __version__, "configuration": location.digest, "event": event}
     try:
-        send_control_request(
-            location.state, BEGIN_COMMAND, version=__version__, configuration=location.digest, event=event
-        )
+        send_control_request(location.state, BEGIN_COMMAND, command)
     except (ServerNotRunning, ControlRequestRefused):
         return None
     return ServerOperationCaller(location.state)

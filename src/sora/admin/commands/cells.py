@@ -14,7 +14,7 @@ from sora.core.errors import SoraError
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
-    from sora.app.wiring.cells import CellStorages
+    from sora.app.wiring.cells import CellMaintenance
     from sora.storage.interfaces.cells import CellRow
 
 T = TypeVar("T")
@@ -36,7 +36,7 @@ class CellReport:
     problem: str = ""
 
 
-def _run(invocation: Invocation, work: "Callable[[CellStorages, Reactor], Awaitable[T]]", audit_in: str = "") -> T:
+def _run(invocation: Invocation, work: "Callable[[CellMaintenance, Reactor], Awaitable[T]]", audit_in: str = "") -> T:
     """Run `work` with the open directory, and then record the command in the audit trail of the cell `audit_in`."""
 
     async def main(reactor: "Reactor") -> T:
@@ -78,7 +78,7 @@ def init(invocation: Invocation, name: str) -> None:
 def add(invocation: Invocation, name: str) -> None:
     """Make the empty database of the pool NAME a cell. Start its nodes afterwards."""
 
-    async def add_cell(storages: "CellStorages", _: "Reactor") -> "CellRow":
+    async def add_cell(storages: "CellMaintenance", _: "Reactor") -> "CellRow":
         # This fails unless the directory is ready: an incomplete one would assign a number twice.
         await storages.directory.read_routes(())
         return await storages.add_cell(name)
@@ -124,7 +124,7 @@ def place(invocation: Invocation, domain: str, name: str) -> None:
 def show(invocation: Invocation, name: str, *, as_json: bool) -> None:
     """Show which cell answers for an address or a domain, and which cells have addresses of the domain."""
 
-    async def find(storages: "CellStorages", _: "Reactor") -> dict[str, Any]:
+    async def find(storages: "CellMaintenance", _: "Reactor") -> dict[str, Any]:
         canonical = str(parse_recipient(name)) if "@" in name else normalize_domain_name(name)
         placement = await storages.directory.find_placement(canonical.rpartition("@")[2])
         return {
@@ -154,7 +154,7 @@ def sync(invocation: Invocation) -> None:
     accounts that their new cell has lost.
     """
 
-    async def sync_cells(storages: "CellStorages", _: "Reactor") -> list[str]:
+    async def sync_cells(storages: "CellMaintenance", _: "Reactor") -> list[str]:
         lines = []
         for move in await storages.directory.list_moves():
             if outcome := await storages.settle_move(move):
@@ -184,7 +184,7 @@ def sync(invocation: Invocation) -> None:
 def list_cells(invocation: Invocation, *, seconds: float, as_json: bool) -> None:
     """List the cells with their size and load. The exit code is 75 if a cell does not answer."""
 
-    async def measure_cells(storages: "CellStorages", reactor: "Reactor") -> list[CellReport]:
+    async def measure_cells(storages: "CellMaintenance", reactor: "Reactor") -> list[CellReport]:
         from sora import aio
 
         rows = await storages.directory.list_cells()
@@ -210,7 +210,7 @@ def list_cells(invocation: Invocation, *, seconds: float, as_json: bool) -> None
         sys.exit(TEMPORARY)
 
 
-async def _measure_cell(storages: "CellStorages", row: "CellRow", seconds: float, reactor: "Reactor") -> CellReport:
+async def _measure_cell(storages: "CellMaintenance", row: "CellRow", seconds: float, reactor: "Reactor") -> CellReport:
     from sora import aio
     from sora.storage.postgres.cells.own_cell import OwnCell
 

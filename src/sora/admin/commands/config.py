@@ -18,7 +18,6 @@ from sora.config.model import Configuration
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable, SoraError
-from sora.storage.interfaces.objects import PeculiarStore
 
 
 @click.group()
@@ -186,6 +185,8 @@ async def _find_missing_features(storage: CommandStorage) -> list[str]:
 
     Raises `ObjectStoreUnavailable` unless the store keeps objects unchanged, and tells that one is missing.
     """
+    from sora.storage.interfaces.objects import PeculiarStore
+
     objects = storage.objects
     stem = f"check/{secrets.token_hex(8)}"
     test_objects = {f"{stem}-{name}": name.encode() * 100 for name in ("a", "b")}

@@ -27,13 +27,15 @@ def directory() -> None:
 
 def _run(invocation: Invocation, work: "Callable[[UserDirectory], Awaitable[Any]]") -> Any:
     configuration = invocation.load_configuration()
+    missing = ConfigurationInvalid(["the configuration has no [directory]"])
     if configuration.directory is None:
         invocation.explain_config()
-        exit_with_error(ConfigurationInvalid(["the configuration has no [directory]"]))
+        exit_with_error(missing)
 
     async def main(storage: CommandStorage, reactor: "Reactor") -> Any:
-        opened: Any = storage
-        return await work(opened.store.user_directory)
+        if storage.user_directory is None:
+            raise missing
+        return await work(storage.user_directory)
 
     return invocation.run_with_storage(main)
 

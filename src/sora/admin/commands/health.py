@@ -1,11 +1,18 @@
 """`sora-admin health`: checks whether the running server is ready, for example for a container's health check."""
 
+from typing import TYPE_CHECKING
+
 import click
 
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.terminal import TerminalTable, json_option, print_json, print_text
-from sora.app.control.client import HEALTH_COMMAND, ControlRequestRefused, ServerNotRunning, send_control_request
+from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.model import Configuration
+from sora.core.errors import Impossible, SoraError
+from sora.core.process_requests import CLUSTER_STATUS, HEALTH, NoDetails
+
+if TYPE_CHECKING:
+    from sora.admin.client.operation_caller import OperationCaller
 
 
 @click.command()
@@ -37,26 +44,46 @@ def health(invocation: Invocation, *, detailed: bool, as_json: bool) -> None:
         print_text("ok")
         if overview is not None:
             rows = [(part.name, part.detail) for part in overview.parts]
-            TerminalTable("", "").add_rows([*rows, ("cluster", _describe_cluster(configuration, far_away=far_away))])
+            TerminalTable("", "").add_rows([*rows, ("cluster", _describe_cluster(invocation))])
         elif configuration.cluster.enabled:
-            print_text(f"cluster: {_describe_cluster(configuration, far_away=far_away)}")
+            print_text(f"cluster: {_describe_cluster(invocation)}")
 
 
 def _find_problem(configuration: Configuration) -> str:
     try:
-        [trouble] = send_control_request(configuration.embedded.state, HEALTH_COMMAND)
+        [trouble] = send_control_request(configuration.embedded.state, HEALTH, NoDetails())
     except ServerNotRunning as error:
         exit_with_error(error)
     except ControlRequestRefused as error:
         exit_refused(str(error))
-    return str(trouble or "")
+    return trouble
 
 
-def _describe_cluster(configuration: Configuration, *, far_away: bool) -> str:
-    if far_away or not configuration.cluster.enabled:
-        return "on" if configuration.cluster.enabled else "off"
+def _describe_cluster(invocation: Invocation) -> str:
+    configuration = invocation.load_configuration()
+    if configuration.admin_cli.addr is not None:
+        return invocation.run_with_api(_describe_remote_cluster, database=False)
+    if not configuration.cluster.enabled:
+        return "off"
+    # An operation would make a server load the HTTP API, only for the health check of its container.
     try:
-        [node_status] = send_control_request(configuration.embedded.state, "cluster status")
+        [status] = send_control_request(configuration.embedded.state, CLUSTER_STATUS, NoDetails())
     except (ServerNotRunning, ControlRequestRefused) as error:
         return str(error)
-    return f"on; {node_status['others']} other nodes; leader: {node_status['leader'] or 'none'}"
+    return _format_cluster(status["others"], status["leader"])
+
+
+async def _describe_remote_cluster(api: "OperationCaller") -> str:
+    from sora.servers.admin_api.cluster import get_cluster_status
+
+    try:
+        status = await api(get_cluster_status)
+    except Impossible:
+        return "off"
+    except SoraError as error:
+        return str(error)
+    return _format_cluster(status.others, status.leader)
+
+
+def _format_cluster(others: int, leader: str) -> str:
+    return f"on; {others} other nodes; leader: {leader or 'none'}"

@@ -27,16 +27,15 @@ def _read_schema(invocation: Invocation, *, apply: bool) -> SchemaStatus:
     """Return the schema's version. Without a running server, or to `apply` migrations, this process reads it."""
 
     async def inspect(reactor: "Reactor") -> SchemaStatus:
-        from sora.app.wiring.administration import inspect_schema
+        from sora.app.wiring.database import inspect_schema
 
         return await inspect_schema(invocation.load_configuration(), reactor, apply=apply)
 
-    return invocation.run_with_api(
-        lambda api: api(get_schema),
-        database=False,
-        is_heavy=apply,
-        without_server=lambda: invocation.run_coroutine(inspect),
-    )
+    server = invocation.find_server(is_recorded=False, is_heavy=apply)
+    if server is None:
+        # Opening the storage for an operation would bring the schema up to date.
+        return invocation.run_coroutine(inspect)
+    return invocation.run_in_server(server, lambda api: api(get_schema))
 
 
 @migrate.command()

@@ -207,25 +207,18 @@ def explain(
     configuration = invocation.load_configuration()
 
     async def work(storage: CommandStorage, reactor: "Reactor") -> Any:
-        from sora.app.hostname import find_hostname
         from sora.app.processes.parsing_pool import ParsingPool
-        from sora.app.wiring.use_cases import UseCases
+        from sora.app.wiring.services import ProcessServices
         from sora.mail.filing_decision import ArrivalInfo
 
         opened: Any = storage
         parsing = ParsingPool(reactor, configuration.parsing)
-        cases = UseCases(
-            configuration,
-            opened,
-            run_parsing=parsing.run_by_size,
-            run_scripts=parsing.run,
-            hostname=find_hostname(configuration),
-        )
+        services = ProcessServices(configuration, opened, reactor, parsing)
         try:
             recipient_row = (await storage.store.accounts.find_recipients([email])).get(email)
             if recipient_row is None:
                 raise NoSuchAccount(f"no account has the address {email}")
-            filer = cases.make_filer(traced=True)
+            filer = services.make_filer(traced=True)
             chain = await filer.programs.find_chain(_replace_script(recipient_row, text), text)
             if chain.invalid is not None:
                 return chain.invalid

@@ -5,7 +5,6 @@ import inspect
 from collections import Counter
 from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import attrs
@@ -38,7 +37,7 @@ from sora.admin.invocation import CommandStorage, Invocation
 from sora.admin.quickstart.zone import find_public_addresses
 from sora.admin.terminal import print_json, print_text
 from sora.aio import Reactor
-from sora.app.control.client import HEALTH_COMMAND, ControlRequestRefused, ServerNotRunning, send_control_request
+from sora.app.control.client import find_server_problem
 from sora.app.hostname import find_hostname
 from sora.app.wiring.state_directory import NothingKept
 from sora.core.errors import SoraError, Temporary
@@ -160,7 +159,7 @@ async def _examine_service(
         hostname=find_hostname(configuration),
         domains=domains,
         public_addresses=find_public_addresses(),
-        server_problem=_find_server_problem(configuration.embedded.state),
+        server_problem=find_server_problem(configuration.embedded.state),
         storage=storage,
         storage_problem=storage_problem,
         query_dns=DnsClient(reactor, dns_server),
@@ -168,12 +167,3 @@ async def _examine_service(
         run_in_thread=partial(aio.run_in_thread, reactor, reactor.getThreadPool()),
         clock=reactor,
     )
-
-
-def _find_server_problem(state: Path) -> str | None:
-    """Return why the server does not serve; None if it does."""
-    try:
-        [problem] = send_control_request(state, HEALTH_COMMAND)
-    except (ServerNotRunning, ControlRequestRefused) as error:
-        return str(error)
-    return str(problem) or None

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, Final
 from sora.admin.doctor.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, make_error, make_warning
 from sora.admin.quickstart.self_test import LOCAL_ADDRESS
 from sora.admin.quickstart.sender_rewriting import FORWARD_PORT, RELAY_ADDRESS, RELAY_PORT
-from sora.app.wiring.administration import AdministrationStorage
 from sora.app.wiring.forwards import make_forward_rules
+from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import Temporary
 from sora.mail.delivery.forward_review import ForwardReviewer
 
@@ -53,7 +53,7 @@ async def _check_targets(service: ExaminedService) -> list[DoctorFinding]:
     accounts = storage.store.accounts
 
     async def list_stores(domain: str) -> "list[AccountStore]":
-        if not isinstance(storage, AdministrationStorage) or storage.cells is None or storage.store.cell is None:
+        if not isinstance(storage, OpenStorage) or storage.cells is None or storage.store.cell is None:
             return [accounts]
         own, names = storage.store.cell.name, await storage.cells.router.list_domain_cells(domain)
         if not {own, *(pool.name for pool in service.configuration.pool if pool.database)}.issuperset(names):

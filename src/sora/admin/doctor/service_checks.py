@@ -5,7 +5,7 @@ from collections import Counter
 from collections.abc import Iterator
 from datetime import UTC, datetime, timedelta
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import attrs
 
@@ -107,7 +107,7 @@ async def check_replication(service: ExaminedService) -> list[DoctorFinding]:
     if service.storage is not None:
         state = await service.storage.store.replication.read_state()
     elif service.configuration.database is not None and service.storage_problem:
-        from sora.app.wiring.storage import make_database_settings
+        from sora.app.wiring.database import make_database_settings
         from sora.storage.postgres.maintenance.replication import PostgresReplication
 
         settings = make_database_settings(service.configuration.database)
@@ -270,10 +270,9 @@ async def check_user_directory(service: ExaminedService) -> list[DoctorFinding]:
     """Check that the last sync with the user directory was complete."""
     if service.configuration.directory is None:
         return skip_check("there is no user directory")
-    if service.storage is None:
+    if service.storage is None or service.storage.user_directory is None:
         return [NO_DATABASE]
-    store: Any = service.storage.store
-    last = await store.user_directory.links.read_outcome()
+    last = await service.storage.user_directory.links.read_outcome()
     if last is None:
         return [make_warning("no sync has ended yet", f"run {service.format_command('directory sync')}")]
     outcome, age = last

@@ -13,10 +13,10 @@ from twisted.internet.defer import CancelledError
 from sora import aio
 from sora.admin.move.objects import CellObjectCarrier
 from sora.admin.move.placement import copy_domain_rules
-from sora.app.wiring.administration import AdministrationStorage
-from sora.app.wiring.cells import CellStorages
+from sora.app.wiring.cells import CellMaintenance
 from sora.app.wiring.node_presence import describe_node
-from sora.app.wiring.storage import make_key_ring
+from sora.app.wiring.objects import make_key_ring
+from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import Busy, Impossible, NoSuchAccount, SoraError, Temporary
 from sora.storage.interfaces.cells import MOVE_LIFE_SIGN_INTERVAL, MovePhase, MoveRow, name_account_route, name_move
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
@@ -77,7 +77,7 @@ class MoveSubject:
         return None if "@" in self.name else self.name
 
 
-async def find_subject(cells: CellStorages, name: str) -> MoveSubject:
+async def find_subject(cells: CellMaintenance, name: str) -> MoveSubject:
     """Return where a domain, or the account with an address, is. Raises `NoSuchAccount`."""
     directory = cells.directory
     for record in await directory.list_moves(subject=name):
@@ -116,15 +116,15 @@ def find_node_obstacle(own: RunningNode, sources: Sequence[RunningNode], targets
 class AccountMover:
     """Moves one subject to a cell, or undoes its unfinished move. Methods raise `Impossible` and temporary errors."""
 
-    _source: AdministrationStorage
-    _target: AdministrationStorage
+    _source: OpenStorage
+    _target: OpenStorage
     _leaving: SourceMarks
     _arriving: TargetMarks
     _record: MoveRow
 
     def __init__(
         self,
-        cells: CellStorages,
+        cells: CellMaintenance,
         subject: MoveSubject,
         target: str,
         reactor: aio.Reactor,
@@ -310,7 +310,7 @@ class AccountMover:
         target, directory = self._target.store, self._cells.directory
         has_packs = self._cells.configuration.storage.packs is not False and await target.is_delta_required(PACKS_DELTA)
         number = (await directory.find_cell(self._report.target)).number
-        with closing(CellObjectCarrier(self._source, self._target, self._reactor, has_packs=has_packs)) as carrier:
+        with closing(CellObjectCarrier(self._source, self._target, has_packs=has_packs)) as carrier:
             copier = RowCopier(self._source.store.database, self._arriving, carrier, cell=number)
             for _ in range(_PAUSE_TRIES - 1):
                 with suppress(Busy):

@@ -6,11 +6,10 @@ from typing import Final
 from twisted.internet.defer import DeferredSemaphore
 
 from sora import aio
-from sora.app.wiring.administration import AdministrationStorage
+from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import BodyMissing, Corrupt
 from sora.jobs.packing import PACK_MIN, PACKED_MAX
 from sora.mail.append import make_object_key
-from sora.mail.body_reader import CachedBodyReader
 from sora.mail.object_labels import encode_label
 from sora.mail.uploaded_blobs import UPLOAD_LABEL
 from sora.storage.packs import PackMember, make_pack_key
@@ -24,23 +23,14 @@ _READ_TIME: Final = 300.0
 class CellObjectCarrier:
     """Implements `storage.postgres.moves.bodies.ObjectCarrier`. Each body is checked by its hash, and sealed anew."""
 
-    def __init__(
-        self, source: AdministrationStorage, target: AdministrationStorage, reactor: aio.Reactor, *, has_packs: bool
-    ) -> None:
+    def __init__(self, source: OpenStorage, target: OpenStorage, *, has_packs: bool) -> None:
         """`has_packs`: whether the target may get packs."""
         self.addresses: Collection[str] = ()
         """The accounts that object labels may name."""
         self._source = source
         self._target = target
         self._has_packs = has_packs
-        self._reader = CachedBodyReader(
-            source.store.bodies,
-            source.objects,
-            clock=reactor,
-            memory_max=0,
-            concurrency=_READS_AT_ONCE,
-            deadline=_READ_TIME,
-        )
+        self._reader = source.make_bulk_reader(concurrency=_READS_AT_ONCE, deadline=_READ_TIME)
         self._slots = DeferredSemaphore(_GROUPS_AT_ONCE)
 
     def close(self) -> None:

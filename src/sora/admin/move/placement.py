@@ -1,6 +1,6 @@
 """Prepares a cell for accounts of a domain whose rules another cell has."""
 
-from sora.app.wiring.cells import CellStorages
+from sora.app.wiring.cells import CellMaintenance
 from sora.storage.postgres.moves.leftovers import discard_left_owner
 from sora.storage.postgres.store import PostgresStore
 
@@ -19,7 +19,7 @@ async def copy_domain_rules(source: PostgresStore, target: PostgresStore, domain
         await target.single_sign_on.set_passwordless(domain, is_passwordless=is_passwordless)
 
 
-async def place_domain(cells: CellStorages, domain: str, cell: str) -> None:
+async def place_domain(cells: CellMaintenance, domain: str, cell: str) -> None:
     """Make a cell the home of a domain's new accounts. Raises `NoSuchCell`, and the errors of both homes."""
     placement = await cells.directory.find_placement(domain)
     if placement is not None and placement.home != cell:

@@ -37,7 +37,7 @@ from sora.admin.quickstart.first_account import open_account, run_with_password
 from sora.admin.quickstart.plan import QuickstartPlan, make_plan
 from sora.admin.quickstart.self_test import MailTrial, TrialFailed
 from sora.admin.terminal import print_text
-from sora.app.control.client import HEALTH_COMMAND, ControlRequestRefused, ServerNotRunning, send_control_request
+from sora.app.control.client import find_server_problem
 from sora.config.letsencrypt import DIRECTORY
 from sora.config.load import SecretRequirement, load_configuration
 from sora.config.location import format_config_option
@@ -259,15 +259,6 @@ def _print_records(planned: QuickstartPlan) -> None:
 # ------------------------------------------------------------ changes
 
 
-def _find_problem(state: Path) -> str | None:
-    """Return why the server is not ready; None if it is."""
-    try:
-        [trouble] = send_control_request(state, HEALTH_COMMAND)
-    except (ServerNotRunning, ControlRequestRefused) as error:
-        return str(error)
-    return str(trouble) if trouble else None
-
-
 def set_up_restored_host(config: Path, domains: Sequence[str], *, wants_spam_filter: bool) -> None:
     """Set up Postfix, Rspamd and the units for a configuration that was restored, and start everything.
 
@@ -290,7 +281,7 @@ def set_up_restored_host(config: Path, domains: Sequence[str], *, wants_spam_fil
 def _is_serving_postfix(planned: QuickstartPlan) -> bool:
     """Tell whether the server is ready, with all its sockets for Postfix. An older configuration lacks one."""
     sockets = (planned.postfix.sockets / name for name in configuration.POSTFIX_SOCKETS.values())
-    return _find_problem(planned.site.state) is None and all(socket.exists() for socket in sockets)
+    return find_server_problem(planned.site.state) is None and all(socket.exists() for socket in sockets)
 
 
 def _hand_over_backups(backups: Path | None) -> None:
@@ -328,7 +319,7 @@ def _set_up(planned: QuickstartPlan, programs: Path, *, converts_database: bool 
             print_text("the database is converted; `journalctl --follow --unit sora` shows the progress")
             # Otherwise the loop below could take the former server for the new one.
             host.run_program("systemctl", "stop", "sora")
-        if changes or _find_problem(state) is not None:
+        if changes or find_server_problem(state) is not None:
             host.run_program("systemctl", "daemon-reload")
             host.run_program("systemctl", "enable", "sora")
             # The loop below waits until the server is ready or has failed, so systemctl need not wait.
@@ -363,14 +354,14 @@ def _wait_for_server(state: Path, started_at: float, seconds: float) -> None:
 
     def is_decided() -> bool:
         nonlocal complaint
-        trouble = _find_problem(state)
+        trouble = find_server_problem(state)
         if trouble is not None and host.has_systemd():
             complaint = host.find_start_failure("sora", started_at)
         return trouble is None or complaint is not None
 
     if not host.wait_until(is_decided, seconds) or complaint is not None:
         exit_refused(
-            f"the server does not serve: {complaint or _find_problem(state)}; `journalctl --unit sora` says more"
+            f"the server does not serve: {complaint or find_server_problem(state)}; `journalctl --unit sora` says more"
         )
 
 

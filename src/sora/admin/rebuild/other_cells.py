@@ -4,14 +4,11 @@ They have moved away, or their source has brought them back after this cell had 
 has the mail that they got here.
 """
 
-from typing import Any
-
 import attrs
 
 from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.rebuild.account import RebuildTools
-from sora.app.wiring.administration import AdministrationStorage
-from sora.app.wiring.cells import attach_cells
+from sora.app.wiring.storage import OpenStorage
 from sora.core.ids import PermanentId
 
 
@@ -22,18 +19,17 @@ class OtherCellFinder:
         self._run = run
         self._tools = tools
         storage: object = run.storage
-        self._attached = (
-            attach_cells(run.configuration, storage, run.clock) if isinstance(storage, AdministrationStorage) else None
-        )
+        self._cells = storage.cells if isinstance(storage, OpenStorage) else None
+        self._own = storage.store.cell if isinstance(storage, OpenStorage) else None
 
     async def find_tools(self, owner: PermanentId) -> RebuildTools:
         """Return the tools that write to the cell of an account. Raises the errors of the directory and that cell."""
-        if self._attached is None or await self._tools.store.accounts.find_account(owner) is not None:
+        cells, own = self._cells, self._own
+        if cells is None or own is None or await self._tools.store.accounts.find_account(owner) is not None:
             return self._tools
-        own, cells = self._attached
-        location = (await cells.directory.locate_accounts([owner])).get(owner)
-        if location is None or location.cell == own or location.is_lost:
+        location = (await cells.router.directory.locate_accounts([owner])).get(owner)
+        if location is None or location.cell == own.name or location.is_lost:
             return self._tools
-        storage: Any = await cells.open_cell(location.cell)
+        storage = await cells.open_cell(location.cell)
         appender = attrs.evolve(self._run, storage=storage).make_appender()
         return attrs.evolve(self._tools, store=storage.store, appender=appender, other_cell=location.cell)

@@ -6,9 +6,10 @@ import os
 import socket
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 from sora.core.errors import Temporary
+from sora.core.process_requests import HEALTH, A, D, NoDetails, ProcessRequest
 
 SOCKET_NAME: Final = "control"
 """The name of the control socket in the state directory."""
@@ -16,18 +17,6 @@ _PATH_MAX: Final = 100
 """The length of a socket path in octets that every system accepts."""
 ANSWER_TIMEOUT: Final = 15.0
 """Seconds to wait for the answer. The server waits five seconds for its processes."""
-COMMAND_KEY: Final = "errand"
-"""The member of a request that has its command. Running servers of earlier versions know it by this name."""
-HEALTH_COMMAND: Final = "health"
-"""The request that the parent answers: why the server cannot serve, or nothing."""
-BEGIN_COMMAND: Final = "begin command"
-"""The first request of a command that calls operations of the HTTP API. Its `version` and `configuration` (a digest)
-must be those of the server, because the command would otherwise do something else than the server. `event` is the
-entry for the audit trail, or null."""
-OPERATION_COMMAND: Final = "run operation"
-"""The request for one operation, with its `operation`, `path`, `query`, `body` (in Latin-1) and `members`."""
-OPERATION_COMMANDS: Final = frozenset((BEGIN_COMMAND, OPERATION_COMMAND))
-"""Requests that the process with the HTTP API answers."""
 
 
 class ServerNotRunning(Temporary):
@@ -67,17 +56,14 @@ def _pin_socket_path(path: Path) -> Iterator[str]:
         os.close(descriptor)
 
 
-def send_control_request(state: Path, command: str, **details: Any) -> list[Any]:
+def send_control_request(
+    state: Path, request: ProcessRequest[D, A], details: D, *, timeout: float | None = ANSWER_TIMEOUT
+) -> list[A]:
     """Send a request to the running server, and return the answers of its processes.
 
     Raises `ServerNotRunning` and `ControlRequestRefused`.
     """
-    return exchange_lines(state, {COMMAND_KEY: command, **details}, timeout=ANSWER_TIMEOUT)
-
-
-def exchange_lines(state: Path, request: dict[str, Any], *, timeout: float | None) -> list[Any]:
-    """Do what `send_control_request` does, with another time limit; None: without one."""
-    request_line = json.dumps(request).encode() + b"\n"
+    request_line = json.dumps(request.make_message(details)).encode() + b"\n"
     try:
         with (
             _pin_socket_path(state / SOCKET_NAME) as path,
@@ -96,5 +82,14 @@ def exchange_lines(state: Path, request: dict[str, Any], *, timeout: float | Non
         raise ServerNotRunning(f"no server answers at {state / SOCKET_NAME}: {error.strerror or error}") from None
     if "error" in answer:
         raise ControlRequestRefused(str(answer["error"]))
-    process_answers: list[Any] = answer["answers"]
+    process_answers: list[A] = answer["answers"]
     return process_answers
+
+
+def find_server_problem(state: Path) -> str | None:
+    """Return why the server does not serve, or cannot be asked; None if it serves."""
+    try:
+        [problem] = send_control_request(state, HEALTH, NoDetails())
+    except (ServerNotRunning, ControlRequestRefused) as error:
+        return str(error)
+    return problem or None

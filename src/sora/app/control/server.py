@@ -1,7 +1,7 @@
 """The control socket: `sora-admin` reaches a running server through a unix socket in the state directory.
 
-Only the server's account and root can open the socket. A request is a line of JSON (see `control_requests`), and so is
-the answer: `{"answers": […]}` with one answer from each process that serves, or `{"error": "…"}`.
+Only the server's account and root can open the socket. A request is a line of JSON (`core/process_requests`), and
+so is the answer: `{"answers": […]}` with one answer from each process that serves, or `{"error": "…"}`.
 """
 
 import json

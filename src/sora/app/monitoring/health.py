@@ -13,12 +13,8 @@ from sora.aio import Reactor
 from sora.core.errors import Busy, SoraError, StorageFull
 
 if TYPE_CHECKING:
-    from sora.app.wiring.proxy_listeners import ProxyListeners
-    from sora.app.wiring.storage import OpenStorage
     from sora.storage.postgres.connection.database_client import DatabaseClient
 
-WORKER_HEALTH_COMMAND: Final = "tell health"
-"""The request to the workers for their health."""
 DATABASE_TIMEOUT: Final = 2.0
 """Seconds to wait for the database."""
 WORKER_TIMEOUT: Final = 2.5
@@ -44,13 +40,6 @@ async def check_database(database: "DatabaseClient", clock: Reactor) -> str:
     except (TimeoutError, SoraError):
         return NO_STANDBY_CONFIRMS if database.needs_standby else DATABASE_SILENT
     return ""
-
-
-async def check_process(storage: "OpenStorage | None", servers: "ProxyListeners | None", clock: Reactor) -> str:
-    """Return why a process cannot serve; a process without storage has only proxies."""
-    if storage is not None:
-        return await check_database(storage.store.database, clock)
-    return NO_WORKER_SERVES if servers is None else servers.check_backends()
 
 
 async def wait_for_health(health: "Deferred[str]", clock: Reactor) -> str:

@@ -3,7 +3,7 @@
 import math
 from collections import defaultdict, deque
 from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 import attrs
 from twisted.internet.defer import CancelledError, Deferred
@@ -11,6 +11,7 @@ from twisted.python.failure import Failure
 
 from sora import aio
 from sora.aio import Reactor
+from sora.core.process_requests import HistoryLines
 from sora.observe.meters import Snapshot
 
 SAMPLE_INTERVAL: Final = 30.0
@@ -116,7 +117,7 @@ class FigureHistory:
             self._samples.append(take_sample(await self._read_metrics(), self._clock.seconds()))
             await aio.sleep(self._clock, SAMPLE_INTERVAL)
 
-    def make_lines(self, seconds: float) -> dict[str, Any]:
+    def make_lines(self, seconds: float) -> HistoryLines:
         """Return the last `seconds` as lines of at most `POINTS_MAX` points, and the age of each point in seconds.
 
         Totals become rates per minute; durations become the quantile in milliseconds.

@@ -19,6 +19,7 @@ from sora.aio import Reactor
 from sora.app.processes import process_channel
 from sora.app.processes.supervisor import ChildFailed
 from sora.core.errors import ConfigurationInvalid
+from sora.core.process_requests import RequestMessage
 from sora.observe.meters import Snapshot
 from sora.observe.metric_sums import decode_changes
 
@@ -125,7 +126,7 @@ class ChildProcess:
             self._finish_metrics_requests()
         return answered
 
-    def send_request(self, request: dict[str, Any]) -> "Deferred[dict[str, Any]]":
+    def send_request(self, request: RequestMessage) -> "Deferred[dict[str, Any]]":
         """Send a request of `sora-admin` to the child; fires with `answer` or `error`, or empty if the child ends."""
         number = next(self._numbers)
         outcome: Deferred[dict[str, Any]] = Deferred(lambda _: self._pending_requests.__delitem__(number))

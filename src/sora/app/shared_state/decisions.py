@@ -9,10 +9,11 @@ from collections.abc import Callable, Iterable
 from pathlib import Path
 from typing import Any, Final
 
-from sora.app.control.client import COMMAND_KEY
 from sora.app.shared_state.decision_file import AFFINITY_FILE, DRAINED_FILE, OperatorDecisions
 from sora.cluster.kinds import DECISION
 from sora.cluster.ledger import ClusterFact
+from sora.core import process_requests as requests
+from sora.core.process_requests import RequestMessage
 
 DECISIONS_FILE: Final = "decided.json"
 """The file in the state directory with the number and the text of each decision."""
@@ -20,15 +21,21 @@ MAINTENANCE_AGE_MAX: Final = 60.0
 """Seconds after which a node that hears of a maintenance closes no connections for it any more."""
 _AFFINITY_PREFIX: Final = "affinity\t"
 _BACKEND_PREFIX: Final = "backend\t"
+_BACKEND_REQUESTS: Final[dict[str, requests.ProcessRequest[requests.BackendChoice, Any]]] = {
+    "drain": requests.BACKENDS_DRAIN,
+    "maintenance": requests.BACKENDS_MAINTENANCE,
+    "undrain": requests.BACKENDS_UNDRAIN,
+}
+"""The requests about a backend, by the texts of their decisions."""
 NumberedDecision = tuple[int, str]
 FactPublisher = Callable[..., None]
-"""`cluster.node.Node.say`."""
+"""`LocalNode.publish_fact`."""
 
 
 class DecisionFacts:
     """The decisions that this node knows."""
 
-    def __init__(self, state: Path, publish_fact: FactPublisher, run_request: Callable[[dict[str, Any]], None]) -> None:
+    def __init__(self, state: Path, publish_fact: FactPublisher, run_request: Callable[[RequestMessage], None]) -> None:
         """`run_request` applies decisions of other nodes in the processes here."""
         self._state = state
         self._file = OperatorDecisions(state / DECISIONS_FILE)
@@ -58,15 +65,16 @@ class DecisionFacts:
         for key in sorted(missing):
             self._publish_fact(DECISION, key, list(self._decisions[key]))
 
-    def publish_request(self, request: dict[str, Any]) -> None:
+    def publish_request(self, request: RequestMessage) -> None:
         """Publish a request to all nodes if it is a decision."""
-        area, _, verb = request[COMMAND_KEY].partition(" ")
-        if area == "affinity" and verb in ("set", "delete"):
-            self._record_decision(
-                _AFFINITY_PREFIX + request["user"], str(request.get("backend", "")).lower() if verb == "set" else ""
-            )
-        elif area == "backends" and verb in ("drain", "maintenance", "undrain"):
-            key = _BACKEND_PREFIX + str(request["backend"]).lower()
+        verb = next((verb for verb, decision in _BACKEND_REQUESTS.items() if decision.matches(request)), None)
+        if requests.AFFINITY_SET.matches(request):
+            binding = requests.AFFINITY_SET.read_details(request)
+            self._record_decision(_AFFINITY_PREFIX + binding["user"], binding["backend"].lower())
+        elif requests.AFFINITY_DELETE.matches(request):
+            self._record_decision(_AFFINITY_PREFIX + requests.AFFINITY_DELETE.read_details(request)["user"], "")
+        elif verb is not None:
+            key = _BACKEND_PREFIX + _BACKEND_REQUESTS[verb].read_details(request)["backend"].lower()
             # A name without a port stands for all of its ports.
             for decision in [
                 key,
@@ -94,16 +102,14 @@ class DecisionFacts:
         self._run_request(_make_request(fact.key, decision[1], fact.age))
 
 
-def _make_request(key: str, what: str, age: float) -> dict[str, Any]:
+def _make_request(key: str, what: str, age: float) -> RequestMessage:
     """Return the `sora-admin` request that corresponds to a decision."""
     if key.startswith(_AFFINITY_PREFIX):
         user = key.removeprefix(_AFFINITY_PREFIX)
-        return {COMMAND_KEY: "affinity set", "user": user, "backend": what} if what else _make_affinity_deletion(user)
-    if not key.startswith(_BACKEND_PREFIX) or what not in ("drain", "maintenance", "undrain"):
+        if not what:
+            return requests.AFFINITY_DELETE.make_message({"user": user})
+        return requests.AFFINITY_SET.make_message({"user": user, "backend": what})
+    if not key.startswith(_BACKEND_PREFIX) or what not in _BACKEND_REQUESTS:
         raise ValueError(f"invalid decision {json.dumps(what)}")
     verb = "drain" if what == "maintenance" and age > MAINTENANCE_AGE_MAX else what
-    return {COMMAND_KEY: f"backends {verb}", "backend": key.removeprefix(_BACKEND_PREFIX)}
-
-
-def _make_affinity_deletion(user: str) -> dict[str, Any]:
-    return {COMMAND_KEY: "affinity delete", "user": user}
+    return _BACKEND_REQUESTS[verb].make_message({"backend": key.removeprefix(_BACKEND_PREFIX)})

@@ -11,7 +11,6 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.aio import Reactor
-from sora.app.control.client import COMMAND_KEY
 from sora.app.hostname import find_hostname
 from sora.app.processes import process_channel
 from sora.app.shared_state.connections import ConnectionTally
@@ -24,6 +23,7 @@ from sora.config.cluster import ClusterSection
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
+from sora.core.process_requests import CONNECTIONS_KICK, ConnectionFilter, KnownNode, NodeStatus, RequestMessage
 
 if TYPE_CHECKING:
     # A server without a cluster does not import ZeroMQ: that saves memory.
@@ -31,10 +31,6 @@ if TYPE_CHECKING:
 
 REPEAT_INTERVAL: Final = 60.0
 """Seconds."""
-KICK_COMMAND: Final = "connections kick"
-"""The request that other nodes run too."""
-CLUSTER_PREFIX: Final = "cluster "
-"""The prefix of requests that the parent answers itself."""
 
 
 def make_cluster_settings(section: ClusterSection, hostname: str) -> "ClusterSettings":
@@ -73,7 +69,7 @@ class ClusterNodes:
         configuration: Configuration,
         reactor: Reactor,
         *,
-        run_in_processes: Callable[[dict[str, Any]], Awaitable[list[Any]]],
+        run_in_processes: Callable[[RequestMessage], Awaitable[list[Any]]],
         forward_fact: Callable[..., None],
     ) -> None:
         """The functions run requests in the processes of this server, or forward facts to them (`ServerService`)."""
@@ -159,15 +155,13 @@ class ClusterNodes:
         """The function that publishes a throttle's facts to other nodes; None: the server is in no cluster."""
         return None if self._settings is None else self._sign_ins.publish_sign_in
 
-    def publish_request(self, request: dict[str, Any]) -> None:
+    def publish_request(self, request: RequestMessage) -> None:
         """Publish a request that concerns all nodes."""
         if self.node is None:
             return
         self._decisions.publish_request(request)
-        if request[COMMAND_KEY] == KICK_COMMAND:
-            self._publish_fact(
-                KICK, secrets.token_hex(8), {name: value for name, value in request.items() if name != COMMAND_KEY}
-            )
+        if CONNECTIONS_KICK.matches(request):
+            self._publish_fact(KICK, secrets.token_hex(8), CONNECTIONS_KICK.read_details(request))
 
     def publish_process_fact(self, process: str, kind: bytes, fact: Any) -> None:
         """Publish what a process of this server reports."""
@@ -198,40 +192,38 @@ class ClusterNodes:
                 self._forward_fact(process_channel.BACKEND, [protocol, backend, fact.value is not None])
             elif fact.kind == KICK.name:
                 # Connections that were opened after the request stay.
-                self._start_request({**fact.value, COMMAND_KEY: KICK_COMMAND, "lasted": fact.age})
+                conditions: ConnectionFilter = fact.value
+                self._start_request(CONNECTIONS_KICK.make_message({**conditions, "lasted": fact.age}))
         except (ValueError, TypeError) as error:
             self.log.debug(
                 "a fact of node {node} is invalid: {error}", event="told-unclear", node=fact.node, error=error
             )
 
-    def _start_request(self, request: dict[str, Any]) -> None:
+    def _start_request(self, request: RequestMessage) -> None:
         done: Deferred[None] = aio.start(self._run_request(request))
         done.addErrback(
             lambda failure: self.log.failure("a request of another node failed", failure, event="told-broke")
         )
 
-    async def _run_request(self, request: dict[str, Any]) -> None:
+    async def _run_request(self, request: RequestMessage) -> None:
         with suppress(ValueError):  # this node may have no such proxy
             await self._run_in_processes(request)
 
     # ------------------------------------------------------------ requests of sora-admin
 
-    def run_cluster_request(self, request: dict[str, Any]) -> Any:
-        """Run a `sora-admin cluster` command, and return its result. Raises `ValueError`."""
+    def _require_node(self) -> "LocalNode":
         if self.node is None:
             raise ValueError("this server is in no cluster: [cluster] is not enabled")
-        match request[COMMAND_KEY].removeprefix(CLUSTER_PREFIX):
-            case "status":
-                return self._describe_status(self.node)
-            case "members":
-                return self._list_members(self.node)
-            case "leave":
-                self.node.leave()
-                self.log.info("this node has left the cluster until the server is restarted", event="cluster-left")
-                return None
-        raise ValueError("this server does not know this command: its version may differ from that of sora-admin")
+        return self.node
 
-    def _describe_status(self, node: "LocalNode") -> dict[str, Any]:
+    def leave_cluster(self) -> None:
+        """Leave the cluster until the next start. Raises as `describe_status`."""
+        self._require_node().leave()
+        self.log.info("this node has left the cluster until the server is restarted", event="cluster-left")
+
+    def describe_status(self) -> NodeStatus:
+        """Return the state of this node. Raises `ValueError` if it is in no cluster."""
+        node = self._require_node()
         membership = node.membership
         rival = membership.rival
         return {
@@ -246,8 +238,9 @@ class ClusterNodes:
             "facts": len(node.ledger),
         }
 
-    def _list_members(self, node: "LocalNode") -> list[dict[str, Any]]:
-        membership = node.membership
+    def list_members(self) -> list[KnownNode]:
+        """Return all nodes that this one knows. Raises as `describe_status`."""
+        membership = self._require_node().membership
         claims = [membership.own_claim, *(claim.claim for claim in membership.others.values())]
         return [
             {

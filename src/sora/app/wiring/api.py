@@ -8,23 +8,21 @@ from typing import TYPE_CHECKING, Any, Final
 from twisted.python.threadpool import ThreadPool
 
 from sora import aio
-from sora.aio import Reactor
 from sora.app.control.client import ControlRequestRefused, send_control_request
 from sora.app.hostname import find_hostname
-from sora.app.processes.parsing_pool import ParsingPool
 from sora.app.wiring.appearance import make_appearance
 from sora.app.wiring.autoconfig import make_autoconfig
 from sora.app.wiring.certificates import get_certificate_settings, load_certificates
 from sora.app.wiring.listener_group import make_listener
 from sora.app.wiring.operation_requests import OperationRequests
-from sora.app.wiring.operations import make_api_services
-from sora.app.wiring.storage import OpenStorage
-from sora.app.wiring.use_cases import make_delivery_journal
+from sora.app.wiring.operations import add_cells, make_api_services
+from sora.app.wiring.services import ProcessServices
 from sora.auth.networks import LOOPBACK
 from sora.config.letsencrypt import TLS
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, CHALLENGES, JOBS_PROCESS_TYPES, ServerSection
 from sora.core.errors import Impossible
+from sora.core.process_requests import A, D, OperationOutcome, ProcessRequest, RequestMessage
 from sora.net.listeners import ServerListener, start_listeners
 from sora.net.tls import ServerCertificates
 from sora.servers.acme.http_challenges import AcmeChallengeResponder
@@ -43,32 +41,29 @@ if TYPE_CHECKING:
     from sora.servers.use_cases.browser_sign_in import BrowserSignIn
 
 THREADS_MAX: Final = 2
-"""Server types that hash passwords, which must not block requests to the other processes."""
+"""Threads that hash passwords, which must not block requests to the other processes."""
 PUBLIC_TYPES: Final = frozenset({AUTOCONFIG, CHALLENGES})
 """Server types that answer without authentication."""
 
 
 class HttpApiServers:
-    """Serves the HTTP APIs and the automatic setup of mail clients on the configured addresses."""
+    """The role of a process that serves the HTTP APIs and the automatic setup of mail clients."""
 
     def __init__(
         self,
+        services: ProcessServices,
         configuration: Configuration,
-        storage: OpenStorage,
-        reactor: Reactor,
         *,
         only: str | None = None,
         sockets: Mapping[str, socket.socket] | None = None,
-        parsing: ParsingPool,
     ) -> None:
-        """Build the servers; `start` opens their sockets. `sockets` are as for `MailListeners`."""
+        """Build the servers of the present `configuration`. The other arguments are described in `ProcessPlan`."""
+        self._services = services
         self._configuration = configuration
-        self._storage = storage
-        self._reactor = reactor
+        self._store = services.store
+        self._reactor = services.reactor
         self._threads = ThreadPool(0, THREADS_MAX, name="api")
-        self._parsing = parsing
-        self._run_in_thread = partial(aio.run_in_thread, reactor, self._threads)
-        self._journal = make_delivery_journal(configuration, storage.store, reactor)
+        self._run_in_thread = partial(aio.run_in_thread, self._reactor, self._threads)
         self._factories: dict[str, ApiFactory] = {}
         self._certificates: dict[str, ServerCertificates] = {}
         self._operation_requests: OperationRequests | None = None
@@ -80,33 +75,35 @@ class HttpApiServers:
                     server, None if sockets is None else sockets[server.name]
                 )
 
-    async def run_operation(self, request: dict[str, Any]) -> dict[str, Any] | None:
+    async def run_operation(self, request: RequestMessage) -> OperationOutcome | None:
         """Run an operation for `sora-admin` (see `OperationRequests`). Raises `SoraError` and `ValueError`."""
         if self._operation_requests is None:
             self._operation_requests = OperationRequests(self._make_services(find_hostname(self._configuration)))
         return await self._operation_requests.run(request)
 
     def _make_services(self, hostname: str) -> ApiServices:
-        return make_api_services(
+        process = self._services
+        services = make_api_services(
             self._configuration,
-            self._storage,
+            process.storage,
             self._reactor,
+            load_services=lambda: process,
             run_in_thread=self._run_in_thread,
-            run_parsing=self._parsing.run_by_size,
-            run_scripts=self._parsing.run,
+            run_parsing=process.parsing.run_by_size,
             ask_processes=self._ask_processes,
             hostname=hostname,
-            journal=self._journal,
         )
+        services = add_cells(services, self._configuration, process.storage, self._reactor, lambda: process)
+        # Read the server's scripts now, so that a start or a reload reports their mistakes.
+        _ = services.scripts, services.deliverer
+        return services
 
     def _make_call_handler(self, server: ServerSection, people: AdminPagePeople) -> ApiCallHandler:
         configuration, reactor = self._configuration, self._reactor
         services = self._make_services(find_hostname(configuration, server))
         return ApiCallHandler(
             OPERATIONS,
-            ApiCallerLookup(
-                self._storage.store.api_keys, None if server.api_key is None else server.api_key.reveal(), reactor
-            ),
+            ApiCallerLookup(self._store.api_keys, None if server.api_key is None else server.api_key.reveal(), reactor),
             services,
             audit_kept=server.audit_kept,
             message_max=configuration.limits.message_max,
@@ -114,7 +111,7 @@ class HttpApiServers:
         )
 
     def _make_admin_handler(self, server: ServerSection) -> RequestHandler:
-        people = AdminPagePeople(self._storage.store.administrators, partial(self._make_sign_in, server))
+        people = AdminPagePeople(self._store.administrators, partial(self._make_sign_in, server))
         appearance = make_appearance(self._configuration.appearance)
         return DashboardResponder(self._make_call_handler(server, people), people, appearance)
 
@@ -123,32 +120,20 @@ class HttpApiServers:
 
         if self._authentication is None:
             self._authentication = AdminPageAuthentication(
-                self._configuration, self._storage.store, self._reactor, self._run_in_thread
+                self._configuration, self._store, self._reactor, self._run_in_thread
             )
         return self._authentication.make_sign_in(self._configuration, server, people)
 
-    async def _ask_processes(self, command: str, details: dict[str, str]) -> list[Any]:
-        """Send a command to all processes through the parent, because other processes serve mail."""
+    async def _ask_processes(self, request: ProcessRequest[D, A], details: D) -> list[A]:
+        """Send a request to all processes through the parent, because other processes serve mail."""
         try:
-            return await aio.run_in_thread(
-                self._reactor,
-                self._threads,
-                send_control_request,
-                self._configuration.embedded.state,
-                command,
-                **details,
-            )
+            state = self._configuration.embedded.state
+            return await aio.run_in_thread(self._reactor, self._threads, send_control_request, state, request, details)
         except ControlRequestRefused as error:
             raise Impossible(str(error)) from None
 
     def _make_autoconfig(self, configuration: Configuration, server: ServerSection) -> AutoconfigResponder:
-        has_domain = self._storage.store.accounts.has_domain
-        if configuration.cells is not None:
-            from sora.app.wiring.cell_lookups import AllCellsLookup, make_cell_queries
-
-            if cells := make_cell_queries(self._storage, self._reactor):
-                has_domain = AllCellsLookup(cells).has_domain
-        return make_autoconfig(configuration, server, has_domain, self._reactor)
+        return make_autoconfig(configuration, server, self._services.address_lookup.has_domain, self._reactor)
 
     def _make_public_handler(self, configuration: Configuration, server: ServerSection) -> RequestHandler:
         """Return the handler of a server that answers without authentication."""
@@ -157,7 +142,7 @@ class HttpApiServers:
         if section is None and others is not None:
             return others
         names = () if section is None else section.names
-        return AcmeChallengeResponder(self._storage.store.certificates.find_answer, hosts=names, fallback=others)
+        return AcmeChallengeResponder(self._store.certificates.find_answer, hosts=names, fallback=others)
 
     def _make_connection_limits(self, server: ServerSection) -> HttpConnectionLimits:
         # Mail clients and certificate authorities connect from any address.
@@ -175,7 +160,7 @@ class HttpApiServers:
     def _make_listener(self, server: ServerSection, listening: socket.socket | None) -> ServerListener:
         section = self._configuration.active_letsencrypt
         if server.type == CHALLENGES and section is not None and section.challenge == TLS:
-            proving: Any = ValidationFactory(self._storage.store.certificates.list_answers, self._reactor)
+            proving: Any = ValidationFactory(self._store.certificates.list_answers, self._reactor)
             return ServerListener(proving, server.listen_address, reactor=self._reactor, listening=listening, lean=True)
         public = server.type in PUBLIC_TYPES
         answering = (
@@ -217,7 +202,7 @@ class HttpApiServers:
             answering = handlers[name] if name in handlers else self._make_admin_handler(server)
             factory.adopt(answering, self._make_connection_limits(server), self._make_server_limits(server))
 
-    def start(self) -> None:
+    async def start(self) -> None:
         """Listen on all addresses. Raises `ConfigurationInvalid` if an address cannot be used."""
         self._threads.start()
         start_listeners(self.listeners.values())
@@ -233,7 +218,5 @@ class HttpApiServers:
                     continue
         if self._authentication is not None:
             await self._authentication.stop()
-        if self._journal is not None:
-            await self._journal.stop()
         if self._threads.started:
             self._threads.stop()

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor, returns_deferred
-from sora.app.wiring.storage import CellStores, OpenStorage
+from sora.app.wiring.storage import CellStores
 from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import AccountMoved, DatabaseUnavailable, Temporary
 from sora.core.ids import AccountId
@@ -64,12 +64,6 @@ class CellQueries:
             if new_cell is None or new_cell == cell:
                 raise
             return new_cell, await self.query_cell(new_cell, query)
-
-
-def make_cell_queries(storage: OpenStorage, reactor: Reactor) -> CellQueries | None:
-    """Return the queries of a server; None if its database is no cell."""
-    cell, cells = storage.store.cell, storage.cells
-    return None if cell is None or cells is None else CellQueries(cells, cell.name, storage.store, reactor)
 
 
 class AllCellsLookup(LookupWrapper):

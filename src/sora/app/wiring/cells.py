@@ -1,4 +1,4 @@
-"""Opens the storage of cells by their names, for commands and for servers that answer for all cells."""
+"""Creates, compares and repairs the cells of an installation, for commands and background jobs."""
 
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -6,18 +6,9 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from sora.app.wiring.administration import AdministrationStorage
-from sora.app.wiring.storage import (
-    CellStores,
-    Closers,
-    OpenCell,
-    OpenStorage,
-    check_and_migrate,
-    close_all,
-    find_or_start_database,
-    open_cell_stores,
-    open_database,
-)
+from sora.app.wiring.closers import Closers, close_all
+from sora.app.wiring.database import check_and_migrate, find_or_start_database
+from sora.app.wiring.storage import CellStores, open_cell_stores, open_database
 from sora.config.model import Configuration
 from sora.core.errors import DatabaseUnavailable, Impossible
 from sora.storage.interfaces.cells import CELL_NUMBER_MAX, CellRow, LostAccounts, MovePhase, MoveRow
@@ -33,37 +24,21 @@ if TYPE_CHECKING:
     from sora.aio import Reactor
 
 
-class CellStorages:
-    """The directory, and the storage of each cell, which is opened on first use."""
+class CellMaintenance:
+    """The work that concerns all cells: creating and comparing them, and settling moves."""
 
     def __init__(self, stores: CellStores, reactor: "Reactor") -> None:
         self.stores = stores
         self.router = stores.router
         self.directory = stores.router.directory
         self._reactor = reactor
-        self._storages: dict[str, AdministrationStorage] = {}
+        self.open_cell = stores.open_cell
+        self.reach_cell = stores.reach_cell
 
     @property
     def configuration(self) -> Configuration:
         """The configuration whose pools are the cells."""
         return self.stores.configuration
-
-    async def open_cell(self, name: str) -> AdministrationStorage:
-        """Return the storage of a cell. Raises as `CellStores.open_cell`."""
-        return self._add_objects(name, await self.stores.open_cell(name))
-
-    async def reach_cell(self, name: str) -> AdministrationStorage:
-        """Return the storage of a cell. Raises as `CellStores.reach_cell`."""
-        return self._add_objects(name, await self.stores.reach_cell(name))
-
-    def _add_objects(self, name: str, cell: OpenCell) -> AdministrationStorage:
-        if name not in self._storages or self._storages[name].store is not cell.store:
-            storage = self._storages[name] = AdministrationStorage(
-                cell.store, cell.configuration, self._reactor, [], cell.settings, cell.examined
-            )
-            cell.closers.append(storage.close)
-            cell.store.policy.texts.source = storage
-        return self._storages[name]
 
     async def compare_cells(self) -> list[str]:
         """Correct the directory from all cells, and return a line for each address that two of them have."""
@@ -184,17 +159,6 @@ class CellStorages:
             await close_all(closers)
 
 
-def attach_cells(
-    configuration: Configuration, storage: OpenStorage | AdministrationStorage, reactor: "Reactor"
-) -> tuple[str, CellStorages] | None:
-    """Return the name of a storage's cell, and all cells, which close with it. None: the storage is no cell."""
-    if storage.store.cell is None or storage.cells is None:
-        return None
-    # Pools may have been added since.
-    storage.cells.configuration = configuration
-    return storage.store.cell.name, CellStorages(storage.cells, reactor)
-
-
 async def select_account_cell(
     configuration: Configuration, reactor: "Reactor", account: str | None, *, has_own_database: bool
 ) -> Configuration:
@@ -213,13 +177,13 @@ async def select_account_cell(
 
 
 @asynccontextmanager
-async def open_cells(configuration: Configuration, reactor: "Reactor") -> AsyncIterator[CellStorages]:
+async def open_cells(configuration: Configuration, reactor: "Reactor") -> AsyncIterator[CellMaintenance]:
     """Open the directory for a command, and close it and all opened cells afterwards.
 
     Raises `ConfigurationInvalid` without `[cells]`.
     """
     closers: Closers = []
     try:
-        yield CellStorages(await open_cell_stores(configuration, reactor, closers), reactor)
+        yield CellMaintenance(await open_cell_stores(configuration, reactor, closers), reactor)
     finally:
         await close_all(closers)

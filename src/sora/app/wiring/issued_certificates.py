@@ -13,7 +13,7 @@ from sora.storage.disk.file_writing import make_folders
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
-    from sora.app.wiring.storage import OpenStorage
+    from sora.app.wiring.services import ProcessServices
     from sora.certificates.acme_client import AcmeAuthority
     from sora.jobs.worker import BackgroundWorker
     from sora.net.dns_client import DnsQuery
@@ -42,10 +42,9 @@ def prepare_certificate_files(configuration: Configuration, section: LetsEncrypt
     return files
 
 
-def make_certificate_jobs(
-    configuration: Configuration, storage: "OpenStorage", reactor: "Reactor", hostname: str
-) -> "list[BackgroundWorker]":
-    """Return the jobs that order and renew certificates; none if that is switched off."""
+def make_certificate_jobs(services: "ProcessServices", configuration: Configuration) -> "list[BackgroundWorker]":
+    """Return the jobs that order and renew certificates by the present `configuration`; none if that is off."""
+    storage, reactor = services.storage, services.reactor
     section = configuration.active_letsencrypt
     if section is None:
         return []
@@ -75,7 +74,7 @@ def make_certificate_jobs(
         authority=_make_authority(section),
         proof=proof,
         section=section,
-        holder=hostname,
+        holder=services.hostname,
         reactor=reactor,
         can_begin=HostReadiness(section, DnsClient(reactor), reactor).can_begin if section.autoconfig_names else None,
     )

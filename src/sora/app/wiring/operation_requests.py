@@ -5,11 +5,10 @@ A command that opened the database itself would need five times as much processo
 
 from datetime import UTC, datetime
 from http import HTTPStatus
-from typing import Any
 
-from sora.app.control.client import BEGIN_COMMAND, COMMAND_KEY
 from sora.app.wiring.operations import make_local_administrator
 from sora.core.errors import SoraError
+from sora.core.process_requests import BEGIN_COMMAND, RUN_OPERATION, OperationOutcome, RequestMessage
 from sora.servers.admin_api.caller import ApiServices
 from sora.servers.admin_api.cell_routing import route_caller
 from sora.servers.admin_api.table import OPERATIONS
@@ -20,22 +19,23 @@ from sora.storage.interfaces.audit_trail import AuditEvent
 
 
 class OperationRequests:
-    """Answers the requests of `control_client.OPERATION_COMMANDS` with the server's own services."""
+    """Answers `BEGIN_COMMAND` and `RUN_OPERATION` with the server's own services."""
 
     def __init__(self, services: ApiServices) -> None:
         self._audit_trail = services.store.audit_trail
         self._caller = make_local_administrator(services)
         self._operations = {operation.name: operation for operation in OPERATIONS}
 
-    async def run(self, request: dict[str, Any]) -> dict[str, Any] | None:
+    async def run(self, request: RequestMessage) -> OperationOutcome | None:
         """Run a request, and return the status and value of the operation. Raises `SoraError` and `ValueError`."""
-        if request[COMMAND_KEY] == BEGIN_COMMAND:
-            if request["event"] is not None:
-                await self._audit_trail.write_events([AuditEvent(at=datetime.now(UTC), **request["event"])])
+        if BEGIN_COMMAND.matches(request):
+            if (event := BEGIN_COMMAND.read_details(request)["event"]) is not None:
+                await self._audit_trail.write_events([AuditEvent(at=datetime.now(UTC), **event)])
             return None
-        operation = self._operations[request["operation"]]
+        call = RUN_OPERATION.read_details(request)
+        operation = self._operations[call["operation"]]
         operation_request = OperationRequest(
-            request["path"], request["query"], request["body"].encode("latin-1"), members=request["members"]
+            call["path"], call["query"], call["body"].encode("latin-1"), members=call["members"]
         )
         status = operation.status
         try:
@@ -51,5 +51,5 @@ class OperationRequests:
         return {"status": status, "value": value}
 
 
-def _make_problem_answer(problem: RequestProblem) -> dict[str, Any]:
+def _make_problem_answer(problem: RequestProblem) -> OperationOutcome:
     return {"status": HTTPStatus(problem.status), "value": problem.to_dict()}

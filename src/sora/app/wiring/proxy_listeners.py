@@ -2,9 +2,9 @@
 
 import math
 import socket
-from collections.abc import Awaitable, Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from functools import partial
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 from twisted.internet.defer import Deferred, succeed
@@ -15,6 +15,7 @@ from sora.app.processes import process_channel
 from sora.app.shared_state.connections import ConnectionCountReporter
 from sora.app.shared_state.decision_file import AFFINITY_FILE, OperatorDecisions
 from sora.app.shared_state.drained_backends import BackendMaintenance
+from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.listener_group import ListenerGroup
 from sora.auth.build import make_authenticator
 from sora.auth.networks import LOOPBACK
@@ -40,6 +41,11 @@ from sora.servers.proxy.proxy_connection import BackendMaster, ProxyServices
 from sora.storage.interfaces.accounts import LoginAccount
 from sora.storage.interfaces.single_sign_on import ProviderLink
 
+if TYPE_CHECKING:
+    # Proxies do not import the mail store: that saves memory.
+    from sora.app.wiring.services import ProcessServices
+    from sora.servers.use_cases.caller import UserEventListener
+
 HTTP_IDLE_TIMEOUT: Final = 300.0
 """Seconds of silence after which a connection to the user API ends; a client that waits for events gets data more
 often.
@@ -63,8 +69,8 @@ _BACKEND_PREFIXES: Final = ("remote_", "connect_timeout", "enable_affinity", "ma
 class ProxyListeners(ListenerGroup):
     """All proxies of one process. They need neither a database nor an object store."""
 
-    has_mail = False
-    """Whether this process also serves mailboxes."""
+    services: "ProcessServices | None" = None
+    """None: this process serves no mailboxes."""
 
     def __init__(
         self, configuration: Configuration, reactor: Reactor, *, sockets: Mapping[str, socket.socket] | None = None
@@ -83,6 +89,8 @@ class ProxyListeners(ListenerGroup):
         """Finds the assigned backend of an account in the database; None without a database."""
         self.cell_routes: CellRoutes | None = None
         """Finds the cell of an account; None in an installation with one database."""
+        self.event_listeners: set[UserEventListener] = set()
+        """The HTTP requests of users that wait for events."""
         self.server_kinds |= {
             "imap_proxy": (self._make_imap_proxy_services, ImapProxyFactory, []),
             "pop3_proxy": (self._make_pop3_proxy_services, Pop3ProxyFactory, []),
@@ -385,7 +393,7 @@ class ProxyOnlyServer(ProxyListeners):
         on_sign_in: FactListener | None = None,
         sign_in_key: bytes | None = None,
     ) -> None:
-        """Build the proxies; `start` opens their sockets. The arguments are as for `MailListeners`."""
+        """Build the proxies; `start` opens their sockets. The arguments are described in `ProcessPlan`."""
         super().__init__(configuration, reactor, sockets=sockets)
         self.authenticator = make_authenticator(
             configuration.auth,
@@ -396,7 +404,7 @@ class ProxyOnlyServer(ProxyListeners):
             key=sign_in_key,
         )
         self._only = only
-        self._closers: list[Callable[[], Awaitable[Any]]] = []
+        self._closers: Closers = []
         if configuration.cells is None:
             self.build_listeners(only)
 
@@ -414,5 +422,4 @@ class ProxyOnlyServer(ProxyListeners):
     async def stop(self) -> None:
         """Stop the proxies, and close the cell directory."""
         await super().stop()
-        while self._closers:
-            await self._closers.pop()()
+        await close_all(self._closers)

@@ -1,21 +1,17 @@
 """Builds the jobs that send outgoing mail."""
 
+from collections.abc import Iterator
 from functools import partial
 from typing import TYPE_CHECKING
 
-from sora.app.processes.parsing_pool import ParsingPool
 from sora.app.wiring.forwards import make_member_cells
-from sora.app.wiring.storage import OpenStorage
-from sora.app.wiring.use_cases import UseCases, make_outgoing_gate
+from sora.app.wiring.services import ProcessServices
 from sora.config.filters import SpamTrainingSection
-from sora.config.model import Configuration
-from sora.config.outgoing import RelaySection
 from sora.core.errors import ConfigurationInvalid
 from sora.jobs.hand_overs import HandOverReceiver
 from sora.jobs.outgoing_mail import OutgoingMailSender
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.delivery.deliver import DUPLICATE_WINDOW
-from sora.mail.delivery.delivery_journal import DeliveryJournal
 from sora.mail.delivery.member_copies import MemberCourier
 from sora.relay.http import HttpCarrier, SpamTrainer
 from sora.storage.disk.outbox import DirectoryOutbox
@@ -26,71 +22,48 @@ if TYPE_CHECKING:
     from sora.aio import Reactor
 
 
-def make_relay_jobs(
-    configuration: Configuration,
-    storage: OpenStorage,
-    reactor: "Reactor",
-    hostname: str,
-    parsing: ParsingPool,
-    journal: DeliveryJournal | None = None,
-) -> list[BackgroundWorker]:
-    """Return the jobs that send: from the database's queue, from a directory, and for the lists of other cells.
+def make_relay_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+    """Yield the jobs that send: from the database's queue, from a directory, and for the lists of other cells.
 
-    `journal` records the deliveries to members. Raises `ConfigurationInvalid`.
+    Raises `ConfigurationInvalid`.
     """
-    cases = UseCases(
-        configuration,
-        storage,
-        run_parsing=parsing.run_by_size,
-        run_scripts=parsing.run,
-        hostname=hostname,
-        journal=journal,
-    )
+    configuration, store, reactor = services.configuration, services.store, services.reactor
     # Copies count as duplicates of direct mail for as long as LMTP says.
     windows = [server.duplicate_window for server in configuration.list_started_servers("lmtp")]
-    accounts, cells = storage.store.accounts, make_member_cells(storage.store)
-    courier = MemberCourier(
-        cases.make_deliverer(duplicate_window=max(windows, default=DUPLICATE_WINDOW)), accounts, cells
-    )
-    carrier = make_carrier(configuration.relay, reactor, hostname, parsing) if configuration.relay.type else None
+    cells = make_member_cells(store)
+    deliverer = services.make_deliverer(duplicate_window=max(windows, default=DUPLICATE_WINDOW))
+    courier = MemberCourier(deliverer, store.accounts, cells)
+    carrier = make_carrier(services) if configuration.relay.type else None
     # Without a relay, this job still serves members, and ends the entries of an earlier configuration.
-    jobs: list[BackgroundWorker] = [
-        _make_relay_job(configuration, storage, storage.store.outbox, carrier, reactor, hostname, courier)
-    ]
+    yield _make_relay_job(services, store.outbox, carrier, courier)
     if cells is not None and configuration.cells is not None:
-        jobs.append(
-            HandOverReceiver(cells, courier, accounts, clock=reactor, interval=configuration.cells.refresh_interval)
-        )
+        interval = configuration.cells.refresh_interval
+        yield HandOverReceiver(cells, courier, store.accounts, clock=reactor, interval=interval)
     if carrier is not None and configuration.relay_queue.enabled:
-        directory = DirectoryOutbox(configuration.relay_queue.path, reactor=reactor)
-        jobs.append(_make_relay_job(configuration, storage, directory, carrier, reactor, hostname, courier))
-    return jobs
+        yield _make_relay_job(
+            services, DirectoryOutbox(configuration.relay_queue.path, reactor=reactor), carrier, courier
+        )
 
 
 def _make_relay_job(
-    configuration: Configuration,
-    storage: OpenStorage,
-    outbox: OutgoingQueue,
-    carrier: MailCarrier | None,
-    reactor: "Reactor",
-    hostname: str,
-    courier: MemberCourier,
+    services: ProcessServices, outbox: OutgoingQueue, carrier: MailCarrier | None, courier: MemberCourier
 ) -> OutgoingMailSender:
-    ours = outbox is storage.store.outbox
+    configuration, store, reactor = services.configuration, services.store, services.reactor
+    ours = outbox is store.outbox
     training = configuration.spam_training
     return OutgoingMailSender(
         outbox,
         carrier,
-        storage.bodies,
-        gate=make_outgoing_gate(configuration, storage.store, hostname),
+        services.storage.bodies,
+        gate=services.make_outgoing_gate(),
         clock=reactor,
-        hostname=hostname,
+        hostname=services.hostname,
         settings=configuration.relay_queue,
-        feed=storage.store.feed,
+        feed=store.feed,
         updates_metrics=ours,
         spam_trainer=_make_spam_trainer(training, reactor) if ours and training.enabled else None,
         send_member_copy=courier.send_copy,
-        prepare=partial(storage.store.outbox.set_training, training.enabled) if ours else None,
+        prepare=partial(store.outbox.set_training, training.enabled) if ours else None,
     )
 
 
@@ -102,15 +75,12 @@ def _make_spam_trainer(section: SpamTrainingSection, reactor: "Reactor") -> Spam
     return SpamTrainer(section, reactor)
 
 
-def make_carrier(section: RelaySection, reactor: "Reactor", hostname: str, parsing: ParsingPool) -> MailCarrier:
+def make_carrier(services: ProcessServices) -> MailCarrier:
     """Return the client that hands messages to the relay."""
+    section = services.configuration.relay
     if section.type == "http":
         token = section.auth_token.reveal() if section.auth_token is not None else None
-        return HttpCarrier(section.http_url or "", token, reactor)
-    return _make_smtp_carrier(section, reactor, hostname, parsing)
-
-
-def _make_smtp_carrier(section: RelaySection, reactor: "Reactor", hostname: str, parsing: ParsingPool) -> MailCarrier:
+        return HttpCarrier(section.http_url or "", token, services.reactor)
     # Twisted's client imports the reactor, which must not happen in the fork server.
     from sora.relay.smtp import SmtpCarrier, SmtpServer, SmtpSettings
 
@@ -122,7 +92,7 @@ def _make_smtp_carrier(section: RelaySection, reactor: "Reactor", hostname: str,
             raise ConfigurationInvalid([f"relay.smtp_tls_ca_file: {error.strerror}"]) from None
     settings = SmtpSettings(
         servers=tuple(SmtpServer.parse(text) for text in section.servers),
-        hostname=hostname,
+        hostname=services.hostname,
         tls=section.smtp_tls,
         starttls=section.smtp_use_starttls,
         verify=section.smtp_tls_verify,
@@ -130,4 +100,4 @@ def _make_smtp_carrier(section: RelaySection, reactor: "Reactor", hostname: str,
         username=section.smtp_username,
         password=section.smtp_password.reveal() if section.smtp_password is not None else None,
     )
-    return SmtpCarrier(settings, reactor, background=parsing.run_by_size)
+    return SmtpCarrier(settings, services.reactor, background=services.parsing.run_by_size)

@@ -1,7 +1,7 @@
-"""Builds the use cases and servers of one process on open storage."""
+"""Builds the mail servers of one process from its services."""
 
 import socket
-from collections.abc import Callable, Mapping
+from collections.abc import Mapping
 from functools import partial
 from hmac import digest
 from typing import TYPE_CHECKING, Any, Final
@@ -10,19 +10,14 @@ import attrs
 from twisted.python.threadpool import ThreadPool
 
 from sora import __version__, aio
-from sora.aio import Reactor
-from sora.app.processes.parsing_pool import ParsingPool
 from sora.app.wiring.autoconfig import find_jmap_session
 from sora.app.wiring.listener_group import verifies_for_others
 from sora.app.wiring.missed_endings import MissedEndingsCheck
 from sora.app.wiring.proxy_listeners import ProxyListeners
+from sora.app.wiring.services import ProcessServices
 from sora.app.wiring.startup_retry import retry_while_starting
-from sora.app.wiring.storage import OpenStorage
 from sora.app.wiring.tokens import make_token_verifier
-from sora.app.wiring.use_cases import UseCases, make_delivery_journal, make_outgoing_gate
 from sora.auth.build import make_authenticator
-from sora.auth.login_account_cache import LoginAccountCache
-from sora.auth.sessions import TokenSigningKey
 from sora.auth.shared_login_cache import SharedLoginCache
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import FactListener
@@ -44,19 +39,8 @@ from sora.core.listening import TcpAddress, parse_address
 from sora.mail.address_directory import AddressDirectory
 from sora.mail.delivery.recipient_admission import RecipientAdmission
 from sora.mail.delivery.recipient_lookup import resolve_recipients
-from sora.mail.fetch_item_cache import FetchItemCache
-from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
 from sora.mail.maildrop import Maildrops
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
-from sora.mail.part_reader import PartReader
-from sora.mail.quota import QuotaUseCases
-from sora.mail.searching.in_packs import PackedTextSearch
-from sora.mail.searching.indexed import IndexedTextSearch
-from sora.mail.searching.order import MessageOrders
-from sora.mail.searching.searcher import Searcher
-from sora.mail.searching.shared_search_cache import SharedSearchCache
 from sora.net.client_connection import ClientConnectionFactory
 from sora.observe.tenant_metrics import TENANTS, TenantMetricSettings
 from sora.protocols.imap import acl_parse
@@ -72,12 +56,10 @@ from sora.servers.mta.lookups import PolicyFactory, PolicyServices, SocketmapFac
 from sora.servers.mta.milter import MilterFactory, MilterServices
 from sora.servers.pop3 import Pop3Factory, Pop3Services
 from sora.servers.proxy.assigned_accounts import AssignedAccounts
-from sora.storage.interfaces.accounts import SenderLookup, SignInStore
-from sora.storage.interfaces.submissions import RecipientCounter
+from sora.storage.interfaces.accounts import SignInStore
 from sora.storage.postgres.mail.locks import PostgresLocks
 
 if TYPE_CHECKING:
-    from sora.servers.use_cases.caller import UserEventListener
     from sora.servers.user_api.factory import UserApi, UserApiFactory
 
 MANAGESIEVE_PORT: Final = 4190
@@ -87,97 +69,51 @@ MANAGESIEVE_PORT: Final = 4190
 class MailListeners(ProxyListeners):
     """All mail servers and proxies of one process."""
 
-    has_mail = True
+    services: ProcessServices
 
     def __init__(
         self,
-        configuration: Configuration,
-        storage: OpenStorage,
-        reactor: Reactor,
+        services: ProcessServices,
         *,
         only: str | None = None,
         sockets: Mapping[str, socket.socket] | None = None,
-        parsing_pool: ParsingPool,
-        search_cache: SharedSearchCache | None = None,
         delivery_octets_max: int = limits.LMTP_TRANSACTION_OCTETS_MAX,
-        wake_uploader: Callable[[], None] = lambda: None,
         on_sign_in: FactListener | None = None,
         sign_in_key: bytes | None = None,
     ) -> None:
         """Build the servers; `start` opens their sockets. Raises `ConfigurationInvalid`.
 
-        `only` is a type of servers; `sockets` are bound by the parent, by server name, and servers without one are left
-        out.
-        `parsing_pool` works on large messages; `delivery_octets_max` limits the messages being delivered in memory.
-        `on_sign_in` gets what other throttles must know; they share the `sign_in_key`. `search_cache` is shared by all
-        workers.
+        The arguments are described in `ProcessPlan`.
         """
+        configuration, reactor, storage, store = (
+            services.configuration,
+            services.reactor,
+            services.storage,
+            services.store,
+        )
         super().__init__(configuration, reactor, sockets=sockets)
-        self.storage = storage
+        self.services = services
         self._delivery_octets_max = delivery_octets_max
-        self.wake_uploader = wake_uploader
         self._threads = ThreadPool(0, 1, name="hashes")
-        store = storage.store
-        self.run_in_thread = partial(aio.run_in_thread, reactor, self._threads)
-        self.parsing_pool = parsing_pool
-        storage.texts.run_parsing = parsing_pool.run_by_size
-        self.journal = make_delivery_journal(configuration, store, reactor)
-        self.use_cases = UseCases(
-            configuration,
-            storage,
-            run_parsing=parsing_pool.run_by_size,
-            run_scripts=parsing_pool.run,
-            hostname=self.hostname,
-            journal=self.journal,
-        )
-        self.searcher = Searcher(
-            store.messages,
-            storage.bodies,
-            IndexedTextSearch(store.text_indexes),
-            packs=PackedTextSearch(
-                store.texts, storage.texts, background=parsing_pool.run, sleep=partial(aio.sleep, reactor)
-            ),
-            background=parsing_pool.run_by_size,
-            shared_cache=search_cache,
-        )
-        self.message_orders = MessageOrders(
-            store.messages,
-            background=parsing_pool.run,
-            shared_cache=search_cache,
-            thread_messages_max=configuration.limits.thread_messages,
-        )
-        self.part_reader = PartReader(parsing_pool.run)
-        self.item_cache = FetchItemCache(configuration.local_cache.texts)
-        self._missed_endings = MissedEndingsCheck(storage.store.accounts, self.find_factories, reactor)
+        self._missed_endings = MissedEndingsCheck(store.accounts, self.find_factories, reactor)
         self._unsubscribe = store.feed.subscribe_to_all(self._handle_change, urgency=FeedUrgency.NEVER)
-        self.open_mailboxes = MailboxStateCache(
-            store.mailboxes, store.feed, sharing=self.use_cases.namespaced_store.sharing
-        )
-        self.login_account_cache = LoginAccountCache(
-            store.accounts,
-            clock=reactor.seconds,
-            is_feed_current=lambda: store.feed.is_current,
-            size_max=configuration.auth.cache_size,
-        )
-        self.assigned_accounts = AssignedAccounts(self.login_account_cache.find_login_account, reactor)
-        self.address_lookup: SenderLookup = store.accounts
-        """Answers mail servers, for the accounts of all cells."""
-        self._recipient_counter: RecipientCounter = store.submissions
+        self._mailbox_states = services.mailbox_states
+        self.assigned_accounts = AssignedAccounts(services.login_account_cache.find_login_account, reactor)
         self.authenticator = make_authenticator(
             configuration.auth,
-            self.login_account_cache if configuration.cells is None else self._stack_all_cells(only),
+            self._choose_sign_in_store(only),
             reactor,
             masters=store.masters,
             rules_of_servers=self._list_throttle_rules(),
             tell=on_sign_in,
             key=sign_in_key,
-            recall=self.login_account_cache.find_cached,
-            forget=self.login_account_cache.forget,
+            recall=services.login_account_cache.find_cached,
+            forget=services.login_account_cache.forget,
             shared_cache=None if storage.change_page is None else SharedLoginCache(storage.change_page.shared_memory),
             tokens=make_token_verifier(configuration.oauth, reactor),
             directory=store.user_directory,
         )
-        self.cell_routes = storage.cell_router
+        self.cell_routes = None if storage.cells is None else storage.cells.router
         self._inbox_locks = PostgresLocks(store.pool.settings, reactor)
         self.imap: list[ClientConnectionFactory[Any]] = []
         self.lmtp: list[LmtpFactory] = []
@@ -188,9 +124,7 @@ class MailListeners(ProxyListeners):
         self.milter: list[ClientConnectionFactory[Any]] = []
         self.dovecot_auth: list[ClientConnectionFactory[Any]] = []
         self.user_apis: dict[str, UserApiFactory] = {}
-        self.sending_memory = SendingMemory()
-        self.event_listeners: set[UserEventListener] = set()
-        self.token_key = TokenSigningKey(self.login_account_cache)
+        self._sending_memory = SendingMemory()
         self.server_kinds |= {
             "imap": (self._make_imap_services, ImapFactory, self.imap),
             "lmtp": (self._make_lmtp_services, LmtpFactory, self.lmtp),
@@ -204,17 +138,15 @@ class MailListeners(ProxyListeners):
         TENANTS.configure(make_tenant_settings(configuration))
         self.build_listeners(only)
 
-    def _stack_all_cells(self, only: str | None) -> SignInStore:
-        """Let the lookups for other servers find the accounts of all cells, and return the store for sign-ins."""
-        from sora.app.wiring.cell_lookups import AllCellsLookup, AllCellsSignIns, make_cell_queries
-
-        cells = make_cell_queries(self.storage, self._reactor)
-        if cells is None:
-            return self.login_account_cache
-        self.address_lookup = self._recipient_counter = AllCellsLookup(cells)
+    def _choose_sign_in_store(self, only: str | None) -> SignInStore:
+        """Return the accounts that can sign in: those of all cells only if a server verifies passwords for others."""
+        cells, own_accounts = self.services.cell_queries, self.services.login_account_cache
         # Other nodes need not know the databases of other cells.
-        is_needed = any(map(verifies_for_others, self.configuration.list_started_servers(only)))
-        return AllCellsSignIns(cells, self.login_account_cache) if is_needed else self.login_account_cache
+        if cells is None or not any(map(verifies_for_others, self.configuration.list_started_servers(only))):
+            return own_accounts
+        from sora.app.wiring.cell_lookups import AllCellsSignIns
+
+        return AllCellsSignIns(cells, own_accounts)
 
     def make_factory(self, server: ServerSection) -> Any:
         """Return the connection factory of a server."""
@@ -232,8 +164,8 @@ class MailListeners(ProxyListeners):
         Raises `ConfigurationInvalid` if a certificate cannot be used; then nothing has changed.
         """
         super().apply_configuration(configuration)
-        if self.storage.cells is not None:
-            self.storage.cells.configuration = configuration
+        if self.services.storage.cells is not None:
+            self.services.storage.cells.configuration = configuration
         for name, web in self.user_apis.items():
             web.adopt_api(self._make_user_api(configuration.servers[name]))
 
@@ -242,13 +174,13 @@ class MailListeners(ProxyListeners):
         self._threads.start()
         embedded = self.configuration.database is None
         salt_key = await retry_while_starting(
-            self.login_account_cache.read_salt_key, self._reactor, is_embedded=embedded
+            self.services.login_account_cache.read_salt_key, self._reactor, is_embedded=embedded
         )
         self.authenticator.set_shared_key(digest(salt_key, b"verified logins", "sha256"))
         if self.user_apis:
-            await self.token_key.get_key()
-        if self.use_cases.event_recorder is not None and self.imap:
-            await self.use_cases.event_recorder.start()
+            await self.services.token_key.get_key()
+        if self.services.event_recorder is not None and self.imap:
+            await self.services.event_recorder.start()
         await super().start()
 
     async def stop(self) -> None:
@@ -257,11 +189,9 @@ class MailListeners(ProxyListeners):
         self._inbox_locks.stop()
         self._unsubscribe()
         self._missed_endings.cancel()
-        if self.use_cases.event_recorder is not None:
-            self.use_cases.event_recorder.stop()
-        await self.open_mailboxes.stop()
-        if self.journal is not None:
-            await self.journal.stop()
+        if self.services.event_recorder is not None:
+            self.services.event_recorder.stop()
+        await self._mailbox_states.stop()
         if self._threads.started:
             self._threads.stop()
 
@@ -272,12 +202,10 @@ class MailListeners(ProxyListeners):
         """
         if isinstance(event, FeedLost):
             self._forget_sign_ins(None)
-            if self.storage.store.feed.is_connected:
+            if self.services.store.feed.is_connected:
                 self._recheck_assigned_accounts()
                 self._missed_endings.start(has_cells=self.cell_routes is not None)
-            self.searcher.forget(None)
-            self.message_orders.forget(None)
-            self.item_cache.forget(None)
+            self.services.forget_descriptions(None)
             return
         account = find_feed_account(event.mailbox)
         if account is not None:
@@ -288,9 +216,7 @@ class MailListeners(ProxyListeners):
             elif event.reader == BACKEND_CHANGED and self.assigned_accounts is not None:
                 self.assigned_accounts.end_routes(account)
         elif event.reader == DESCRIPTIONS_CHANGED:
-            self.searcher.forget(event.mailbox)
-            self.message_orders.forget(event.mailbox)
-            self.item_cache.forget(event.mailbox)
+            self.services.forget_descriptions(event.mailbox)
 
     def _recheck_assigned_accounts(self) -> None:
         """Close the connections of accounts that have moved to another backend meanwhile."""
@@ -304,7 +230,7 @@ class MailListeners(ProxyListeners):
 
     def _forget_sign_ins(self, account: AccountId | None) -> None:
         """Drop the cached sign-in data of an account, or of all accounts."""
-        self.login_account_cache.forget(account)
+        self.services.login_account_cache.forget(account)
         self.authenticator.count_account_change()
         for web in self.user_apis.values():
             web.forget_sessions(account)
@@ -314,35 +240,44 @@ class MailListeners(ProxyListeners):
     def _make_user_api(self, server: ServerSection) -> "UserApi":
         from sora.app.wiring.user_api import make_user_api
 
-        return make_user_api(self, server, self._make_throttle_rules(server), self._reactor)
+        return make_user_api(
+            self.services,
+            self.configuration,
+            server,
+            authenticator=self.authenticator,
+            rules=self._make_throttle_rules(server),
+            run_in_thread=partial(aio.run_in_thread, self._reactor, self._threads),
+            sending_memory=self._sending_memory,
+            event_listeners=self.event_listeners,
+        )
 
     def _make_imap_services(self, server: ServerSection) -> ImapServices:
-        configuration, store, cases = self.configuration, self.storage.store, self.use_cases
-        shared = cases.namespaced_store
+        configuration, services = self.configuration, self.services
+        shared = services.namespaced_store
         name = server.hostname or self.hostname
         filters = (*configuration.server.client_filters, *server.client_filters)
-        services = ImapServices(
+        imap_services = ImapServices(
             connection_limits=self._make_connection_limits(
                 server, idle_timeout=server.idle_timeout + 60.0, signs_in=True
             ),
             mailboxes=MailboxUseCases(shared.mailboxes, deleted_view=shared.sharing.deleted_view),
-            mailbox_states=self.open_mailboxes,
-            reader=MessageReader(store.messages, self.storage.bodies, item_cache=self.item_cache),
-            changer=MessageChanger(shared.messages, cases.event_recorder),
-            searcher=self.searcher,
-            orders=self.message_orders,
-            appender=cases.appender,
+            mailbox_states=services.mailbox_states,
+            reader=services.message_reader,
+            changer=services.message_changer,
+            searcher=services.searcher,
+            orders=services.message_orders,
+            appender=services.appender,
             sharing=shared.sharing,
-            metadata=cases.metadata,
-            quotas=QuotaUseCases(store.quotas, store.accounts, admins=configuration.quota.admins),
-            quota_watch=cases.quota_watch,
-            part_reader=self.part_reader,
-            wake_uploader=self.wake_uploader,
+            metadata=services.metadata,
+            quotas=services.quotas,
+            quota_watch=services.quota_watch,
+            part_reader=services.part_reader,
+            wake_uploader=services.wake_uploader,
             append_limit=configuration.append_limit(server),
             session_memory=configuration.limits.session_memory,
             command_timeout=server.command_timeout,
             jmap_session_url=find_jmap_session(self.configuration),
-            sieve_server=b"" if cases.event_recorder is None else find_sieve_url(configuration, name),
+            sieve_server=b"" if services.event_recorder is None else find_sieve_url(configuration, name),
             hidden_capabilities=find_hidden_capabilities(server.disabled_caps, server.enabled_caps)
             | self._find_pointless_capabilities(),
             capability_filters=[CapabilityFilter.compile(client_filter) for client_filter in filters],
@@ -351,13 +286,13 @@ class MailListeners(ProxyListeners):
             greeting=f"{name} ready",
             identity=(("name", "sora"), ("version", __version__)),
         )
-        self._warn_of_useless_filters(server, services)
-        return services
+        self._warn_of_useless_filters(server, imap_services)
+        return imap_services
 
     def _find_pointless_capabilities(self) -> frozenset[bytes]:
         """Return the capabilities that this configuration makes useless."""
         without_jmap = frozenset() if find_jmap_session(self.configuration) else frozenset((JMAP_ACCESS,))
-        is_sharing = self.use_cases.namespaced_store.sharing.settings is not None
+        is_sharing = self.services.namespaced_store.sharing.settings is not None
         return without_jmap | (frozenset() if is_sharing else acl_parse.CAPABILITIES)
 
     def _warn_of_useless_filters(self, server: ServerSection, services: ImapServices) -> None:
@@ -387,7 +322,7 @@ class MailListeners(ProxyListeners):
         configuration = self.configuration
         name = server.hostname or self.hostname
         return LmtpServices(
-            deliverer=self.use_cases.make_deliverer(name, duplicate_window=server.duplicate_window),
+            deliverer=self.services.make_deliverer(name, duplicate_window=server.duplicate_window),
             hostname=name,
             connection_limits=self._make_connection_limits(
                 server,
@@ -403,8 +338,8 @@ class MailListeners(ProxyListeners):
             connection_limits=self._make_connection_limits(
                 server, idle_timeout=server.idle_timeout + 60.0, signs_in=True
             ),
-            scripts=self.use_cases.make_scripts(server.max_script_size),
-            extensions=self.use_cases.sieve_extensions,
+            scripts=self.services.make_scripts(server.max_script_size),
+            extensions=self.services.sieve_extensions,
             max_redirects=self.configuration.sieve.max_redirects,
         )
 
@@ -414,9 +349,9 @@ class MailListeners(ProxyListeners):
                 server, idle_timeout=server.idle_timeout + 60.0, signs_in=True
             ),
             maildrops=Maildrops(
-                self.open_mailboxes,
-                self.storage.store.messages,
-                self.storage.bodies,
+                self._mailbox_states,
+                self.services.store.messages,
+                self.services.storage.bodies,
                 keep_deleted=server.keep_deleted,
                 locks=self._inbox_locks if server.lock_inbox else None,
             ),
@@ -439,7 +374,7 @@ class MailListeners(ProxyListeners):
         return PolicyServices(
             connection_limits=self._make_mta_limits(server),
             admission=RecipientAdmission(
-                self.address_lookup,
+                self.services.address_lookup,
                 refuses_for_good=refuses_for_good,
                 refuse_unknown=server.refuse_unknown,
                 has_cells=self.configuration.cells is not None,
@@ -448,17 +383,11 @@ class MailListeners(ProxyListeners):
         )
 
     def _make_milter_services(self, server: ServerSection) -> MilterServices:
-        gate = make_outgoing_gate(
-            self.configuration,
-            self.storage.store,
-            self.hostname,
-            lookup=self.address_lookup,
-            counter=self._recipient_counter,
-        )
+        gate = self.services.make_outgoing_gate(for_all_cells=True)
         return MilterServices(self._make_mta_limits(server), gate, self.configuration.submission.max_recipients)
 
     def _make_socketmap_services(self, server: ServerSection) -> SocketmapServices:
-        lookup = self.address_lookup
+        lookup = self.services.address_lookup
         return SocketmapServices(
             connection_limits=self._make_mta_limits(server),
             directory=AddressDirectory(partial(resolve_recipients, lookup), lookup),

@@ -11,6 +11,7 @@ from twisted.logger import Logger
 
 from sora.config.location import has_state
 from sora.config.model import Configuration
+from sora.config.storage import EmbeddedSection
 from sora.core.errors import ConfigurationInvalid
 
 log = Logger()
@@ -59,3 +60,24 @@ def choose_state_directory(
         file=file,
     )
     return configuration.with_state_directory(state_here)
+
+
+def require_state(state: Path) -> None:
+    """Raise `NothingKept` unless a server has stored something in a state directory."""
+    try:
+        held = has_state(state)
+    except OSError as error:
+        raise ConfigurationInvalid([f"state directory {state}: {error.strerror}"]) from None
+    if not held:
+        default_state = Path.cwd() / EmbeddedSection().state
+        hint = (
+            f"; there is a state directory in {default_state}"
+            if default_state != state and has_state(default_state)
+            else ""
+        )
+        raise NothingKept(
+            [
+                f"no server has stored anything in {state}: start the server once, or name its configuration "
+                f"(--config) or its state directory (--state, or embedded.state in the configuration){hint}"
+            ]
+        )

@@ -1,114 +1,194 @@
-"""Opens the storage of a configuration: the database, the object store and the caches.
-
-The server uses it, and `sora-admin` through `administration`. Without `[database]`, an embedded PostgreSQL in the state
-directory is started or taken over. Without `[s3]`, bodies are stored in a directory there.
-"""
+"""Opens the storage of a configuration for a server or a command: the database, the object store and the caches."""
 
 import math
-from collections.abc import Awaitable, Callable
-from contextlib import suppress
-from functools import partial
-from pathlib import Path
+from collections.abc import Callable, Collection, Sequence
+from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
-from twisted.internet.defer import DeferredLock, maybeDeferred
+from twisted.internet.defer import Deferred, DeferredLock, maybeDeferred
 from twisted.logger import Logger
 
 from sora.aio import Reactor
 from sora.app.processes.process_limits import find_cache_directory, find_text_cache_directory
 from sora.app.wiring.address_lookup import stack_lookups
-from sora.certificates import vault
+from sora.app.wiring.closers import Closers, close_all
+from sora.app.wiring.database import (
+    OnEmbedded,
+    check_and_migrate,
+    find_command_database,
+    find_or_start_database,
+    list_database_remarks,
+    make_database_settings,
+    make_reader_settings,
+)
+from sora.app.wiring.objects import make_key_ring, mark_state, name_object_store, open_bucket, open_objects
+from sora.app.wiring.state_directory import require_state
 from sora.config.model import Configuration
-from sora.config.secret import Secret
-from sora.config.storage import DatabaseSection, S3Section
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
-from sora.embedded.postgres import EmbeddedPostgres, find_running_server
-from sora.embedded.startup import UNUSED_PASSWORD
-from sora.mail.body_reader import CachedBodyReader
+from sora.core.ids import MailboxId
+from sora.mail.body_reader import READ_TIME, READS_AT_ONCE, CachedBodyReader
 from sora.mail.text_reader import TextReader
 from sora.storage.disk.cache import SegmentCache
 from sora.storage.disk.file_threads import FileThreads
-from sora.storage.disk.file_writing import make_folders
-from sora.storage.disk.object_store import DirectoryObjectStore, find_store_owner
-from sora.storage.disk.root_access import act_as_owner
 from sora.storage.disk.text_cache import TextCache
-from sora.storage.interfaces.objects import ObjectStore, PackStore
-from sora.storage.packing import PackingObjectStore
+from sora.storage.interfaces.objects import PackStore
+from sora.storage.interfaces.texts import MappedTexts
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.connection.database_client import DatabaseClient
-from sora.storage.postgres.connection.server_checks import ServerProperties, examine_server
+from sora.storage.postgres.connection.server_checks import (
+    ServerProperties,
+    examine_server,
+)
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings
 from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed
 from sora.storage.postgres.schema.migrate import (
     PACKS_DELTA,
     TEXT_PACKS_DELTA,
-    WAIT_MAX,
-    migrate_database,
     read_schema_status,
 )
 from sora.storage.postgres.sql_store import StoragePolicy, TextPolicy
 from sora.storage.postgres.store import PostgresStore
-from sora.storage.s3.section_check import find_s3_complaints
-from sora.storage.seal import KeyRing, SealedObjectStore
 from sora.storage.summaries import SummaryCodec
+from sora.storage.text_packs import TextSection, TextTable
 
 if TYPE_CHECKING:
+    from sora.directory.user_directory import UserDirectory
     from sora.storage.postgres.cells.own_cell import CellMembership
     from sora.storage.postgres.cells.router import CellRouter
-    from sora.storage.s3.client import S3ObjectStore
 
 log = Logger()
 T = TypeVar("T")
 
-OBJECTS_DIRECTORY: Final = "objects"
-"""The directory of message bodies in the state directory."""
-TIMELINE_FILE: Final = "database-timeline"
-"""The file in the state directory that names the latest timeline of an external database."""
 DIRECTORY_TIMELINE_FILE: Final = "directory-timeline"
-"""The same for the cell directory."""
-OnEmbedded = Callable[[EmbeddedPostgres], None]
-Closers = list[Callable[[], Awaitable[Any]]]
-"""Functions that close what was opened, in the order of opening."""
+"""The file in the state directory that names the latest timeline of the cell directory."""
 
 
-@attrs.define
+@attrs.define(slots=False)
 class OpenStorage:
-    """The open storage of a server; `close` closes its parts in reverse order."""
+    """An open database with its object store and caches, each of which is opened on first use."""
 
     store: PostgresStore
-    objects: PackStore
-    bodies: CachedBodyReader
-    texts: TextReader
+    configuration: Configuration
+    database: DatabaseSettings
+    """How to reach the database."""
+    _reactor: Reactor
     _closers: Closers
-    cache: SegmentCache | None = None
-    """The cache on disk, which `bodies` uses."""
-    has_packs: bool = False
-    """Whether small bodies are stored in packs."""
-    change_page: ChangePage | None = None
-    """The memory in which the processes of the server share changes."""
-    cell_router: "CellRouter | None" = None
-    """Finds the cell of an address, if the installation has several."""
+    examined: ServerProperties | None = None
+    """What the database was like before it was opened. A server does not keep this."""
     cells: "CellStores | None" = None
     """The databases of all cells, if the installation has several."""
+    is_serving: bool = False
+    """Whether this is a server's own storage. Commands and the storage of other cells have no caches."""
+    change_page: ChangePage | None = None
+    """The memory in which the processes of the server share changes."""
+    has_packs: bool = False
+    """Whether the server stores small bodies in packs."""
 
-    def add_closer(self, close: Callable[[], Awaitable[Any]]) -> None:
-        """Call a function before the storage is closed."""
-        self._closers.append(close)
+    def __attrs_post_init__(self) -> None:
+        self.store.policy.texts.source = self
+
+    @property
+    def user_directory(self) -> "UserDirectory | None":
+        """The directory of `[directory]`."""
+        directory: UserDirectory | None = self.store.user_directory
+        return directory
+
+    @property
+    def cell_router(self) -> "CellRouter | None":
+        """Finds the cell of an address; None if the database is no cell."""
+        return None if self.store.cell is None else self.store.cell.router
+
+    @cached_property
+    def objects(self) -> PackStore:
+        """The object store. Raises `ConfigurationInvalid` if secrets are missing or no server has used it."""
+        configuration = self.configuration
+        if self.is_serving:
+            mark_state(configuration)
+        else:
+            configuration.require_references("s3", "storage")
+            if configuration.s3 is None and configuration.storage.objects is None:
+                require_state(configuration.embedded.state)
+        return open_objects(configuration, self._reactor, self._closers, serving=self.is_serving, store=self.store)
+
+    @cached_property
+    def cache(self) -> SegmentCache | None:
+        """The cache on disk, which `bodies` uses."""
+        section = self.configuration.local_cache
+        if not (self.is_serving and section.enabled):
+            return None
+        cache = SegmentCache(
+            find_cache_directory(self.configuration),
+            reactor=self._reactor,
+            capacity=section.capacity,
+            max_object_size=section.max_object_size,
+        )
+        self._closers.append(cache.close)
+        # Clients do not wait for the cache: after a reboot, reading a full one can take minutes.
+        cache.open()
+        return cache
+
+    @cached_property
+    def bodies(self) -> CachedBodyReader:
+        """Reads bodies from the caches, PostgreSQL and the object store. Raises as `objects`."""
+        memory_max = self.configuration.local_cache.memory if self.is_serving else 0
+        reader = CachedBodyReader(
+            self.store.bodies, self.objects, self.cache, clock=self._reactor, memory_max=memory_max
+        )
+        self._closers.append(partial(maybeDeferred, reader.close))
+        return reader
+
+    def make_bulk_reader(self, *, concurrency: int = READS_AT_ONCE, deadline: float = READ_TIME) -> CachedBodyReader:
+        """Return a reader for bodies that no client has asked for. It has limits of its own, and fills no cache."""
+        return CachedBodyReader(
+            self.store.bodies,
+            self.objects,
+            clock=self._reactor,
+            memory_max=0,
+            concurrency=concurrency,
+            deadline=deadline,
+        )
+
+    @cached_property
+    def texts(self) -> TextReader:
+        """Reads text packs, with threads of its own. Raises as `objects`."""
+        directory = find_text_cache_directory(self.configuration) if self.is_serving else None
+        cache = None if directory is None else TextCache(directory, self.configuration.local_cache.text_pack_capacity)
+        bodies, threads = self.bodies, FileThreads(self._reactor, 2, "texts")
+        self._closers.append(partial(maybeDeferred, threads.stop))
+        return TextReader(self.store.texts, self.objects, bodies, cache, run_in_thread=threads.run)
+
+    def map_texts(
+        self,
+        mailbox: MailboxId,
+        uids: Sequence[int],
+        sections: Collection[TextSection],
+        *functions: Callable[[TextTable, int], T],
+        deadline: float = math.inf,
+        with_stored: bool = False,
+    ) -> "Deferred[MappedTexts[T]]":
+        """Implement `TextSource` for the store, so that only a search opens the object store."""
+        return self.texts.map_texts(mailbox, uids, sections, *functions, deadline=deadline, with_stored=with_stored)
+
+    async def try_abort(self, key: str) -> None:
+        """Begin a multipart upload and abort it, if the object store has such uploads."""
+        if self.configuration.s3 is not None:
+            bucket = open_bucket(self.configuration.s3, self._reactor)
+            self._closers.append(bucket.close)
+            await bucket.try_abort(key)
+
+    async def list_remarks(self) -> list[str]:
+        """Return advice about the database, and what a start of the server would find missing in it."""
+        if self.examined is None:
+            return []
+        own_connections = len(self.store.pool.connections)
+        return await list_database_remarks(
+            self.configuration, self.database, self.examined, self._reactor, own_connections=own_connections
+        )
 
     async def close(self) -> None:
-        """Close all parts, even if closing one of them fails."""
-        self.bodies.close()
+        """Close all parts in reverse order, even if closing one of them fails."""
         await close_all(self._closers)
-
-
-async def close_all(closers: Closers) -> None:
-    """Call all functions in reverse order, even if one fails."""
-    while closers:
-        try:
-            await closers.pop()()
-        except Exception:  # noqa: BLE001  a boundary: the other parts must be closed, too
-            log.failure("a part of the storage cannot be closed", event="unclosed")
 
 
 async def open_storage(
@@ -120,7 +200,7 @@ async def open_storage(
     change_page: ChangePage | None = None,
     forwarded_feed: ForwardedFeed | None = None,
 ) -> OpenStorage:
-    """Open the storage of a configuration, and bring its schema up to date first.
+    """Open the storage of a server, and bring its schema up to date first.
 
     `database`: a database that `open_for_parent` has already prepared. `on_embedded` gets the embedded PostgreSQL
     before it starts. `change_page`: memory shared by the server's processes; without it, every command queries the
@@ -136,20 +216,24 @@ async def open_storage(
                 configuration, reactor, closers, serving=True, on_embedded=on_embedded
             )
             await check_and_migrate(configuration, settings, reactor)
-        cells = router = None
+        cells = None
         if configuration.cells is not None:
             cells = await open_cell_stores(configuration, reactor, closers, serving=True)
-            router = cells.router
         store = await open_database(configuration, settings, reactor, closers, change_page, forwarded_feed, cells=cells)
-        if router is not None and configuration.uses_mail_storage():
+        is_cell_node = cells is not None and configuration.uses_mail_storage()
+        if is_cell_node:
             await _record_node_objects(configuration, store)
         if store.user_directory is not None:
             # A missing library or secret ends the start. The directory itself may be away.
             store.user_directory.client.make_connection()
         await store.warm_up()
-        storage = await _open_objects_and_cache(configuration, store, reactor, closers)
-        storage.change_page, storage.cell_router, storage.cells = change_page, router, cells
-        if router is not None and configuration.uses_mail_storage():
+        storage = OpenStorage(
+            store, configuration, settings, reactor, closers, cells=cells, is_serving=True, change_page=change_page
+        )
+        storage.has_packs = configuration.storage.packs is not False and await store.is_delta_required(PACKS_DELTA)
+        # This opens the object store and the caches, so that a mistake in their settings ends the start.
+        store.policy.texts.source = storage.texts
+        if is_cell_node:
             from sora.app.wiring.node_presence import NodePresence, describe_node
 
             presence = NodePresence(store.database, describe_node(configuration, make_key_ring(configuration)), reactor)
@@ -161,6 +245,24 @@ async def open_storage(
         raise
 
 
+async def open_for_administration(configuration: Configuration, reactor: Reactor) -> OpenStorage:
+    """Open the storage for a command, and bring its schema up to date first.
+
+    Raises as `open_storage`, and as `find_command_database`.
+    """
+    closers: Closers = []
+    try:
+        # Commands of administrators have no time limit.
+        settings = attrs.evolve(await find_command_database(configuration, reactor, closers), silence_max=math.inf)
+        examined = await check_and_migrate(configuration, settings, reactor)
+        cells = None if configuration.cells is None else await open_cell_stores(configuration, reactor, closers)
+        store = await open_database(configuration, settings, reactor, closers, cells=cells)
+    except BaseException:
+        await close_all(closers)
+        raise
+    return OpenStorage(store, configuration, settings, reactor, closers, examined, cells)
+
+
 async def open_for_parent(
     configuration: Configuration, settings: DatabaseSettings, reactor: Reactor, closers: Closers
 ) -> tuple[PostgresStore, ServerProperties]:
@@ -170,32 +272,6 @@ async def open_for_parent(
     closers.append(store.stop)
     await store.start()
     return store, examined
-
-
-async def check_and_migrate(
-    configuration: Configuration, settings: DatabaseSettings, reactor: Reactor
-) -> ServerProperties:
-    """Check whether a database is suitable, bring its schema up to date, and return its properties.
-
-    Advice is logged. Raises `ConfigurationInvalid` if the database may lose committed data or is unsuitable for another
-    reason.
-    """
-    section = configuration.database
-    unsafe, may_be_off = (section.allow_unsafe, section.may_be_off) if section is not None else (False, ())
-    examined = await examine_server(settings, reactor, unsafe=unsafe, may_be_off=may_be_off)
-    for remark in examined.remarks:
-        log.warn("{remark}", event="remark", remark=remark)
-    wait_max = section.migration_timeout if section is not None else WAIT_MAX
-    steps = await migrate_database(
-        settings,
-        reactor,
-        wait_max=wait_max,
-        packs=configuration.storage.packs is True,
-        text_packs=configuration.storage.text_packs is True,
-    )
-    if steps:
-        log.info("the database schema is now at version {number}", event="schema", number=steps[-1])
-    return examined
 
 
 async def open_database(
@@ -278,19 +354,8 @@ async def _find_membership(
     return None
 
 
-@attrs.frozen
-class OpenCell:
-    """The open database of a cell, with the configuration that selects it."""
-
-    store: PostgresStore
-    configuration: Configuration
-    settings: DatabaseSettings
-    examined: ServerProperties
-    closers: Closers
-
-
 class CellStores:
-    """The routes, and the database of each cell, which is opened on first use."""
+    """The routes, and the storage of each cell, which is opened on first use."""
 
     def __init__(self, configuration: Configuration, router: "CellRouter", reactor: Reactor, *, serving: bool) -> None:
         """A server is `serving`: its statements have time limits, and it keeps no idle connections to other cells."""
@@ -298,12 +363,12 @@ class CellStores:
         self.router = router
         self._reactor = reactor
         self.is_serving = serving
-        self._cells: dict[str, OpenCell] = {}
+        self._cells: dict[str, OpenStorage] = {}
         self._logged_complaints: dict[str, str] = {}
         self._locks: dict[str, DeferredLock] = {}
 
-    async def open_cell(self, name: str) -> OpenCell:
-        """Return the database of a cell. Its schema is not changed, and its change feed is not followed.
+    async def open_cell(self, name: str) -> OpenStorage:
+        """Return the storage of a cell. Its schema is not changed, and its change feed is not followed.
 
         Raises `DatabaseUnavailable`, and `ConfigurationInvalid` if no pool has the cell's storage, if the database is
         another cell, or if this program cannot use its schema.
@@ -315,7 +380,7 @@ class CellStores:
                     self._cells[name] = await self._open_database(configuration)
         return self._cells[name]
 
-    async def reach_cell(self, name: str) -> OpenCell:
+    async def reach_cell(self, name: str) -> OpenStorage:
         """Do as `open_cell`. A server logs a wrong configuration, and gives its clients a temporary error."""
         try:
             return await self.open_cell(name)
@@ -338,9 +403,9 @@ class CellStores:
     async def close(self) -> None:
         """Close the databases of all cells."""
         while self._cells:
-            await close_all(self._cells.popitem()[1].closers)
+            await self._cells.popitem()[1].close()
 
-    async def _open_database(self, configuration: Configuration) -> OpenCell:
+    async def _open_database(self, configuration: Configuration) -> OpenStorage:
         closers: Closers = []
         reactor, name = self._reactor, configuration.selected_cell
         try:
@@ -373,7 +438,7 @@ class CellStores:
         except BaseException:
             await close_all(closers)
             raise
-        return OpenCell(store, configuration, settings, examined, closers)
+        return OpenStorage(store, configuration, settings, reactor, closers, examined)
 
 
 async def _record_node_objects(configuration: Configuration, store: PostgresStore) -> None:
@@ -406,15 +471,6 @@ async def _check_pool_objects(configuration: Configuration, store: PostgresStore
         raise ConfigurationInvalid([f"{text}: correct the pool, or restart a node if its store has changed"])
 
 
-def name_object_store(configuration: Configuration) -> str:
-    """Return where the bodies are. The endpoint is left out, because hosts may reach one bucket by different names."""
-    if configuration.s3 is None:
-        path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
-        return f"the directory {path.absolute()}"
-    prefix = f" with the prefix {configuration.s3.prefix}" if configuration.s3.prefix else ""
-    return f"the bucket {configuration.s3.bucket}{prefix}"
-
-
 async def open_cell_stores(
     configuration: Configuration, reactor: Reactor, closers: Closers, *, serving: bool = False
 ) -> CellStores:
@@ -444,197 +500,3 @@ async def open_cell_stores(
     cells = CellStores(configuration, router, reactor, serving=serving)
     closers.append(cells.close)
     return cells
-
-
-async def _open_objects_and_cache(
-    configuration: Configuration, store: PostgresStore, reactor: Reactor, closers: Closers
-) -> OpenStorage:
-    mark_state(configuration)
-    objects = open_objects(configuration, reactor, closers, serving=True, store=store)
-    cache = None
-    if configuration.local_cache.enabled:
-        cache = SegmentCache(
-            find_cache_directory(configuration),
-            reactor=reactor,
-            capacity=configuration.local_cache.capacity,
-            max_object_size=configuration.local_cache.max_object_size,
-        )
-        closers.append(cache.close)
-        # Clients do not wait for the cache: after a reboot, reading a full one can take minutes.
-        cache.open()
-    reader = CachedBodyReader(store.bodies, objects, cache, clock=reactor, memory_max=configuration.local_cache.memory)
-    packs = configuration.storage.packs is not False and await store.is_delta_required(PACKS_DELTA)
-    directory = find_text_cache_directory(configuration)
-    capacity = configuration.local_cache.text_pack_capacity
-    text_cache = None if directory is None else TextCache(directory, capacity)
-    store.policy.texts.source = texts = make_text_reader(store, objects, reader, text_cache, reactor, closers)
-    return OpenStorage(store, objects, reader, texts, closers, cache, packs)
-
-
-def make_text_reader(
-    store: PostgresStore,
-    objects: ObjectStore,
-    bodies: CachedBodyReader,
-    cache: TextCache | None,
-    reactor: Reactor,
-    closers: Closers,
-) -> TextReader:
-    """Return the reader of text packs, with threads of its own."""
-    threads = FileThreads(reactor, 2, "texts")
-    closers.append(partial(maybeDeferred, threads.stop))
-    return TextReader(store.texts, objects, bodies, cache, run_in_thread=threads.run)
-
-
-def mark_state(configuration: Configuration) -> None:
-    """Create the directory of message bodies, by which `sora-admin` recognises a state directory without mail."""
-    if configuration.s3 is None and configuration.storage.objects is None:
-        # If the rights are missing, storing the first message reports the reason.
-        with suppress(OSError), act_as_owner(configuration.embedded.state):
-            make_folders(configuration.embedded.state / OBJECTS_DIRECTORY)
-
-
-async def find_or_start_database(
-    configuration: Configuration,
-    reactor: Reactor,
-    closers: Closers,
-    *,
-    serving: bool,
-    on_embedded: OnEmbedded | None = None,
-) -> DatabaseSettings:
-    """Return how to reach the database; an embedded one is started or taken over first.
-
-    `on_embedded` gets the embedded PostgreSQL before it starts.
-    """
-    if configuration.database is not None:
-        suffix = f"-{configuration.selected_cell}" if configuration.selected_cell else ""
-        timeline_file = configuration.embedded.state.absolute() / f"{TIMELINE_FILE}{suffix}"
-        return attrs.evolve(make_database_settings(configuration.database), timeline_file=str(timeline_file))
-    embedded = EmbeddedPostgres(
-        configuration.embedded.state,
-        reactor=reactor,
-        binaries=configuration.embedded.binaries,
-        prefer_system=configuration.embedded.prefer_system,
-        account=configuration.embedded.account,
-        serving=serving,
-    )
-    address = None if serving else find_running_server(configuration.embedded.state)
-    if address is None:
-        if on_embedded is not None:
-            on_embedded(embedded)
-        address = await embedded.start()
-        closers.append(embedded.stop)
-    # A connection to the same host is opened within milliseconds, and each needs up to 16 MB, so few stay open.
-    return DatabaseSettings(
-        socket_dir=address["socket_dir"],
-        user=address["user"],
-        password=UNUSED_PASSWORD,
-        name=address["dbname"],
-        min_connections=1,
-        max_conn_idle_time=15.0,
-    )
-
-
-def make_database_settings(section: DatabaseSection) -> DatabaseSettings:
-    """Return the settings of `[database]`."""
-    hosts = section.hosts or ("127.0.0.1",)
-    return _copy_settings(DatabaseSettings, section, hosts=hosts, sslmode=section.effective_sslmode)
-
-
-def _copy_settings(kind: type[T], section: Any, **others: Any) -> T:
-    """Return an instance of `kind` with the settings of a section that have the same names, and with `others`."""
-    names = {field.name for field in attrs.fields(kind)} - others.keys()  # type: ignore[arg-type]
-    values = {name: getattr(section, name) for name in names if hasattr(section, name)}
-    for name, value in values.items():
-        if isinstance(value, Secret):
-            values[name] = value.reveal()
-        elif isinstance(value, Path):
-            values[name] = str(value)
-    return kind(**values, **others)
-
-
-def make_reader_settings(configuration: Configuration) -> DatabaseSettings | None:
-    """Return the settings of `[database.read]`, or None."""
-    reading = configuration.database.read_endpoint if configuration.database is not None else None
-    return attrs.evolve(make_database_settings(reading), writable=False) if reading is not None else None
-
-
-def open_stored_objects(
-    configuration: Configuration,
-    reactor: Reactor,
-    closers: Closers,
-    *,
-    serving: bool = False,
-    store: PostgresStore | None = None,
-) -> ObjectStore:
-    """Open the object store without decoding: packs are single objects, and encrypted objects stay encrypted.
-
-    Unless it is `serving`, root uses the rights of a directory's owner, who may have put links into it. With the
-    `store` whose bodies are in a directory, a disk that is not mounted is told from a new directory.
-    """
-    inner: DirectoryObjectStore | S3ObjectStore
-    if configuration.s3 is not None:
-        complaints = [f"s3: {complaint}" for complaint in find_s3_complaints(configuration.s3)]
-        if complaints:
-            raise ConfigurationInvalid(complaints)
-        inner = _open_s3(configuration.s3, reactor)
-    else:
-        path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
-        inner = DirectoryObjectStore(
-            path,
-            reactor=reactor,
-            owner=None if serving else find_store_owner(path),
-            is_in_use=None if store is None else store.bodies.has_stored_bodies,
-        )
-    closers.append(inner.close)
-    return inner
-
-
-def open_objects(
-    configuration: Configuration,
-    reactor: Reactor,
-    closers: Closers,
-    *,
-    serving: bool = False,
-    store: PostgresStore | None = None,
-) -> PackStore:
-    """Open the object store, with decryption if keys are configured."""
-    stored = open_stored_objects(configuration, reactor, closers, serving=serving, store=store)
-    return read_bodies_in(stored, configuration, reactor)
-
-
-def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Reactor) -> PackStore:
-    """Return a view of stored objects that unpacks and decrypts bodies as configured."""
-    objects = PackingObjectStore(stored)
-    ring = make_key_ring(configuration)
-    if ring is None:
-        return objects
-    # Objects from before encryption was switched on stay readable. A false one would be noticed, because the hash of
-    # every body is checked.
-    return SealedObjectStore(
-        objects,
-        ring,
-        reactor=reactor,
-        clear_allowed=True,
-        is_sealing=configuration.storage.sealing.enabled,
-        presealed_prefixes=(vault.VAULT_PREFIX,),
-    )
-
-
-def make_key_ring(configuration: Configuration) -> KeyRing | None:
-    """Return the sealing keys, the active one first; None without any. Raises `ConfigurationInvalid`."""
-    sealing = configuration.storage.sealing
-    if not sealing.keys:
-        return None
-    configuration.require_references("storage")
-    ring = sealing.decode_keys()
-    if sealing.enabled and sealing.active not in ring:
-        raise ConfigurationInvalid(["storage.sealing.active: there is no such key in storage.sealing.keys"])
-    keys = [ring.pop(sealing.active)] if sealing.active in ring else []
-    return KeyRing([*keys, *ring.values()])
-
-
-def _open_s3(section: S3Section, reactor: Reactor) -> "S3ObjectStore":
-    # The S3 client takes as long to import as everything else, and many servers do not need it.
-    from sora.storage.s3.client import S3ObjectStore
-
-    return S3ObjectStore(section, reactor)

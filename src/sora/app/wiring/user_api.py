@@ -1,39 +1,27 @@
 """Builds the user API of one server from the objects that the other servers of the process use."""
 
 import time
-from collections.abc import Callable
 from functools import partial
-from typing import Protocol
 
 import attrs
 
-from sora.aio import Reactor
-from sora.app.processes.parsing_pool import ParsingPool
 from sora.app.wiring.appearance import make_appearance
 from sora.app.wiring.autoconfig import make_autoconfig
 from sora.app.wiring.browser_sign_in import make_browser_sign_in
-from sora.app.wiring.storage import OpenStorage
-from sora.app.wiring.use_cases import UseCases
+from sora.app.wiring.services import ProcessServices
 from sora.app.wiring.web_push import make_destinations, read_application_key
 from sora.auth.login import Authenticator
-from sora.auth.login_account_cache import LoginAccountCache
 from sora.auth.networks import LOOPBACK
 from sora.auth.new_password import make_hasher
 from sora.auth.plaintext_rule import permits_plaintext
-from sora.auth.sessions import TokenSessions, TokenSigningKey
+from sora.auth.sessions import TokenSessions
 from sora.auth.sign_in_gate import SignInGate
 from sora.auth.throttle import ThrottleRules
 from sora.config.model import Configuration
 from sora.config.servers import AUTOCONFIG, HTTP_API, ServerSection
 from sora.mail.emails.account_view_cache import AccountViewCache
-from sora.mail.mailbox_state_cache import MailboxStateCache
 from sora.mail.mailboxes import MailboxUseCases
-from sora.mail.message_changer import MessageChanger
-from sora.mail.message_reader import MessageReader
-from sora.mail.quota import QuotaUseCases
 from sora.mail.recovery import MailRecovery
-from sora.mail.searching.order import MessageOrders
-from sora.mail.searching.searcher import Searcher
 from sora.mail.uploaded_blobs import BlobKeeper
 from sora.protocols.jmap.limits import JmapLimits
 from sora.relay.list_unsubscriber import ListUnsubscriber
@@ -49,38 +37,23 @@ from sora.servers.user_api.factory import UserApi
 from sora.servers.user_api.table import OPERATIONS
 from sora.servers.webmail.files import OwnWebmailFiles, WebmailFiles
 from sora.servers.webmail.responder import COOKIE, WebmailResponder, admit_to_webmail
-from sora.storage.interfaces.accounts import SenderLookup
 
 
-class ProcessServices(Protocol):
-    """The objects that all servers of a process share, as far as the user API needs them."""
-
-    address_lookup: SenderLookup
-    configuration: Configuration
-    storage: OpenStorage
-    use_cases: UseCases
-    authenticator: Authenticator
-    login_account_cache: LoginAccountCache
-    token_key: TokenSigningKey
-    parsing_pool: ParsingPool
-    open_mailboxes: MailboxStateCache
-    searcher: Searcher
-    message_orders: MessageOrders
-    sending_memory: SendingMemory
-    event_listeners: set[UserEventListener]
-    wake_uploader: Callable[[], None]
-
-    @property
-    def run_in_thread(self) -> RunInThread:
-        """Runs long functions in a thread."""
-
-
-def make_user_api(servers: ProcessServices, server: ServerSection, rules: ThrottleRules, reactor: Reactor) -> UserApi:
-    """Return the user API of a server; `rules` are its throttle rules."""
-    configuration = servers.configuration
-    store, cases = servers.storage.store, servers.use_cases
+def make_user_api(
+    process: ProcessServices,
+    configuration: Configuration,
+    server: ServerSection,
+    *,
+    authenticator: Authenticator,
+    rules: ThrottleRules,
+    run_in_thread: RunInThread,
+    sending_memory: SendingMemory,
+    event_listeners: set[UserEventListener],
+) -> UserApi:
+    """Return the user API of a server. `rules` are its throttle rules; all servers share the other keywords."""
+    store, reactor = process.store, process.reactor
     gate = SignInGate(
-        servers.authenticator,
+        authenticator,
         "http",
         partial(
             permits_plaintext,
@@ -94,10 +67,10 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
     )
     sessions = TokenSessions(
         store.sessions,
-        servers.login_account_cache,
+        process.login_account_cache,
         now=time.time,
         is_feed_current=lambda: store.feed.is_connected,
-        key=servers.token_key,
+        key=process.token_key,
         secret=None if server.jwt_secret is None else server.jwt_secret.reveal(),
         token_lifetime=server.token_duration,
         age_max=server.session_duration,
@@ -106,25 +79,25 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
     services = UserServices(
         clock=reactor,
         now=time.time,
-        run_in_thread=servers.run_in_thread,
-        run_parsing=servers.parsing_pool.run_by_size,
+        run_in_thread=run_in_thread,
+        run_parsing=process.parsing.run_by_size,
         gate=gate,
         sessions=sessions,
-        mailboxes=MailboxUseCases(cases.namespaced_store.mailboxes),
-        mailbox_store=cases.namespaced_store.mailboxes,
-        sharing=cases.namespaced_store.sharing,
-        messages=cases.namespaced_store.messages,
-        mailbox_states=servers.open_mailboxes,
-        reader=MessageReader(store.messages, servers.storage.bodies),
-        searcher=servers.searcher,
-        orders=servers.message_orders,
-        changer=MessageChanger(cases.namespaced_store.messages, cases.event_recorder),
-        appender=cases.appender,
-        quota_watch=cases.quota_watch,
-        scripts=cases.make_scripts(),
-        extensions=cases.sieve_extensions,
+        mailboxes=MailboxUseCases(process.namespaced_store.mailboxes),
+        mailbox_store=process.namespaced_store.mailboxes,
+        sharing=process.namespaced_store.sharing,
+        messages=process.namespaced_store.messages,
+        mailbox_states=process.mailbox_states,
+        reader=process.message_reader,
+        searcher=process.searcher,
+        orders=process.message_orders,
+        changer=process.message_changer,
+        appender=process.appender,
+        quota_watch=process.quota_watch,
+        scripts=process.make_scripts(),
+        extensions=process.sieve_extensions,
         vacations=store.vacations,
-        forward_rules=cases.forward_rules,
+        forward_rules=process.forward_rules,
         has_relay=bool(configuration.relay.type),
         accounts=store.accounts,
         password_changes=server.password_changes,
@@ -140,9 +113,9 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
             [api_server.audit_kept for api_server in configuration.list_started_servers(HTTP_API)],
             default=server.audit_kept,
         ),
-        wake_uploader=servers.wake_uploader,
-        sending_memory=servers.sending_memory,
-        event_listeners=servers.event_listeners,
+        wake_uploader=process.wake_uploader,
+        sending_memory=sending_memory,
+        event_listeners=event_listeners,
     )
     calls = UserApiCallHandler(
         OPERATIONS,
@@ -153,14 +126,14 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
     )
     jmap = JmapServices(
         **attrs.asdict(services, recurse=False),
-        store=cases.namespaced_store,
+        store=process.namespaced_store,
         views=AccountViewCache(
             store.mailboxes,
-            servers.open_mailboxes,
+            process.mailbox_states,
             services.reader,
             store.thread_links,
             clock=reactor,
-            find_key=servers.token_key.get_key,
+            find_key=process.token_key.get_key,
         ),
         departures=store.departures,
         texts=store.texts,
@@ -169,16 +142,16 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
         identities=store.identities,
         contacts=store.contacts,
         submissions=store.submissions,
-        quotas=QuotaUseCases(store.quotas, store.accounts, admins=configuration.quota.admins),
-        bodies=servers.storage.bodies,
+        quotas=process.quotas,
+        bodies=process.storage.bodies,
         blobs=BlobKeeper(
             store.blobs,
             store.bodies,
-            servers.storage.objects,
+            process.storage.objects,
             staging_max=configuration.storage.staging_max,
             is_sealing=configuration.storage.sealing.enabled,
         ),
-        background=servers.parsing_pool.run,
+        background=process.parsing.run,
         limits=JmapLimits(
             max_size_upload=configuration.limits.message_max,
             max_size_request=server.max_size_request,
@@ -198,7 +171,7 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
         web_push=WebPushServices(
             store.push_subscriptions,
             make_destinations(configuration),
-            partial(read_application_key, servers.token_key),
+            partial(read_application_key, process.token_key),
             configuration.web_push.new_subscriptions_per_hour,
         )
         if configuration.web_push.enabled
@@ -222,7 +195,7 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
                 gate,
                 sessions,
                 reactor,
-                run_in_thread=servers.run_in_thread,
+                run_in_thread=run_in_thread,
                 cookie=COOKIE,
                 admit=partial(admit_to_webmail, services),
             ),
@@ -232,7 +205,7 @@ def make_user_api(servers: ProcessServices, server: ServerSection, rules: Thrott
         )
     if server.tls and configuration.list_started_servers(AUTOCONFIG):
         # Mail programs look for settings on port 443 too, which may be the webmail's.
-        autoconfig = make_autoconfig(configuration, server, servers.address_lookup.has_domain, reactor)
+        autoconfig = make_autoconfig(configuration, server, process.address_lookup.has_domain, reactor)
         responder = SharedPortResponder(autoconfig, responder)
     connection_limits = HttpConnectionLimits(
         server.allowed_hosts or LOOPBACK,

@@ -3,9 +3,8 @@
 import time
 from functools import lru_cache, partial
 from hmac import digest
-from typing import TYPE_CHECKING
 
-from sora.app.wiring.storage import OpenStorage
+from sora.app.wiring.services import ProcessServices
 from sora.auth.sessions import TokenSigningKey
 from sora.config.model import Configuration
 from sora.config.servers import USER_API
@@ -13,14 +12,10 @@ from sora.core.ids import AccountId
 from sora.jobs.web_push import WebPushSender
 from sora.mail.emails.account_view_cache import AccountViewCache
 from sora.mail.mailbox_state_cache import MailboxStateCache
-from sora.mail.message_reader import MessageReader
 from sora.mail.quota import QuotaUseCases
 from sora.mail.sharing import MailboxSharing
 from sora.protocols.jmap.web_push import ApplicationServerKey, PushDestinations
 from sora.relay.push_service import PushServiceClient
-
-if TYPE_CHECKING:
-    from sora.aio import Reactor
 
 
 @lru_cache(1)
@@ -38,26 +33,25 @@ def make_destinations(configuration: Configuration) -> PushDestinations:
     return PushDestinations(frozenset(host.lower() for host in configuration.web_push.allowed_hosts))
 
 
-def make_web_push_job(
-    configuration: Configuration, storage: OpenStorage, reactor: "Reactor", hostname: str
-) -> WebPushSender | None:
+def make_web_push_job(services: ProcessServices) -> WebPushSender | None:
     """Return the job that sends; None if Web Push is off."""
-    section, store = configuration.web_push, storage.store
+    configuration, store, reactor = services.configuration, services.store, services.reactor
+    section = configuration.web_push
     if not section.enabled or not configuration.list_started_servers(USER_API):
         return None
     # Only servers with JMAP need these modules.
     from sora.servers.jmap.account_states import list_shared_states, list_states, write_object_states
     from sora.servers.jmap.quotas import read_quotas
 
-    quotas = QuotaUseCases(store.quotas, store.accounts)
-    key = TokenSigningKey(store.accounts)
+    # The state of quotas is that of an account's own limits, also for an administrator.
+    quotas, key = QuotaUseCases(store.quotas, store.accounts), services.token_key
     sharing = MailboxSharing(
         store.grants, configuration.shared_mailboxes if configuration.shared_mailboxes.enabled else None, None
     )
     views = AccountViewCache(
         store.mailboxes,
         MailboxStateCache(store.mailboxes, store.feed, sharing=sharing),
-        MessageReader(store.messages, storage.bodies),
+        services.message_reader,
         store.thread_links,
         clock=reactor,
         find_key=key.get_key,
@@ -75,7 +69,7 @@ def make_web_push_job(
         reactor,
         partial(read_application_key, key),
         make_destinations(configuration),
-        contact=section.contact or f"mailto:postmaster@{hostname}",
+        contact=section.contact or f"mailto:postmaster@{services.hostname}",
         now=time.time,
     )
     return WebPushSender(store.push_subscriptions, client, read_states, clock=reactor, feed=store.feed)

@@ -157,7 +157,7 @@ async def choose_password(
 
 async def _check_aliases(caller: AdministrationCaller, address: str, aliases: Sequence[str]) -> None:
     """Raise `AccountExists` if an alias belongs to a person in the user directory, even one without an account."""
-    if (directory := getattr(caller.services.store, "user_directory", None)) is not None:
+    if (directory := caller.services.storage.user_directory) is not None:
         await directory.check_aliases(address, aliases)
 
 
@@ -223,7 +223,7 @@ def _check_backend(caller: AdministrationCaller, name: str) -> None:
 
 async def _refuse_leaver(caller: AdministrationCaller, row: AccountRow) -> None:
     """Raise `Impossible` if the next sync of the user directory would suspend an account again."""
-    directory = getattr(caller.services.store, "user_directory", None)
+    directory = caller.services.storage.user_directory
     if directory is not None and await directory.find_leaver(row.id) is not None:
         raise Impossible(
             f"the person of {row.address} is disabled or missing in the user directory: enable the person there, or "
@@ -304,7 +304,7 @@ async def restore_account(caller: AdministrationCaller, command: OneAccount) -> 
     if row.status is not AccountStatus.DELETED:
         raise Impossible(f"{row.address} is not deleted")
     accounts = caller.services.store.accounts
-    directory = getattr(caller.services.store, "user_directory", None)
+    directory = caller.services.storage.user_directory
     if directory is not None and (leaver := await directory.find_leaver(row.id)) is not None:
         await directory.editor.suspend_account(leaver)
     else:

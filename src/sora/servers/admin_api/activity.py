@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 
 import attrs
 
+from sora.core.process_requests import HISTORY, RECENT_WARNINGS, HistorySpan, NoDetails
 from sora.servers.admin_api.caller import AdministrationCaller
 from sora.servers.http.operation import NoParameters, OperationList, query
 from sora.servers.http.value_kinds import integer
@@ -40,7 +41,7 @@ async def get_history(caller: AdministrationCaller, command: Since) -> History:
     connections, uploads, outgoing and blocked are as they were then; delivered, undelivered, signed_in and refused are
     for each minute; commands and statements are the milliseconds in which 95 % of them were answered.
     """
-    (answer,) = await caller.services.ask_processes("history", {"seconds": str(command.seconds)})
+    (answer,) = await caller.services.ask_processes(HISTORY, HistorySpan(seconds=command.seconds))
     figures = tuple(Figure(name, tuple(values)) for name, values in answer["lines"].items())
     return History(tuple(answer["ages"]), figures)
 
@@ -72,8 +73,10 @@ class Troubles:
 @OPERATIONS.add("GET", "/log/trouble", in_domain=False)
 async def list_trouble(caller: AdministrationCaller, command: NoParameters) -> Troubles:
     """List the latest warnings and errors of this server."""
-    all_events = [event for events in await caller.services.ask_processes("trouble", {}) for event in events]
-    all_events.sort(key=lambda event: float(event["time"]), reverse=True)
+    all_events = [
+        event for events in await caller.services.ask_processes(RECENT_WARNINGS, NoDetails()) for event in events
+    ]
+    all_events.sort(key=lambda event: event["time"], reverse=True)
     return Troubles(
         tuple(
             Trouble(

@@ -1,10 +1,10 @@
 """Operations on the body caches of this server's processes."""
 
 from datetime import datetime
-from typing import Any
 
 import attrs
 
+from sora.core.process_requests import CACHE_PURGE, CACHE_STATS, CacheFigures, NoDetails
 from sora.servers.admin_api.caller import AdministrationCaller
 from sora.servers.http.operation import NoParameters, OperationList, query
 from sora.servers.http.value_kinds import text
@@ -23,20 +23,21 @@ class CacheStats:
     misses: int
 
 
-def _sum_stats(answers: list[Any]) -> CacheStats:
-    process_stats = [answer for answer in answers if answer]
+def _sum_stats(answers: list[CacheFigures | None]) -> CacheStats:
+    caches = [answer for answer in answers if answer]
     return CacheStats(
-        *(
-            sum(statistics[name] for statistics in process_stats)
-            for name in ("octets", "objects", "capacity", "hits", "misses")
-        )
+        total_size_bytes=sum(cache["octets"] for cache in caches),
+        object_count=sum(cache["objects"] for cache in caches),
+        capacity_bytes=sum(cache["capacity"] for cache in caches),
+        hits=sum(cache["hits"] for cache in caches),
+        misses=sum(cache["misses"] for cache in caches),
     )
 
 
 @OPERATIONS.add("GET", "/cache/stats", in_domain=False)
 async def get_cache_stats(caller: AdministrationCaller, command: NoParameters) -> CacheStats:
     """Show the contents of this server's caches."""
-    return _sum_stats(await caller.services.ask_processes("cache stats", {}))
+    return _sum_stats(await caller.services.ask_processes(CACHE_STATS, NoDetails()))
 
 
 @attrs.frozen
@@ -72,7 +73,7 @@ async def get_cache_metrics(caller: AdministrationCaller, command: CacheSelectio
     """Show the hit rates of this server's caches for each process."""
     now = caller.current_time
     cache_metrics = []
-    for statistics in await caller.services.ask_processes("cache stats", {}):
+    for statistics in await caller.services.ask_processes(CACHE_STATS, NoDetails()):
         if statistics and command.instance_id in (None, str(statistics["process"])):
             hits, reads = statistics["hits"], statistics["hits"] + statistics["misses"]
             rate = round(hits / reads, 4) if reads else 0.0
@@ -103,6 +104,6 @@ class CachePurged:
 @OPERATIONS.add("POST", "/cache/purge", in_domain=False)
 async def purge_cache(caller: AdministrationCaller, command: NoParameters) -> CachePurged:
     """Empty the caches of this server."""
-    before = _sum_stats(await caller.services.ask_processes("cache purge", {}))
-    after = _sum_stats(await caller.services.ask_processes("cache stats", {}))
+    before = _sum_stats(await caller.services.ask_processes(CACHE_PURGE, NoDetails()))
+    after = _sum_stats(await caller.services.ask_processes(CACHE_STATS, NoDetails()))
     return CachePurged("the caches are empty", before, after)

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
 from datetime import UTC, datetime
+from functools import cached_property
 from typing import TYPE_CHECKING, Any, Final, Protocol, TypeVar
 
 import attrs
@@ -22,6 +23,8 @@ if TYPE_CHECKING:
 
     from sora.auth.new_password import PasswordHasher
     from sora.core.ids import AccountId
+    from sora.core.process_requests import A, D, ProcessRequest
+    from sora.directory.user_directory import UserDirectory
     from sora.mail.append import Appender
     from sora.mail.delivery.deliver import Deliverer
     from sora.mail.filtering.compiled_scripts import ScriptUseCases
@@ -34,6 +37,7 @@ if TYPE_CHECKING:
     from sora.storage.interfaces.model import Actor
     from sora.storage.interfaces.objects import PackStore
     from sora.storage.interfaces.schema import SchemaStatus
+    from sora.storage.postgres.cells.router import CellRouter
 
 T = TypeVar("T")
 PAGE_SIZE_DEFAULT: Final = 100
@@ -128,9 +132,9 @@ class BlockingRun(Protocol):
 
 
 class ProcessQuery(Protocol):
-    """Runs an internal command in all processes that serve mail."""
+    """Sends a request to the processes of this server."""
 
-    def __call__(self, command: str, details: dict[str, str], /) -> Awaitable[list[Any]]:
+    def __call__(self, request: "ProcessRequest[D, A]", details: "D", /) -> "Awaitable[list[A]]":
         """Return the answer of each process. Raises `Temporary` if the server cannot be reached."""
 
 
@@ -147,11 +151,50 @@ class CellServices(Protocol):
         """Remove the addresses of a domain that only the rows of former moves still have."""
 
 
+class OperationStorage(Protocol):
+    """The stores that operations use. A command opens the object store only if it asks for that."""
+
+    @property
+    def store(self) -> "MailStore":
+        """The database."""
+
+    @property
+    def objects(self) -> "PackStore":
+        """The object store."""
+
+    @property
+    def bodies(self) -> "BodyReader":
+        """Reads bodies from both."""
+
+    @property
+    def user_directory(self) -> "UserDirectory | None":
+        """The directory of `[directory]`."""
+
+    @property
+    def cell_router(self) -> "CellRouter | None":
+        """Finds the cell of an address; None if the database is no cell."""
+
+
+class StoringUseCases(Protocol):
+    """The use cases that parse, filter and store messages. Most commands do without their modules."""
+
+    @property
+    def appender(self) -> "Appender":
+        """Stores new messages."""
+
+    def make_scripts(self) -> "ScriptUseCases":
+        """Return the use cases for managing filter scripts."""
+
+    def make_deliverer(self, hostname: str, /) -> "Deliverer":
+        """Return the object that delivers messages."""
+
+
 @attrs.frozen(kw_only=True)
 class ApiServices:
     """The services that operations use."""
 
-    store: "MailStore"
+    storage: OperationStorage
+    load_use_cases: Callable[[], StoringUseCases]
     forward_rules: ForwardRules = attrs.Factory(ForwardRules)
     hashing: "PasswordHasher"
     run_in_thread: BlockingRun
@@ -170,18 +213,34 @@ class ApiServices:
     """Where this host stores the database and objects, if it does."""
     sealed: bool = False
     """Whether objects are encrypted, and therefore longer than their bodies."""
-    objects: "PackStore"
-    bodies: "BodyReader"
-    scripts: "ScriptUseCases"
-    mailboxes: "MailboxUseCases"
-    appender: "Appender"
-    deliverer: "Deliverer"
     backend_names: Collection[str] = ()
     """The backends that accounts may be assigned to; empty if the configuration has no proxies."""
     make_host_records: Callable[[str], Iterable[str]] = lambda domain: ()
     """Returns the DNS records of a domain for this host's DKIM key and for mail programs, as lines of a zone file."""
     cells: CellServices | None = None
     """None: all operations run in `store`."""
+
+    @property
+    def store(self) -> "MailStore":
+        """The database."""
+        return self.storage.store
+
+    @cached_property
+    def mailboxes(self) -> "MailboxUseCases":
+        """The mailboxes under the names that their owners have given them."""
+        from sora.mail.mailboxes import MailboxUseCases
+
+        return MailboxUseCases(self.store.mailboxes)
+
+    @cached_property
+    def scripts(self) -> "ScriptUseCases":
+        """Manages filter scripts. Raises `ConfigurationInvalid` for a wrong script of the server."""
+        return self.load_use_cases().make_scripts()
+
+    @cached_property
+    def deliverer(self) -> "Deliverer":
+        """Delivers messages. Raises as `scripts`."""
+        return self.load_use_cases().make_deliverer(self.hostname)
 
 
 @attrs.frozen

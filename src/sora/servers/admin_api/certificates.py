@@ -101,7 +101,7 @@ async def get_certificate(caller: AdministrationCaller, command: OneCertificate)
     row = (await services.store.certificates.list_certificates()).rows.get(command.name)
     if row is None or row.object_key is None:
         raise NoSuchCertificate(f"there is no certificate of {command.name}")
-    pem_texts = await PrivateKeyVault(services.objects, services.store.accounts).get(row.object_key)
+    pem_texts = await PrivateKeyVault(services.storage.objects, services.store.accounts).get(row.object_key)
     if pem_texts is None:
         raise NoSuchCertificate(f"the certificate of {command.name} is gone from the object store; have it renewed")
     pair = CertificatePair(pem_texts["chain"], pem_texts["key"])
@@ -142,7 +142,7 @@ async def import_certificate(caller: AdministrationCaller, command: ImportCertif
     _check_certificate(command.name, details, caller.current_time)
     row = CertificateRow(
         name=command.name,
-        object_key=await PrivateKeyVault(services.objects, services.store.accounts).put(
+        object_key=await PrivateKeyVault(services.storage.objects, services.store.accounts).put(
             {"key": pair.key, "chain": pair.chain}
         ),
         starts_at=details.starts_at,

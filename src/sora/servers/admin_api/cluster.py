@@ -1,9 +1,8 @@
 """Operations on the cluster, as seen by the node that answers."""
 
-from typing import Any
-
 import attrs
 
+from sora.core.process_requests import CLUSTER_LEAVE, CLUSTER_MEMBERS, CLUSTER_STATUS, NoDetails
 from sora.servers.admin_api.caller import AdministrationCaller
 from sora.servers.http.operation import NoParameters, OperationList
 
@@ -50,23 +49,21 @@ class ClusterMembers:
     members: tuple[ClusterMember, ...]
 
 
-async def _ask_node(caller: AdministrationCaller, command: str) -> Any:
-    return (await caller.services.ask_processes(command, {}))[0]
-
-
 @OPERATIONS.add("GET", "/cluster/status", in_domain=False)
 async def get_cluster_status(caller: AdministrationCaller, command: NoParameters) -> ClusterStatus:
     """Show the state of this node in its cluster."""
-    return ClusterStatus(**await _ask_node(caller, "cluster status"))
+    [status] = await caller.services.ask_processes(CLUSTER_STATUS, NoDetails())
+    return ClusterStatus(**status)
 
 
 @OPERATIONS.add("GET", "/cluster/members", in_domain=False)
 async def list_cluster_members(caller: AdministrationCaller, command: NoParameters) -> ClusterMembers:
     """List the nodes that this node knows."""
-    return ClusterMembers(tuple(ClusterMember(**member) for member in await _ask_node(caller, "cluster members")))
+    [members] = await caller.services.ask_processes(CLUSTER_MEMBERS, NoDetails())
+    return ClusterMembers(tuple(ClusterMember(**member) for member in members))
 
 
 @OPERATIONS.add("POST", "/cluster/leave", in_domain=False)
 async def leave_cluster(caller: AdministrationCaller, command: NoParameters) -> None:
     """Leave the cluster until the next restart. The node continues to serve clients."""
-    await _ask_node(caller, "cluster leave")
+    await caller.services.ask_processes(CLUSTER_LEAVE, NoDetails())

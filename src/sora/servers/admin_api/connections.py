@@ -1,11 +1,12 @@
 """Operations that list and end the connections of users to this server."""
 
-from typing import Any
+from typing import Any, cast
 
 import attrs
 
 from sora.auth.usable_credentials import PROTOCOLS
 from sora.core.errors import Temporary
+from sora.core.process_requests import CONNECTIONS_COUNT, CONNECTIONS_KICK, CONNECTIONS_LIST, ConnectionFilter
 from sora.servers.admin_api.caller import ADDRESS, PAGE_SIZE_DEFAULT, AdministrationCaller, OneAccount
 from sora.servers.admin_api.throttle import NETWORK
 from sora.servers.http.operation import NoParameters, OperationList, RequiredMembers, body, query
@@ -56,12 +57,12 @@ class ListConnections:
     limit: int = query(integer(1, LISTED_MAX), "The maximum number of connections.", PAGE_SIZE_DEFAULT)
 
 
-def _make_filters(caller: AdministrationCaller, **chosen: str | None) -> dict[str, str]:
+def _make_filters(caller: AdministrationCaller, **chosen: str | None) -> ConnectionFilter:
     """Return filters for connections that exclude those of other domains than the key's, and of closed accounts."""
     domain = {} if caller.key.domain is None else {"domain": caller.key.domain}
     if caller.closed_accounts:
         domain["except"] = "\n".join(caller.closed_accounts.values())
-    return {**domain, **{name: value for name, value in chosen.items() if value is not None}}
+    return cast(ConnectionFilter, domain | {name: value for name, value in chosen.items() if value is not None})
 
 
 @OPERATIONS.add("GET", "/connections")
@@ -69,7 +70,7 @@ async def list_connections(caller: AdministrationCaller, command: ListConnection
     """List the connections to this server. `session` names them in the log."""
     name = None if command.email is None else (await caller.find_account(command.email)).address
     filters = _make_filters(caller, name=name, protocol=command.protocol, network=command.address)
-    answers = await caller.services.ask_processes("connections list", filters)
+    answers = await caller.services.ask_processes(CONNECTIONS_LIST, filters)
     connections = [Connection(**connection) for answer in answers if answer for connection in answer["connections"]]
     total = sum(answer["total"] for answer in answers if answer)
     return Connections(tuple(connections[: command.limit]), total, None not in answers)
@@ -105,7 +106,7 @@ class ConnectionStats:
 @OPERATIONS.add("GET", "/connections/stats")
 async def get_connection_stats(caller: AdministrationCaller, command: NoParameters) -> ConnectionStats:
     """Count the connections to this server with a signed-in user."""
-    answers = await caller.services.ask_processes("connections count", _make_filters(caller))
+    answers = await caller.services.ask_processes(CONNECTIONS_COUNT, _make_filters(caller))
     counted = {name: sum(answer.get(name, 0) for answer in answers if answer) for name in MAIL_PROTOCOLS}
     return ConnectionStats(sum(counted.values()), counted, None not in answers)
 
@@ -142,7 +143,7 @@ async def kick_connections(caller: AdministrationCaller, command: Kick) -> KickR
     everywhere = row is not None and not any(further.values())
     name = None if row is None else row.address
     try:
-        ended = await caller.services.ask_processes("connections kick", _make_filters(caller, name=name, **further))
+        ended = await caller.services.ask_processes(CONNECTIONS_KICK, _make_filters(caller, name=name, **further))
     except Temporary:
         if not everywhere:
             raise

@@ -198,7 +198,9 @@ async def _store_in_mailbox(
         return NotPermitted(f"{target.recipient.address} is an administrator with rights that you do not have")
     try:
         target_mailbox = await services.mailboxes.find(account, mailbox)
-        return await services.appender.append(target_mailbox.id, raw, account=account, address=target.recipient.address)
+        return await services.load_use_cases().appender.append(
+            target_mailbox.id, raw, account=account, address=target.recipient.address
+        )
     except SoraError as error:
         return error
 

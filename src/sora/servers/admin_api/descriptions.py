@@ -81,7 +81,7 @@ async def describe_bodies(caller: AdministrationCaller, command: DescribePart) -
     if account is None:
         # The background job of the server does not describe the same bodies meanwhile.
         await descriptions.take_turn(VERSION, HOLDER, lease=LEASE, done=BodyId(0), urgent=True)
-    renewed = await DescriptionRenewer(descriptions, services.bodies, background=services.run_parsing).renew(
+    renewed = await DescriptionRenewer(descriptions, services.storage.bodies, background=services.run_parsing).renew(
         outdated.bodies
     )
     if renewed.is_storage_unavailable:

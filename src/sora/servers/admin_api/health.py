@@ -94,7 +94,7 @@ async def _check_database(caller: AdministrationCaller) -> tuple[Status, str]:
 
 
 async def _check_objects(caller: AdministrationCaller) -> tuple[Status, str]:
-    await caller.services.objects.read_size(PROBE_KEY)
+    await caller.services.storage.objects.read_size(PROBE_KEY)
     return Status.HEALTHY, "answers"
 
 
@@ -169,7 +169,7 @@ async def _check_replication(caller: AdministrationCaller) -> tuple[Status, str]
 
 
 async def _check_user_directory(caller: AdministrationCaller) -> tuple[Status, str]:
-    directory = getattr(caller.services.store, "user_directory", None)
+    directory = caller.services.storage.user_directory
     if directory is None:
         return Status.HEALTHY, "none is configured"
     last = await directory.links.read_outcome()
@@ -182,11 +182,11 @@ async def _check_user_directory(caller: AdministrationCaller) -> tuple[Status, s
 
 
 async def _check_cells(caller: AdministrationCaller) -> tuple[Status, str]:
-    cell = getattr(caller.services.store, "cell", None)
-    if cell is None:
+    router = caller.services.storage.cell_router
+    if router is None:
         return Status.HEALTHY, "the database is no cell"
     try:
-        moves = await cell.router.ask(cell.router.directory.list_moves)
+        moves = await router.ask(router.directory.list_moves)
     except Temporary as error:
         # The cell's own accounts are still served.
         return Status.DEGRADED, str(error)
@@ -230,8 +230,9 @@ async def get_health(caller: AdministrationCaller, command: NoParameters) -> Ove
     """Show the state of storage, replication, queues, certificates, backups, disk, user directory and cells."""
     from sora import __version__, aio
 
-    optional = {Component.USER_DIRECTORY: "user_directory", Component.CELLS: "cell"}
-    unused = [one for one, name in optional.items() if getattr(caller.services.store, name, None) is None]
+    storage = caller.services.storage
+    optional = {Component.USER_DIRECTORY: storage.user_directory, Component.CELLS: storage.cell_router}
+    unused = [component for component, part in optional.items() if part is None]
     components = [one for one in Component if one not in unused]
     parts = tuple(await aio.gather([aio.start(_check_component(caller, component)) for component in components]))
     counts = {status: sum(part.status is status for part in parts) for status in Status}

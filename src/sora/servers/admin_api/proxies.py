@@ -1,9 +1,21 @@
 """Operations on the backends of this server's proxies, and on the backends that operators assign to users."""
 
-from typing import Any
-
 import attrs
 
+from sora.core.process_requests import (
+    AFFINITY_DELETE,
+    AFFINITY_LIST,
+    AFFINITY_SET,
+    BACKENDS_DRAIN,
+    BACKENDS_LIST,
+    BACKENDS_MAINTENANCE,
+    BACKENDS_UNDRAIN,
+    BackendChoice,
+    BackendFigures,
+    NoDetails,
+    UserBinding,
+    UserChoice,
+)
 from sora.servers.admin_api.caller import ADDRESS, AdministrationCaller
 from sora.servers.http.operation import NoParameters, OperationList, body, path, query
 from sora.servers.http.value_kinds import text
@@ -50,7 +62,7 @@ class Settle:
 
 
 async def _read_assigned_backends(caller: AdministrationCaller) -> dict[str, str]:
-    return next((answer for answer in await caller.services.ask_processes("affinity list", {}) if answer), {})
+    return next((answer for answer in await caller.services.ask_processes(AFFINITY_LIST, NoDetails()) if answer), {})
 
 
 @OPERATIONS.add("GET", "/affinity/list", in_domain=False)
@@ -70,14 +82,14 @@ async def get_affinity(caller: AdministrationCaller, command: OneUser) -> FoundH
 @OPERATIONS.add("POST", "/affinity", in_domain=False)
 async def set_affinity(caller: AdministrationCaller, command: Settle) -> Home:
     """Assign a backend to a user, from the next connection on."""
-    await caller.services.ask_processes("affinity set", {"user": command.user, "backend": command.backend})
+    await caller.services.ask_processes(AFFINITY_SET, UserBinding(user=command.user, backend=command.backend))
     return Home(command.user, command.backend.lower())
 
 
 @OPERATIONS.add("DELETE", "/affinity", in_domain=False)
 async def delete_affinity(caller: AdministrationCaller, command: OneUser) -> None:
     """Remove the assigned backend of a user."""
-    await caller.services.ask_processes("affinity delete", {"user": command.user})
+    await caller.services.ask_processes(AFFINITY_DELETE, UserChoice(user=command.user))
 
 
 @attrs.frozen
@@ -101,19 +113,14 @@ class ServersBehind:
 @OPERATIONS.add("GET", "/proxy/backends", in_domain=False)
 async def list_backends(caller: AdministrationCaller, command: NoParameters) -> ServersBehind:
     """List the backends of this server's proxies, with their state and connections."""
-    merged_backends: dict[tuple[str, str], dict[str, Any]] = {}
-    for answer in await caller.services.ask_processes("backends list", {}):
+    merged_backends: dict[tuple[str, str], BackendFigures] = {}
+    for answer in await caller.services.ask_processes(BACKENDS_LIST, NoDetails()):
         for backend in answer or ():
-            merged_backend = merged_backends.setdefault(
-                (backend["proxy"], backend["backend"]), {**backend, "connections": 0}
-            )
-            merged_backend["connections"] += backend["connections"]
+            merged = merged_backends.setdefault((backend["proxy"], backend["backend"]), {**backend, "connections": 0})
+            merged["connections"] += backend["connections"]
             if backend["state"] != "serves":
-                merged_backend |= {"state": backend["state"], "trouble": backend["trouble"]}
-    names = [field.name for field in attrs.fields(ServerBehind)]
-    return ServersBehind(
-        tuple(ServerBehind(**{name: backend[name] for name in names}) for backend in merged_backends.values())
-    )
+                merged["state"], merged["trouble"] = backend["state"], backend["trouble"]
+    return ServersBehind(tuple(ServerBehind(**backend) for backend in merged_backends.values()))
 
 
 @attrs.frozen
@@ -131,19 +138,19 @@ class DrainResult:
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/drain", in_domain=False)
 async def drain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend. Existing connections stay."""
-    await caller.services.ask_processes("backends drain", {"backend": command.backend})
+    await caller.services.ask_processes(BACKENDS_DRAIN, BackendChoice(backend=command.backend))
     return DrainResult(0)
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/maintenance", in_domain=False)
 async def maintain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Send no new users to a backend, and move its users to others."""
-    ended = await caller.services.ask_processes("backends maintenance", {"backend": command.backend})
+    ended = await caller.services.ask_processes(BACKENDS_MAINTENANCE, BackendChoice(backend=command.backend))
     return DrainResult(sum(count or 0 for count in ended))
 
 
 @OPERATIONS.add("POST", "/proxy/backends/{backend}/undrain", in_domain=False)
 async def undrain_backend(caller: AdministrationCaller, command: OneBackend) -> DrainResult:
     """Use a backend again."""
-    await caller.services.ask_processes("backends undrain", {"backend": command.backend})
+    await caller.services.ask_processes(BACKENDS_UNDRAIN, BackendChoice(backend=command.backend))
     return DrainResult(0)

@@ -86,7 +86,7 @@ async def get_queued_content(caller: AdministrationCaller, command: OneMessage) 
     row = await _find_queued(caller, command)
     if row.body is None:
         return row.head
-    body = (await caller.services.bodies.read_bodies([row.body]))[row.body.id]
+    body = (await caller.services.storage.bodies.read_bodies([row.body]))[row.body.id]
     if isinstance(body, Exception):
         raise body
     return row.join_content(body)

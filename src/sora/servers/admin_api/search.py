@@ -50,8 +50,8 @@ async def find_messages(caller: AdministrationCaller, command: SearchAccount) ->
         sharing=MailboxSharing(store.grants),
         messages=store.messages,
         mailbox_states=mailbox_states,
-        reader=MessageReader(store.messages, services.bodies),
-        searcher=Searcher(store.messages, services.bodies, IndexedTextSearch(store.text_indexes)),
+        reader=MessageReader(store.messages, services.storage.bodies),
+        searcher=Searcher(store.messages, services.storage.bodies, IndexedTextSearch(store.text_indexes)),
         orders=MessageOrders(store.messages),
     )
     owner = _AccountReader(account.id, reading)

@@ -69,7 +69,7 @@ def make_storage_check(caller: AdministrationCaller, *, contents: bool = False) 
     services = caller.services
     return StorageCheck(
         services.store.checks,
-        services.objects,
+        services.storage.objects,
         now=services.now,
         sealed=services.sealed,
         contents=contents,
@@ -183,7 +183,7 @@ async def _verify_kept_body(caller: AdministrationCaller, kept: KeptBodyRow) -> 
         trouble = await make_storage_check(caller).find_damage(ref)
         location = BodyAvailability.OBJECTS
         if trouble is not None:
-            missing = await caller.services.objects.read_size(ref.object_key) is None
+            missing = await caller.services.storage.objects.read_size(ref.object_key) is None
             location = BodyAvailability.NOWHERE if missing else BodyAvailability.DAMAGED
     return KeptBody(ref.id, ref.size, ref.object_key, location, trouble, kept.messages, kept.deleted)
 
@@ -192,7 +192,7 @@ async def _verify_kept_body(caller: AdministrationCaller, kept: KeptBodyRow) -> 
 async def get_body(caller: AdministrationCaller, command: OneHash) -> bytes:
     """Return a body: the message as received, without trace fields."""
     ref = (await _find_kept_bodies(caller, command))[0].ref
-    outcome = (await caller.services.bodies.read_bodies([ref]))[ref.id]
+    outcome = (await caller.services.storage.bodies.read_bodies([ref]))[ref.id]
     if isinstance(outcome, Exception):
         raise outcome
     return outcome

@@ -2,11 +2,18 @@
 
 from collections.abc import Iterable
 from datetime import datetime, timedelta
-from typing import Any
 
 import attrs
 
 from sora.auth.throttle import ThrottledParty
+from sora.core.process_requests import (
+    SIGN_IN_CACHE,
+    THROTTLE_CLEAR,
+    THROTTLE_LIST,
+    NoDetails,
+    ThrottleFigures,
+    ThrottleFilter,
+)
 from sora.servers.admin_api.caller import ADDRESS, AdministrationCaller
 from sora.servers.http import value_kinds
 from sora.servers.http.operation import NoParameters, OperationList, query
@@ -16,12 +23,12 @@ OPERATIONS = OperationList()
 NETWORK = value_kinds.RequestValueKind(value_kinds.NETWORK.schema, lambda value: str(value_kinds.NETWORK.parse(value)))
 
 
-def merge_throttled(answers: Iterable[Iterable[dict[str, Any]] | None]) -> list[dict[str, Any]]:
-    """Return each name and network once, with the strictest values; the entries are those of `ThrottledParty`.
+def merge_throttled(answers: Iterable[Iterable[ThrottleFigures] | None]) -> list[ThrottleFigures]:
+    """Return each name and network once, with the strictest values.
 
     The lists differ, because a process that started later knows less.
     """
-    strictest_entries: dict[tuple[str, str], dict[str, Any]] = {}
+    strictest_entries: dict[tuple[str, str], ThrottleFigures] = {}
     for entry in (entry for answer in answers for entry in answer or ()):
         source = entry["name"], entry["network"]
         if source not in strictest_entries or _compute_severity(entry) > _compute_severity(strictest_entries[source]):
@@ -29,7 +36,7 @@ def merge_throttled(answers: Iterable[Iterable[dict[str, Any]] | None]) -> list[
     return sorted(strictest_entries.values(), key=_compute_severity, reverse=True)
 
 
-def _compute_severity(entry: dict[str, Any]) -> tuple[float, float, int]:
+def _compute_severity(entry: ThrottleFigures) -> tuple[float, float, int]:
     return entry["blocked"], entry["delay"], entry["failures"]
 
 
@@ -45,10 +52,14 @@ class ThrottleSelection:
     email: str | None = query(ADDRESS, "A name used for signing in.", None)
     network: str | None = query(NETWORK, "An IP address, or a network in CIDR notation.", None)
 
-    def to_filters(self) -> dict[str, Any]:
+    def to_filters(self) -> ThrottleFilter:
         """Return the filters in the form that the processes expect."""
-        filters = {"name": self.email, "network": self.network}
-        return {name: value for name, value in filters.items() if value is not None}
+        filters: ThrottleFilter = {}
+        if self.email is not None:
+            filters["name"] = self.email
+        if self.network is not None:
+            filters["network"] = self.network
+        return filters
 
 
 @OPERATIONS.add("GET", "/throttle", in_domain=False)
@@ -57,14 +68,14 @@ async def list_throttled(caller: AdministrationCaller, command: ThrottleSelectio
 
     `delay` is the delay of the next sign-in, `blocked` the remaining time of the block, in seconds.
     """
-    parties = merge_throttled(await caller.services.ask_processes("throttle list", command.to_filters()))
+    parties = merge_throttled(await caller.services.ask_processes(THROTTLE_LIST, command.to_filters()))
     return ThrottleListing(tuple(ThrottledParty(**party) for party in parties))
 
 
 @OPERATIONS.add("DELETE", "/throttle", in_domain=False)
 async def forgive(caller: AdministrationCaller, command: ThrottleSelection) -> None:
     """Clear failed sign-ins and blocks on this server."""
-    await caller.services.ask_processes("throttle clear", command.to_filters())
+    await caller.services.ask_processes(THROTTLE_CLEAR, command.to_filters())
 
 
 @attrs.frozen
@@ -91,7 +102,7 @@ async def list_blocked(caller: AdministrationCaller, command: NoParameters) -> A
     now = caller.current_time
     blocked_parties = tuple(
         SignInBlock(party["network"], party["name"], now + timedelta(seconds=party["blocked"]), party["failures"])
-        for party in merge_throttled(await caller.services.ask_processes("throttle list", {}))
+        for party in merge_throttled(await caller.services.ask_processes(THROTTLE_LIST, ThrottleFilter()))
         if party["blocked"] > 0
     )
     return AllBlocked(blocked_parties, len(blocked_parties))
@@ -112,8 +123,8 @@ class SignInsRemembered:
 @OPERATIONS.add("GET", "/auth-cache/stats", in_domain=False)
 async def get_sign_in_cache(caller: AdministrationCaller, command: NoParameters) -> SignInsRemembered:
     """Show how many sign-ins are remembered and need no hashing."""
-    answers = [answer for answer in await caller.services.ask_processes("sign-ins", {}) if answer]
-    hits, misses = (sum(answer[name] for answer in answers) for name in ("hits", "misses"))
+    answers = [answer for answer in await caller.services.ask_processes(SIGN_IN_CACHE, NoDetails()) if answer]
+    hits, misses = sum(answer["hits"] for answer in answers), sum(answer["misses"] for answer in answers)
     # All processes remember the same sign-ins.
     entries = max((answer["entries"] for answer in answers), default=0)
     tried = hits + misses

@@ -11,11 +11,12 @@ from sora import __version__
 from sora.admin import invocation
 from sora.admin.cli import main
 from sora.admin.client import server_caller
-from sora.app.control.client import COMMAND_KEY, ControlRequestRefused, ServerNotRunning
+from sora.app.control.client import ControlRequestRefused, ServerNotRunning
 from sora.app.control_requests import require_same_server
 from sora.app.wiring.operation_requests import OperationRequests
 from sora.config.location import compute_digest
 from sora.config.model import Configuration
+from sora.core.process_requests import BEGIN_COMMAND, ProcessRequest
 from tests.unit.admin.commands import test_accounts, test_audit, test_credentials, test_recovery, test_relay, test_sieve
 from tests.unit.admin.test_cli import USER, CliTestCase
 from tests.unit.servers.admin_api import api_case
@@ -32,17 +33,14 @@ class RunningServerTestCase(CliTestCase):
         self.opener = self._open
         self.patch(invocation, "open_configured", self.opener)
         self.patch(server_caller, "send_control_request", self.send)
-        self.patch(server_caller, "exchange_lines", self.exchange)
 
-    def send(self, state: Path, command: str, **details: Any) -> list[Any]:
-        return self.exchange(state, {COMMAND_KEY: command, **details}, timeout=None)
-
-    def exchange(self, _: Path, request: dict[str, Any], *, timeout: float | None) -> list[Any]:
-        request = json.loads(json.dumps(request))
-        self.requests.append(str(request.get("operation", request[COMMAND_KEY])))
+    def send(self, _: Path, kind: ProcessRequest[Any, Any], details: Any, *, timeout: float | None = None) -> list[Any]:
+        request = json.loads(json.dumps(kind.make_message(details)))
+        self.requests.append(request.get("operation", kind.name))
         self.api.clock, self.api.store = self.clock, self.storage.store
         try:
-            require_same_server(request, Configuration(digest=request.get("configuration", "")))
+            if kind is BEGIN_COMMAND:
+                require_same_server(request, Configuration(digest=request["configuration"]))
             running = Deferred.fromCoroutine(OperationRequests(self.api.make_services()).run(request))
             return [json.loads(json.dumps(self.successResultOf(running)))]
         except ValueError as error:
@@ -110,7 +108,7 @@ class ServerChoiceTests(RunningServerTestCase):
 
     def test_server_refuses_a_cli_that_has_a_different_sora_version_or_config_file(self) -> None:
         configuration = Configuration(digest=compute_digest(b""))
-        request = {COMMAND_KEY: "begin command", "version": __version__, "configuration": compute_digest(b"")}
+        request = {"version": __version__, "configuration": compute_digest(b"")}
         require_same_server(request, configuration)
         for change in ({"version": "0"}, {"configuration": compute_digest(b"#")}, {"configuration": ""}):
             self.assertRaises(ValueError, require_same_server, {**request, **change}, configuration)
@@ -118,9 +116,11 @@ class ServerChoiceTests(RunningServerTestCase):
     def test_admin_command_exits_with_tempfail_if_the_server_hangs_up(self) -> None:
         self.create()
 
-        def lose(*_: Any, **__: Any) -> Any:
+        def lose(state: Path, kind: ProcessRequest[Any, Any], details: Any, **_: Any) -> Any:
+            if kind is BEGIN_COMMAND:
+                return self.send(state, kind, details)
             raise ControlRequestRefused("the server hung up")
 
-        self.patch(server_caller, "exchange_lines", lose)
+        self.patch(server_caller, "send_control_request", lose)
         result = self.admin("accounts", "show", "--email", USER)
         self.assertEqual((result.exit_code, "the server hung up" in result.stderr), (75, True))

@@ -6,6 +6,7 @@ from typing import Any
 
 from sora.admin.client import local_caller
 from sora.core.errors import BodyUnavailable
+from sora.core.process_requests import ProcessRequest
 from tests.contract.mail import message, new_message
 from tests.unit.admin.test_cli import USER, CliTestCase
 
@@ -21,9 +22,9 @@ class RunningTests(CliTestCase):
         self.answers: dict[str, list[Any]] = {"cache stats": [CACHE, None], "cache purge": [CACHE, CACHE]}
         self.patch(local_caller, "send_control_request", self.ask)
 
-    def ask(self, state: Path, command: str, **details: str) -> list[Any]:
-        self.commands.append((command, details))
-        return self.answers[command]
+    def ask(self, state: Path, request: ProcessRequest[Any, Any], details: Any) -> list[Any]:
+        self.commands.append((request.name, details))
+        return self.answers[request.name]
 
     def test_stats_command_counts_connections_by_protocol(self) -> None:
         self.answers["connections count"] = [{"imap": 3}, {"imap": 1, "pop3": 2}]

@@ -152,7 +152,7 @@ class RestartTests(PackageHostCase):
         self.patch(host, "has_systemd", lambda: True)
         self.patch(host, "run_program", lambda *words: self.calls.append(" ".join(words)))
         self.patch(spam_filter, "is_running", lambda: True)
-        for name in ("_find_problem", "_hand_over_backups", "_wait_for_server"):
+        for name in ("find_server_problem", "_hand_over_backups", "_wait_for_server"):
             self.patch(run, name, lambda *_: None)
 
     def list_restarts(

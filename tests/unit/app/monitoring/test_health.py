@@ -89,12 +89,12 @@ class WorkerTests(unittest.SynchronousTestCase):
         child = ChildServer(clock)
         told: list[tuple[bytes, bytes]] = []
         self.patch(child.channel, "send_message", lambda word, content: told.append((word, content)))
-        asked = json.dumps({"errand": health.WORKER_HEALTH_COMMAND, "number": 7}).encode()
+        asked = json.dumps({"errand": "tell health", "number": 7}).encode()
         child.handle_message(process_channel.REQUEST, asked)
         answer: Deferred[Any] = Deferred()
         self.patch(
-            child,
-            "_storage",
+            child.roles,
+            "storage",
             SimpleNamespace(store=SimpleNamespace(database=SimpleNamespace(commit_probe=lambda: answer))),
         )
         child.handle_message(process_channel.REQUEST, asked)

@@ -76,4 +76,4 @@ class NodesTests(unittest.SynchronousTestCase):
         alone = nodes(parse_configuration("", None, {}))
         alone.start()
         with self.assertRaisesRegex(ValueError, "in no cluster"):
-            alone.run_cluster_request({"errand": "cluster status"})
+            alone.describe_status()

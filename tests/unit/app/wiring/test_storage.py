@@ -1,6 +1,7 @@
 """Tests of opening and closing storage from the configuration."""
 
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -8,16 +9,18 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora.app.single_process import SingleProcessServer
+from sora.app.wiring.database import make_database_settings
+from sora.app.wiring.objects import mark_state, open_objects
 from sora.app.wiring.servers import MailListeners
-from sora.app.wiring.storage import OpenStorage, make_database_settings, mark_state, open_objects
+from sora.app.wiring.storage import OpenStorage
 from sora.config.load import parse_configuration
 from sora.config.location import has_state
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
-from sora.mail.body_reader import CachedBodyReader
+from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.s3.address import make_base_url
 from sora.storage.s3.section_check import find_s3_complaints
 from sora.storage.seal import SealedObjectStore
-from tests.memory.store import MemoryObjects, MemoryStore
 
 DATABASE = """
 [database]
@@ -101,10 +104,9 @@ class CloseTests(unittest.SynchronousTestCase):
             return close
 
         clock = Clock()
-        store: Any = MemoryStore(clock)
-        reader = CachedBodyReader(store.bodies, MemoryObjects(clock), clock=clock)
+        store: Any = SimpleNamespace(policy=StoragePolicy())
         closers = [closer("first"), closer("second", ObjectStoreUnavailable("no")), closer("third")]
-        storage = OpenStorage(store, MemoryObjects(clock), reader, None, closers)
+        storage = OpenStorage(store, parse_configuration(""), DatabaseSettings(), clock, closers)
         self.successResultOf(Deferred.fromCoroutine(storage.close()))
         self.assertEqual(closed, ["third", "second", "first"])
         self.assertEqual(len(self.flushLoggedErrors(ObjectStoreUnavailable)), 1)

@@ -1,6 +1,7 @@
 """An admin API server over an in-memory store, and an HTTP client on a string transport."""
 
 import json
+from types import SimpleNamespace
 from typing import Any, Final
 
 import attrs
@@ -16,11 +17,11 @@ from twisted.trial import unittest
 from sora.auth.api_key import hash_key
 from sora.auth.networks import LOOPBACK
 from sora.auth.new_password import PasswordHasher
+from sora.core.process_requests import ProcessRequest
 from sora.mail.append import Appender, DescribedBody
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision, decide_for_inbox
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
-from sora.mail.mailboxes import MailboxUseCases
 from sora.servers.admin_api.caller import ApiServices, ConfiguredServer, EnabledFeatures
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler
 from sora.servers.admin_api.table import OPERATIONS
@@ -87,10 +88,10 @@ class ApiTestCase(unittest.SynchronousTestCase):
         self.calls = self.make_calls()
         self.factory = ApiFactory(self.calls, reactor=self.clock, connection_limits=HttpConnectionLimits(LOOPBACK, 50))
 
-    async def ask(self, command: str, details: dict[str, str]) -> list[Any]:
+    async def ask(self, request: ProcessRequest[Any, Any], details: Any) -> list[Any]:
         """Record a command for the worker processes and return their prepared replies."""
-        self.commands.append((command, details))
-        return self.worker_replies.get(command, [None, None])
+        self.commands.append((request.name, details))
+        return self.worker_replies.get(request.name, [None, None])
 
     def make_services(self) -> ApiServices:
         def in_thread(function: Any, *arguments: Any) -> "Deferred[Any]":
@@ -99,22 +100,20 @@ class ApiTestCase(unittest.SynchronousTestCase):
         store, objects = self.store, MemoryObjects(self.clock)
         bodies = UncachedBodyReader(store.bodies, objects)
         appender = Appender(store.messages, store.mailboxes, objects=objects, background=in_thread, reader=bodies)
-        return ApiServices(
-            store=store,
-            objects=objects,
-            bodies=bodies,
-            scripts=ScriptUseCases(store.scripts, ScriptPrograms(store.scripts)),
-            mailboxes=MailboxUseCases(store.mailboxes),
+        deliverer = Deliverer(
+            store.accounts,
+            store.mailboxes,
+            store.messages,
             appender=appender,
-            deliverer=Deliverer(
-                store.accounts,
-                store.mailboxes,
-                store.messages,
-                appender=appender,
-                hostname="mx.example.org",
-                decide=self.decide,
-                outbox=store.outbox,
-            ),
+            hostname="mx.example.org",
+            decide=self.decide,
+            outbox=store.outbox,
+        )
+        scripts = ScriptUseCases(store.scripts, ScriptPrograms(store.scripts))
+        use_cases = SimpleNamespace(appender=appender, make_scripts=lambda: scripts, make_deliverer=lambda _: deliverer)
+        return ApiServices(
+            storage=SimpleNamespace(store=store, objects=objects, bodies=bodies, user_directory=None, cell_router=None),
+            load_use_cases=lambda: use_cases,
             hashing=PasswordHasher(4, None),
             run_in_thread=in_thread,
             run_parsing=in_thread,

@@ -189,7 +189,7 @@ class AccountsApiTests(ApiTestCase):
             (told["healthy"], told["overall_status"], told["healthy_count"]),
             (True, "healthy", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS})),
         )
-        self.services.objects.is_unavailable = True  # type: ignore[attr-defined]
+        self.services.storage.objects.is_unavailable = True  # type: ignore[attr-defined]
         told = self.call_ok("GET", "/health/overview")
         self.assertFalse(told["healthy"])
         self.assertEqual([part["name"] for part in told["parts"] if not part["healthy"]], ["objects"])
@@ -225,7 +225,7 @@ class AccountsApiTests(ApiTestCase):
             (told["hostname"], told["count"]),
             ("mx.example.org", len(set(Component) - {Component.USER_DIRECTORY, Component.CELLS})),
         )
-        self.services.objects.is_unavailable = True  # type: ignore[attr-defined]
+        self.services.storage.objects.is_unavailable = True  # type: ignore[attr-defined]
         one = self.call_ok("GET", "/health/servers/localhost/components/objects")
         self.assertEqual((one["status"], one["last_error"]), ("unreachable", "the object store is away"))
         self.refused(404, "GET", "/health/servers/other.example.org")

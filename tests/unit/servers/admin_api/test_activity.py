@@ -21,7 +21,7 @@ class ActivityApiTests(ApiTestCase):
             },
         )
         self.refused(422, "GET", "/stats/history?seconds=100000")
-        self.assertEqual(self.commands, [("history", {"seconds": "600"})])
+        self.assertEqual(self.commands, [("history", {"seconds": 600})])
 
     def test_admin_api_lists_the_warnings_of_all_processes_newest_first(self) -> None:
         new = {**OLD, "time": 1_700_000_001.0, "message": "a\nb", "context": {"slot": "1", "account": "a@example.org"}}

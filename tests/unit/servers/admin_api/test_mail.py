@@ -29,7 +29,7 @@ class MailApiTestCase(ApiTestCase):
         uids = range(1, box.uid_next)
         rows = self.successResultOf(self.store.messages.fetch(box.id, uids, FetchWant.BODY_REF))
         refs = [row.ref for row in rows if row.ref is not None]
-        read = self.successResultOf(self.services.bodies.read_bodies(refs))
+        read = self.successResultOf(self.services.storage.bodies.read_bodies(refs))
         return [(row.trace or b"") + read[row.ref.id] for row in rows if row.ref is not None]  # type: ignore[operator]
 
 

@@ -122,7 +122,7 @@ class OperatorsApiTests(ApiTestCase):
         self.successResultOf(self.store.bodies.record_uploads([BodyId(kept["id"])]))
         [lost] = self.call_ok("GET", path)["bodies"]
         self.assertEqual(lost["whereabouts"], "nowhere")
-        self.successResultOf(self.services.objects.put(kept["object_key"], LETTER.replace(b"words", b"other")))
+        self.successResultOf(self.services.storage.objects.put(kept["object_key"], LETTER.replace(b"words", b"other")))
         self.assertEqual(self.call_ok("GET", path)["bodies"][0]["whereabouts"], "damaged")
         self.refused(404, "GET", f"/accounts/{ANN}/bodies/{'0' * 64}")
 
@@ -131,7 +131,7 @@ class OperatorsApiTests(ApiTestCase):
         [ref] = self.successResultOf(self.store.checks.list_bodies(after=BodyId(0), limit=9))
         self.successResultOf(self.store.bodies.record_upload_failure([ref.id], "no answer", 60.0))
         self.assertEqual(self.call_ok("POST", "/uploader/resolve", {"dry_run": True}), {"stored": 0, "retried": 1})
-        self.successResultOf(self.services.objects.put(ref.object_key, LETTER))
+        self.successResultOf(self.services.storage.objects.put(ref.object_key, LETTER))
         self.assertEqual(self.call_ok("POST", "/uploader/resolve"), {"stored": 1, "retried": 0})
         self.assertEqual(self.successResultOf(self.store.bodies.read_staged([ref.id])), {})
 

@@ -59,7 +59,7 @@ class RunningApiTests(ApiTestCase):
         self.assertEqual(self.commands, [("connections kick", details) for details in whose])
 
     def test_disconnecting_a_user_through_the_admin_api_succeeds_even_if_no_worker_answers(self) -> None:
-        async def ask(command: str, details: dict[str, str]) -> list[object]:
+        async def ask(request: object, details: object) -> list[object]:
             raise Temporary("no server answers")
 
         object.__setattr__(self.services, "ask_processes", ask)

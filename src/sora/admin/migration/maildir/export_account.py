@@ -15,7 +15,6 @@ from sora.admin.migration.maildir.state_database import MaildirStateDatabase, op
 from sora.admin.migration.safe_files import PathMissing, PathUnreadable, open_folder
 from sora.core.errors import NoSuchMailbox
 from sora.core.mailbox.names import INBOX
-from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import MailboxExporter
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
@@ -165,7 +164,7 @@ async def export_maildir(run: BulkRun, options: ExportOptions, report: AccountRe
     if not (options.dry_run or options.is_after_move):
         make_maildir(Path(report.path))
     state = open_state(report, account, is_written=not options.dry_run, is_maildir=True)
-    bodies = CachedBodyReader(store.bodies, run.storage.objects, clock=run.clock, memory_max=0)
+    bodies = run.storage.make_bulk_reader()
     try:
         exporter = MailboxExporter(store.messages, bodies)
         await AccountExport(run, exporter, state, options, account=account, report=report).export_account()

@@ -25,7 +25,6 @@ from sora.admin.migration.maildir.state_database import (
 )
 from sora.admin.migration.safe_files import PathUnreadable
 from sora.core.account_name import parse_listed_name
-from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import ExportedMessage, MailboxExporter
 from sora.storage.interfaces.accounts import UID_GAP, AccountRow
 
@@ -234,7 +233,7 @@ class MoveToDovecot(MoveDirection):
         """Store messages that arrived here late in Dovecot, if its mail is no Maildir. Raises `PathUnreadable`."""
         tools, store, report = self.tools, self.tools.run.storage.store, AccountReport(self.user, self.location.maildir)
         state = open_state(report, self.account, is_written=True)
-        bodies = CachedBodyReader(store.bodies, tools.run.storage.objects, clock=tools.run.clock, memory_max=0)
+        bodies = tools.run.storage.make_bulk_reader()
         try:
             if not state.is_complete:
                 raise PathUnreadable("the record of the export is missing, so that late messages cannot be found")

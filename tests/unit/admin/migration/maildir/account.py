@@ -1,6 +1,7 @@
 """An account in memory, and a Maildir beside it: imports and exports without a database or a reactor."""
 
 from collections.abc import Callable, Coroutine
+from functools import partial
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, TypeVar
@@ -12,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from sora.admin.migration.bulk_run import AccountReport, BulkRun, RunProgress
 from sora.admin.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
 from sora.config.model import Configuration
+from sora.mail.body_reader import CachedBodyReader
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.model import MailboxRow
 from tests.integration.admin.dovecot_maildir import MaildirBuilder
@@ -50,7 +52,8 @@ class AccountCase(SynchronousTestCase):
 
     def make_run(self) -> BulkRun:
         """Return what a command has, without threads and processes."""
-        storage: Any = SimpleNamespace(store=self.store, objects=self.objects)
+        make_reader = partial(CachedBodyReader, self.store.bodies, self.objects, clock=self.clock, memory_max=0)
+        storage: Any = SimpleNamespace(store=self.store, objects=self.objects, make_bulk_reader=make_reader)
         at_once: Any = SimpleNamespace(run=run, count=0)
         return BulkRun(
             storage=storage,

@@ -1,0 +1,216 @@
+"""The roles of a process, and how they start, take changed settings and stop.
+
+A worker has the role of listeners. The jobs process has the HTTP APIs and the jobs. A server with one process has all.
+"""
+
+import socket
+from collections.abc import Awaitable, Collection, Mapping
+from enum import Enum, auto
+from importlib import import_module
+from typing import TYPE_CHECKING, Any, Protocol
+
+import attrs
+
+from sora import aio
+from sora.aio import Reactor
+from sora.app import control_requests
+from sora.app.monitoring import health
+from sora.app.monitoring.process_metrics import ProcessFigures, read_process_metrics
+from sora.app.processes import memory_tuning
+from sora.app.wiring.proxy_listeners import FactReporter, ProxyListeners, ProxyOnlyServer
+from sora.auth.throttle import FactListener
+from sora.config.model import Configuration
+from sora.core import limits
+from sora.core.process_requests import RequestMessage
+from sora.observe.meters import Snapshot
+
+if TYPE_CHECKING:
+    # Proxies do not import the mail store, and workers do not import the jobs: that saves memory.
+    from sora.app.processes.parsing_pool import ParsingPool
+    from sora.app.wiring.api import HttpApiServers
+    from sora.app.wiring.background import BackgroundJobs
+    from sora.app.wiring.services import ProcessServices
+    from sora.app.wiring.storage import OpenStorage
+    from sora.mail.searching.shared_search_cache import SharedSearchCache
+
+
+class RoleName(Enum):
+    """The work that a process can be given."""
+
+    LISTENERS = auto()
+    """The mail servers, the proxies and the user API."""
+    APIS = auto()
+    """The HTTP API and the public pages."""
+    JOBS = auto()
+    """The background jobs."""
+
+
+class ProcessRole(Protocol):
+    """A part of a process that was built for a `RoleName`."""
+
+    def start(self) -> Awaitable[None]:
+        """Begin the work. Raises `ConfigurationInvalid`."""
+
+    def apply_configuration(self, configuration: Configuration) -> None:
+        """Apply the settings that take effect at once. Raises `ConfigurationInvalid`."""
+
+    def stop(self) -> Awaitable[None]:
+        """Let the running work finish within the time limit. The role may never have started."""
+
+
+@attrs.frozen(kw_only=True)
+class ProcessPlan:
+    """What a process shall do, and what it shares with the others."""
+
+    roles: Collection[RoleName]
+    """Without a storage, a process runs its proxies instead."""
+    only: str | None = None
+    """The only type of servers to start."""
+    sockets: Mapping[str, socket.socket] | None = None
+    """The sockets that the parent has bound, by the names of servers. Servers without one are left out."""
+    fork_server: socket.socket | None = None
+    """The socket on which the fork server takes requests for parsing processes."""
+    search_cache: "SharedSearchCache | None" = None
+    delivery_octets_max: int = limits.LMTP_TRANSACTION_OCTETS_MAX
+    """Limits the messages being delivered in memory."""
+    on_sign_in: FactListener | None = None
+    """Gets what the throttles of other processes must know."""
+    sign_in_key: bytes | None = None
+    """The key with which all throttles make the digests of failed passwords."""
+    report_fact: FactReporter | None = None
+    """Gets connection counts and changes of backends."""
+
+
+class ProcessRoles:
+    """The storage and the roles of this process. Its owner calls `start`, and at last `stop` and `close_storage`."""
+
+    def __init__(self, reactor: Reactor) -> None:
+        self._reactor = reactor
+        self.storage: OpenStorage | None = None
+        self.servers: ProxyListeners | None = None
+        self.apis: HttpApiServers | None = None
+        self.jobs: BackgroundJobs | None = None
+        self._configuration: Configuration | None = None
+        self._services: ProcessServices | None = None
+        self._parsing: ParsingPool | None = None
+        self._is_stopping = False
+
+    def _list_roles(self) -> list[ProcessRole]:
+        """Return the roles in the order in which they start, take settings and stop: clients come first."""
+        return [role for role in (self.servers, self.apis, self.jobs) if role is not None]
+
+    async def start(self, configuration: Configuration, plan: ProcessPlan) -> None:
+        """Build and start the roles, on `storage` if the owner has set it. Raises `SoraError`."""
+        self._configuration = configuration
+        if self.storage is None:
+            self.servers = ProxyOnlyServer(
+                configuration,
+                self._reactor,
+                only=plan.only,
+                sockets=plan.sockets,
+                on_sign_in=plan.on_sign_in,
+                sign_in_key=plan.sign_in_key,
+            )
+        else:
+            self._build_roles(self._build_services(configuration, self.storage, plan), plan)
+        if self.servers is not None and plan.report_fact is not None:
+            self.servers.report_facts(plan.report_fact)
+        for role in self._list_roles():
+            await role.start()
+        memory_tuning.freeze_objects()
+
+    def _build_services(
+        self, configuration: Configuration, storage: "OpenStorage", plan: ProcessPlan
+    ) -> "ProcessServices":
+        from sora.app.processes.parsing_pool import ParsingPool
+        from sora.app.wiring.services import ProcessServices
+
+        self._parsing = ParsingPool(self._reactor, configuration.parsing, fork_server=plan.fork_server)
+        storage.texts.run_parsing = self._parsing.run_by_size
+        self._services = ProcessServices(
+            configuration, storage, self._reactor, self._parsing, search_cache=plan.search_cache, traces_deliveries=True
+        )
+        return self._services
+
+    def _build_roles(self, services: "ProcessServices", plan: ProcessPlan) -> None:
+        # The jobs come first, because the listeners wake their uploader.
+        if RoleName.JOBS in plan.roles:
+            from sora.app.wiring.background import BackgroundJobs
+
+            self.jobs = BackgroundJobs(services, has_mail=services.configuration.uses_mail_storage(plan.only))
+        if RoleName.LISTENERS in plan.roles:
+            from sora.app.wiring.servers import MailListeners
+
+            self.servers = MailListeners(
+                services,
+                only=plan.only,
+                sockets=plan.sockets,
+                delivery_octets_max=plan.delivery_octets_max,
+                on_sign_in=plan.on_sign_in,
+                sign_in_key=plan.sign_in_key,
+            )
+        if RoleName.APIS in plan.roles:
+            from sora.app.wiring.api import HttpApiServers
+
+            self.apis = HttpApiServers(services, services.configuration, only=plan.only, sockets=plan.sockets)
+
+    def apply_configuration(self, configuration: Configuration) -> None:
+        """Apply the settings that take effect at once. Raises `ConfigurationInvalid`."""
+        for role in self._list_roles():
+            role.apply_configuration(configuration)
+        self._configuration = configuration
+
+    async def stop(self) -> None:
+        """Stop the roles, and let their running work finish. The storage stays open."""
+        self._is_stopping = True
+        for role in self._list_roles():
+            await role.stop()
+        if self._services is not None:
+            await self._services.stop()
+        if self._parsing is not None:
+            self._parsing.stop()
+
+    async def close_storage(self) -> None:
+        """Close the storage, if it is open."""
+        storage, self.storage = self.storage, None
+        if storage is not None:
+            await storage.close()
+
+    # ------------------------------------------------------------ what other processes ask
+
+    async def run_operation(self, request: RequestMessage) -> Any:
+        """Run an operation of the HTTP API for `sora-admin`. Raises `ValueError` and `SoraError`."""
+        return await (self.apis or await self._add_apis()).run_operation(request)
+
+    async def _add_apis(self) -> "HttpApiServers":
+        """Start the API without listeners. A process that offers none over HTTP needs it from the first command on."""
+        if self._services is not None:
+            # The import would block the reactor for a fifth of a second.
+            await aio.run_in_own_thread(self._reactor, import_module, "sora.app.wiring.api")
+        if self._services is None or self._configuration is None or self._is_stopping:
+            raise ValueError("this server runs no operations")
+        if self.apis is None:
+            from sora.app.wiring.api import HttpApiServers
+
+            self.apis = HttpApiServers(self._services, self._configuration, sockets={})
+            await self.apis.start()
+        return self.apis
+
+    def run_request(self, request: RequestMessage) -> Any:
+        """Run a request about the listeners; the result is None if there are none. Raises `ValueError`."""
+        return None if self.servers is None else control_requests.run_request(self.servers, request)
+
+    def apply_fact(self, kind: bytes, fact: Any) -> None:
+        """Apply what another process or node has reported. Raises `ValueError`."""
+        if self.servers is not None:
+            self.servers.apply_fact(kind, fact)
+
+    async def check_health(self) -> str:
+        """Return why this process cannot serve, or an empty text."""
+        if self.storage is not None:
+            return await health.check_database(self.storage.store.database, self._reactor)
+        return health.NO_WORKER_SERVES if self.servers is None else self.servers.check_backends()
+
+    async def read_metrics(self, figures: ProcessFigures) -> Snapshot:
+        """Return the metrics of this process."""
+        return await read_process_metrics(self._reactor, figures, self.storage, self.servers)

@@ -1,0 +1,125 @@
+"""Opens the object store of a configuration. Without `[s3]`, bodies are stored in the state directory."""
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from sora.aio import Reactor
+from sora.app.wiring.closers import Closers
+from sora.certificates import vault
+from sora.config.model import Configuration
+from sora.config.storage import S3Section
+from sora.core.errors import ConfigurationInvalid
+from sora.storage.disk.file_writing import make_folders
+from sora.storage.disk.object_store import DirectoryObjectStore, find_store_owner
+from sora.storage.disk.root_access import act_as_owner
+from sora.storage.interfaces.objects import ObjectStore, PackStore
+from sora.storage.packing import PackingObjectStore
+from sora.storage.postgres.store import PostgresStore
+from sora.storage.s3.section_check import find_s3_complaints
+from sora.storage.seal import KeyRing, SealedObjectStore
+
+if TYPE_CHECKING:
+    from sora.storage.s3.client import S3ObjectStore
+
+OBJECTS_DIRECTORY: Final = "objects"
+"""The directory of message bodies in the state directory."""
+
+
+def open_objects(
+    configuration: Configuration,
+    reactor: Reactor,
+    closers: Closers,
+    *,
+    serving: bool = False,
+    store: PostgresStore | None = None,
+) -> PackStore:
+    """Open the object store, with decryption if keys are configured."""
+    stored = open_stored_objects(configuration, reactor, closers, serving=serving, store=store)
+    return read_bodies_in(stored, configuration, reactor)
+
+
+def open_stored_objects(
+    configuration: Configuration,
+    reactor: Reactor,
+    closers: Closers,
+    *,
+    serving: bool = False,
+    store: PostgresStore | None = None,
+) -> ObjectStore:
+    """Open the object store without decoding: packs are single objects, and encrypted objects stay encrypted.
+
+    Unless it is `serving`, root uses the rights of a directory's owner, who may have put links into it. With the
+    `store` whose bodies are in a directory, a disk that is not mounted is told from a new directory.
+    """
+    inner: DirectoryObjectStore | S3ObjectStore
+    if configuration.s3 is not None:
+        complaints = [f"s3: {complaint}" for complaint in find_s3_complaints(configuration.s3)]
+        if complaints:
+            raise ConfigurationInvalid(complaints)
+        inner = open_bucket(configuration.s3, reactor)
+    else:
+        path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
+        inner = DirectoryObjectStore(
+            path,
+            reactor=reactor,
+            owner=None if serving else find_store_owner(path),
+            is_in_use=None if store is None else store.bodies.has_stored_bodies,
+        )
+    closers.append(inner.close)
+    return inner
+
+
+def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Reactor) -> PackStore:
+    """Return a view of stored objects that unpacks and decrypts bodies as configured."""
+    objects = PackingObjectStore(stored)
+    ring = make_key_ring(configuration)
+    if ring is None:
+        return objects
+    # Objects from before encryption was switched on stay readable. A false one would be noticed, because the hash of
+    # every body is checked.
+    return SealedObjectStore(
+        objects,
+        ring,
+        reactor=reactor,
+        clear_allowed=True,
+        is_sealing=configuration.storage.sealing.enabled,
+        presealed_prefixes=(vault.VAULT_PREFIX,),
+    )
+
+
+def make_key_ring(configuration: Configuration) -> KeyRing | None:
+    """Return the sealing keys, the active one first; None without any. Raises `ConfigurationInvalid`."""
+    sealing = configuration.storage.sealing
+    if not sealing.keys:
+        return None
+    configuration.require_references("storage")
+    ring = sealing.decode_keys()
+    if sealing.enabled and sealing.active not in ring:
+        raise ConfigurationInvalid(["storage.sealing.active: there is no such key in storage.sealing.keys"])
+    keys = [ring.pop(sealing.active)] if sealing.active in ring else []
+    return KeyRing([*keys, *ring.values()])
+
+
+def name_object_store(configuration: Configuration) -> str:
+    """Return where the bodies are. The endpoint is left out, because hosts may reach one bucket by different names."""
+    if configuration.s3 is None:
+        path = configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY
+        return f"the directory {path.absolute()}"
+    prefix = f" with the prefix {configuration.s3.prefix}" if configuration.s3.prefix else ""
+    return f"the bucket {configuration.s3.bucket}{prefix}"
+
+
+def mark_state(configuration: Configuration) -> None:
+    """Create the directory of message bodies, by which `sora-admin` recognises a state directory without mail."""
+    if configuration.s3 is None and configuration.storage.objects is None:
+        # If the rights are missing, storing the first message reports the reason.
+        with suppress(OSError), act_as_owner(configuration.embedded.state):
+            make_folders(configuration.embedded.state / OBJECTS_DIRECTORY)
+
+
+def open_bucket(section: S3Section, reactor: Reactor) -> "S3ObjectStore":
+    """Return the client for the bucket of `[s3]`, which the caller must close."""
+    # The S3 client takes as long to import as everything else, and many servers do not need it.
+    from sora.storage.s3.client import S3ObjectStore
+
+    return S3ObjectStore(section, reactor)
