@@ -191,8 +191,9 @@ def _check_imap_search(world: World, client: BlockingImapClient, place: str, num
     copies = [uid for uid, number in numbers.items() if number == sought]
     compare("an IMAP search", f"{place} letter {sought}", client.search(f"BODY {letters.make_secret(sought)}"), copies)
     if (word := letters.make_attached_word(sought)) and world.installation.is_newest:
+        # The job of a node that has stopped may hold its lease for a minute.
         eventually(
-            lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 40
+            lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 90
         )
 
 
