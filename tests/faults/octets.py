@@ -159,6 +159,27 @@ def _draw_texts(dice: random.Random) -> tuple[bytes, list[int | None]]:
     return b"".join(texts), [len(text) if text or dice.random() < 0.5 else None for text in texts]
 
 
+def _draw_letters(dice: random.Random) -> tuple[Any, ...]:
+    from sora.core.text import fold_letters
+
+    letters = [
+        " ",
+        "ascii text",
+        "\u0301",
+        "\u0306",
+        "\u0438",
+        "\u0439",
+        "æ",
+        "\u2019",
+        "\u200b",
+        "\ufdfa",
+        "\U0001f600",
+    ]
+    letters += map(chr, dice.sample(range(0x80, 0x3000), dice.choice((0, 3, 700))))
+    octets = "".join(dice.choices(letters, k=dice.choice((1, 10, 1_000)))).encode()
+    return alter(dice, octets) if dice.random() < 0.3 else octets, fold_letters
+
+
 ARGUMENTS: dict[str, Callable[[random.Random], tuple[Any, ...]]] = {
     "build_segment": _draw_texts,
     "count_costly_marks": lambda dice: (alter(dice),),
@@ -171,6 +192,7 @@ ARGUMENTS: dict[str, Callable[[random.Random], tuple[Any, ...]]] = {
     "read_message": _draw_message,
     "remove_stuffed_dots": lambda dice: (alter(dice),),
     "remove_tags": _read_text,
+    "replace_letters": _draw_letters,
     "split_date": lambda dice: (alter(dice, DATE, changes_max=3),),
     "split_lines": lambda dice: (alter(dice), dice.choice((0, 1, 10_000))),
     "write_strings": _split,

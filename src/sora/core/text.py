@@ -2,9 +2,12 @@
 
 import re
 import unicodedata
+from collections.abc import Callable
 from functools import lru_cache
 from itertools import pairwise
 from typing import Final, Literal
+
+from sora.core.compiled import try_compiled
 
 UNSEEN_LINE: Final = "\n\x1f"
 """Begins a line of a stored text that no reader sees, such as the targets of links. Only IMAP searches it."""
@@ -96,13 +99,19 @@ def fold_letters(text: str) -> str:
 
 def simplify_letters(octets: bytes) -> bytes:
     """Return small letters in UTF-8, such as a stored text, as `fold_letters` does, but without composing them."""
+    return octets if octets.isascii() else replace_letters(octets, _fold_letter)
+
+
+@try_compiled
+def replace_letters(octets: bytes, fold: Callable[[str], str]) -> bytes:
+    """Return a text in UTF-8 with what `fold` returns for each letter beyond ASCII."""
     # Most texts have few different characters beyond ASCII, so this is much faster than normalising the whole.
     letters = set(octets.translate(None, _ASCII).decode("utf-8", "ignore"))
     # The short i of Cyrillic is a letter of its own. An acute accent without a letter is typed for an apostrophe.
     for mark, pair, meaning in (("\u0306", "\u0438\u0306", _SHORT_I), ("\u0301", " \u0301", "'")):
         if mark in letters:
             octets = octets.replace(pair.encode(), meaning.encode())
-    changes = {letter: plain for letter in letters if (plain := _fold_letter(letter)) != letter}
+    changes = {letter: plain for letter in letters if (plain := fold(letter)) != letter}
     if len(changes) > _REPLACED_MAX:
         table = {ord(letter): plain for letter, plain in changes.items()}
         return octets.decode("utf-8", "surrogateescape").translate(table).encode("utf-8", "surrogateescape")

@@ -56,8 +56,7 @@ def make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], boo
     pieces = list_unchanged_pieces(needle)[:_PIECES_MAX]
 
     def may_match(stored: bytes) -> bool:
-        plain = stored if stored.isascii() else simplify_letters(stored)
-        return all(map(plain.__contains__, pieces))
+        return all(map(simplify_letters(stored).__contains__, pieces))
 
     def test(table: TextTable, row: int) -> bool:
         for group, column in ((header_fields, "fields"), (body_fields, "body_text")):

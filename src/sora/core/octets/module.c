@@ -11,6 +11,7 @@ static PyMethodDef functions[] = {
     {"read_message", call_read_message, METH_VARARGS, NULL},
     {"remove_stuffed_dots", call_remove_stuffed_dots, METH_O, NULL},
     {"remove_tags", call_remove_tags, METH_O, NULL},
+    {"replace_letters", call_replace_letters, METH_VARARGS, NULL},
     {"split_date", call_split_date, METH_O, NULL},
     {"split_lines", call_split_lines, METH_VARARGS, NULL},
     {"write_strings", call_write_strings, METH_VARARGS, NULL},

@@ -252,5 +252,6 @@ FUNCTION(call_read_message);
 FUNCTION(call_split_date);
 FUNCTION(call_find_parents);
 FUNCTION(call_build_segment);
+FUNCTION(call_replace_letters);
 
 #endif
