@@ -7,7 +7,7 @@ from collections import Counter
 from functools import partial
 
 from tests.model.account import ModelMailbox
-from tests.system import checks
+from tests.system import checks, letters
 from tests.system.clients import eventually, expect
 from tests.system.model import DOMAIN, GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
 from tests.system.steps import people
@@ -47,16 +47,18 @@ def _adopt_mail(world: World, person: Person, fixed: list[MailCopy], needed: Cou
     """Check mail whose place the documentation leaves open, and take that place into the model.
 
     The account must have the `fixed` messages as they are, each `needed` letter, and no letter more often than `most`.
+    Since a queue is lost with its database, `Recovered` may have a large letter that the account has only forwarded.
     """
+    passed_on = [number for name, number in world.model.passed_on if name == person.name]
+    spare = {("Recovered", number, ()) for number in passed_on if len(letters.write_letter(number)) > 100_000}
 
     def read() -> list[MailCopy]:
         copies = checks.read_copies(world, person)
         counts = Counter(number for _, number, _ in copies)
         lost = [*(Counter(fixed) - Counter(copies)), *(set(needed) - set(counts))]
         expect(not lost, f"mail does not come back: {person.address} lacks {lost}, has {copies}")
-        expect(
-            not counts - most, f"mail comes back that must not: {person.address} has {list(counts - most)}: {copies}"
-        )
+        extra = Counter(number for _, number, _ in (Counter(copies) - Counter(spare)).elements()) - most
+        expect(not extra, f"mail comes back that must not: {person.address} has {list(extra)}: {copies}")
         return copies
 
     person.replace_copies(eventually(read, 5))
@@ -97,7 +99,7 @@ def _predict_restore(world: World, cell: str) -> SystemModel:
     # The clean-up would remove them while the step runs.
     require(not any(one.is_deleted and present.day - one.deleted_on > GRACE_DAYS for one in earlier.values()))
     restored.day = present.day
-    restored.home, restored.sent_outside = present.home, present.sent_outside
+    restored.home, restored.sent_outside, restored.passed_on = present.home, present.sent_outside, present.passed_on
     # A person of the backup who has been in another cell may be gone there.
     restored.people = {name: one for name, one in earlier.items() if one.cell == cell}
     require(all(name in present.people or name not in world.departures for name in restored.people))
