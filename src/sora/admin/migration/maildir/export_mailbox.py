@@ -210,10 +210,13 @@ class MailboxExport:
         changed = []
         for uid, bits in zip(columns.uids, columns.flags, strict=True):
             if uid in present:
-                file, _ = present[uid]
+                file, recorded = present[uid]
                 info = self._format_info(bits, columns.keywords.get(uid, ()))
-                if file_names.read_letters(file.name) != file_names.read_letters(info):
+                if (letters := file_names.read_letters(file.name)) != file_names.read_letters(info):
                     changed.append((file.directory, file.name, info))
+                elif letters != recorded.letters:
+                    # A run that was killed has renamed the file.
+                    self._state.record_flags(self._row.name, [(file_names.strip_flags(file.name), letters)])
         if changed:
             done = await self._run.threads.run(writing.change_flags, self._root, self._path, changed)
             self._report.flagged += len(done)

@@ -5,8 +5,9 @@ batches are then stored one after the other. So UIDs ascend, and the last record
 """
 
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Iterator, Sequence
 from datetime import datetime
+from functools import cache, partial
 from operator import itemgetter
 from typing import Final
 
@@ -409,28 +410,47 @@ class MailboxImport:
             self._state.forget_files(self._name, vanished_files)
 
     async def _change_flags(self, mailbox: MailboxRow, imported: dict[str, ImportedMessage]) -> None:
-        """Apply flag changes that were made in the Maildir since the last run. Changes that were made here stay."""
-        changes: dict[tuple[str, str], list[int]] = {}
+        """Apply flag changes that were made in the Maildir since the last run. Changes that were made here stay.
+
+        During a move only Dovecot changes flags. So they are compared with those here instead of the recorded ones,
+        which a killed run may have left behind.
+        """
+        parse = cache(partial(file_names.parse_letters, keywords=self._files.keywords))
+        stored: dict[int, tuple[int, tuple[str, ...]]] = {}
+        if self._options.is_part_of_move:
+            imported, stored = self._state.list_messages(self._name), await self._importer.read_flags(mailbox)
+        changes: dict[tuple[FlagChangeMode, int, tuple[str, ...]], list[int]] = {}
         letters = []
         for file in self._files.files:
             name, now = file_names.strip_flags(file.name), file_names.read_letters(file.name)
-            done = imported.get(name)
-            if done is not None and done.letters != now:
-                removed_letters, added_letters = set(done.letters) - set(now), set(now) - set(done.letters)
-                changes.setdefault(("".join(sorted(removed_letters)), "".join(sorted(added_letters))), []).append(
-                    done.uid
-                )
+            if (done := imported.get(name)) is None:
+                continue
+            if done.letters != now:
                 letters.append((name, now))
-        flag_changes = []
-        for (removed, added), uids in changes.items():
-            for change, changed_letters in ((FlagChangeMode.REMOVE, removed), (FlagChangeMode.ADD, added)):
-                bits, words = file_names.parse_letters(changed_letters, self._files.keywords)
-                if bits or words:
-                    flag_changes.append(FlagChange(tuple(sorted(uids)), change, bits, words))
-        if flag_changes:
+            before = parse(done.letters)
+            if done.uid in stored:
+                # Keywords for which the Maildir has no letter stay.
+                known = {word.lower() for word in (*self._files.keywords.values(), *before[1], *parse(now)[1])}
+                bits, words = stored[done.uid]
+                before = bits, tuple(word for word in words if word.lower() in known)
+            for change in _compare_flags(before, parse(now)):
+                changes.setdefault(change, []).append(done.uid)
+        if changes:
+            flag_changes = [FlagChange(tuple(sorted(uids)), *change) for change, uids in changes.items()]
             await self._messages.store_flags(mailbox.id, flag_changes)
-            self._report.flagged += len(letters)
+            self._report.flagged += len(set().union(*changes.values()))
         self._state.record_flags(self._name, letters)
+
+
+def _compare_flags(
+    before: tuple[int, tuple[str, ...]], after: tuple[int, tuple[str, ...]]
+) -> Iterator[tuple[FlagChangeMode, int, tuple[str, ...]]]:
+    """Yield the changes that lead from some system flags and keywords to others."""
+    for mode, one, other in ((FlagChangeMode.REMOVE, before, after), (FlagChangeMode.ADD, after, before)):
+        bits = one[0] & ~other[0]
+        words = tuple(word for word in one[1] if word.lower() not in map(str.lower, other[1]))
+        if bits or words:
+            yield mode, bits, words
 
 
 def _is_same_mailbox(record: ImportedMailbox, row: MailboxRow | None) -> bool:

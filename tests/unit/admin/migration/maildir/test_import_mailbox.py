@@ -1,5 +1,7 @@
 """Tests of importing a Maildir folder as a mailbox."""
 
+from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.storage.interfaces.model import FlagChange
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.admin.migration.maildir.account import AccountCase
 
@@ -19,6 +21,37 @@ class RecentTests(AccountCase):
         self.made.add("", mail("Seen there"), 2, "S")
         self.import_maildir(preserve_uids=True)
         self.assertEqual(self.row().recent, 2)
+
+
+class KilledRunTests(AccountCase):
+    """A run has changed one side, and was killed before it recorded that."""
+
+    def add_flags(self, bits: int, *keywords: str) -> None:
+        self.get_result(
+            self.store.messages.store_flags(self.row().id, [FlagChange((1,), FlagChangeMode.ADD, bits, keywords)])
+        )
+
+    def read_flags(self) -> tuple[list[int], object]:
+        columns = self.get_result(self.store.mailboxes.open(self.account.id, "INBOX", claim_recent=False)).columns
+        return list(columns.flags), columns.keywords
+
+    def test_move_takes_back_a_flag_that_dovecot_has_removed_again_and_keeps_keywords_without_letters(self) -> None:
+        self.made.add("", mail("One"), 1, "F")
+        self.import_maildir(preserve_uids=True, is_part_of_move=True)
+        self.add_flags(SEEN, "Unlettered")
+        self.made.add("", mail("Two"), 2, "")
+        self.assertEqual(self.import_maildir(preserve_uids=True, is_part_of_move=True).flagged, 1)
+        self.assertEqual(self.read_flags(), ([FLAGGED, 0], {1: ("Unlettered",)}))
+
+    def test_export_records_a_renamed_file_so_that_the_next_import_sees_its_flag_removed(self) -> None:
+        unseen = self.made.add("", mail("One"), 1, "")
+        self.import_maildir(preserve_uids=True)
+        self.add_flags(SEEN)
+        seen = unseen.rename(f"{unseen}S")
+        self.export_maildir()
+        seen.rename(unseen)
+        self.import_maildir(preserve_uids=True)
+        self.assertEqual(self.read_flags(), ([0], {}))
 
 
 class KeywordTests(AccountCase):
