@@ -104,21 +104,7 @@ def list_mailbox(root: int, path: str) -> MaildirFileList:
     """Return the messages of a mailbox. Raises `PathUnreadable`."""
     with open_folder_at(root, path) as folder:
         # The UID list is read after the files, so that it has the UIDs of all files that were found.
-        files_by_name: dict[str, MaildirFile] = {}
-        complaints: list[tuple[str, str]] = []
-        for directory in reversed(MESSAGE_FOLDERS):
-            try:
-                with open_folder(directory, within=folder) as inner, os.scandir(inner) as entries:
-                    # A file that is moved from new to cur meanwhile is found twice.
-                    files_by_name.update(
-                        (file_names.strip_flags(entry.name), MaildirFile(directory, entry.name))
-                        for entry in entries
-                        if not entry.name.startswith(".")
-                    )
-            except PathMissing:
-                continue
-            except PathUnreadable as error:
-                complaints.append((directory, str(error)))
+        files_by_name, complaints = _list_files(folder)
         numbers = uidlist.UidList()
         keywords: dict[str, str] = {}
         name = uidlist.FILE_NAME
@@ -133,6 +119,10 @@ def list_mailbox(root: int, path: str) -> MaildirFileList:
         except PathUnreadable as error:
             complaints.append((name, str(error)))
         complaints += [(name, complaint) for complaint in numbers.complaints]
+        if {*numbers.files.values()}.difference(map(numbers.find_entry, files_by_name)):
+            # A file that arrived or was renamed during the listing must not count as expunged: its UID would be lost.
+            later = {key: file for key, file in _list_files(folder)[0].items() if numbers.find_entry(key)}
+            files_by_name = later | files_by_name
         try:
             keywords, wrong = keyword_letters.parse_keywords(
                 read_control_file(keyword_letters.FILE_NAME, within=folder)
@@ -141,6 +131,26 @@ def list_mailbox(root: int, path: str) -> MaildirFileList:
         except PathUnreadable as error:
             complaints.append((keyword_letters.FILE_NAME, str(error)))
     return MaildirFileList(numbers, keywords, _order_files(files_by_name.values(), numbers), complaints)
+
+
+def _list_files(folder: int) -> tuple[dict[str, MaildirFile], list[tuple[str, str]]]:
+    """Return the files of a mailbox by their names without flags, and the directories that cannot be read, with why."""
+    files_by_name: dict[str, MaildirFile] = {}
+    complaints: list[tuple[str, str]] = []
+    for directory in reversed(MESSAGE_FOLDERS):
+        try:
+            with open_folder(directory, within=folder) as inner, os.scandir(inner) as entries:
+                # A file that is moved from new to cur meanwhile is found twice.
+                files_by_name.update(
+                    (file_names.strip_flags(entry.name), MaildirFile(directory, entry.name))
+                    for entry in entries
+                    if not entry.name.startswith(".")
+                )
+        except PathMissing:
+            continue
+        except PathUnreadable as error:
+            complaints.append((directory, str(error)))
+    return files_by_name, complaints
 
 
 def _add_notes_of_courier(folder: int, files_by_name: dict[str, MaildirFile]) -> dict[str, MaildirFile]:

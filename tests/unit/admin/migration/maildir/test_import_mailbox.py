@@ -1,5 +1,6 @@
 """Tests of importing a Maildir folder as a mailbox."""
 
+from sora.admin.migration.maildir import reading
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
 from tests.integration.admin.dovecot_maildir import mail
@@ -21,6 +22,25 @@ class RecentTests(AccountCase):
         self.made.add("", mail("Seen there"), 2, "S")
         self.import_maildir(preserve_uids=True)
         self.assertEqual(self.row().recent, 2)
+
+
+class LiveMaildirTests(AccountCase):
+    """Dovecot delivers during the import."""
+
+    def test_message_that_arrives_between_the_listing_and_the_uid_list_keeps_its_uid(self) -> None:
+        self.made.add("", mail("One"), 1, "S")
+        read_file, arriving = reading.read_control_file, [2]
+
+        def deliver_and_read(name: str, *, within: int) -> bytes:
+            while arriving:
+                self.made.add("", mail("Two"), arriving.pop(), None)
+            return read_file(name, within=within)
+
+        self.patch(reading, "read_control_file", deliver_and_read)
+        for _ in range(2):
+            self.import_maildir(preserve_uids=True, is_part_of_move=True)
+        columns = self.get_result(self.store.mailboxes.open(self.account.id, "INBOX", claim_recent=False)).columns
+        self.assertEqual(list(columns.uids), [1, 2])
 
 
 class KilledRunTests(AccountCase):
