@@ -35,6 +35,7 @@ from sora.admin.migration.maildir.state_database import (
     ImportedMessage,
     MaildirStateDatabase,
     MessageToRecord,
+    PendingMessage,
 )
 from sora.core.errors import OverQuota, SoraError
 from sora.core.flags import FlagChangeMode
@@ -162,6 +163,8 @@ class MailboxImport:
             mailbox_record = None
         if mailbox_record is None and not options.dry_run:
             state.forget_mailbox(self._name)
+        if mailbox_record is not None and row is not None:
+            await self._record_pending(row, mailbox_record.uid_next)
         now = await run.threads.run(make_signature, self._root, self._folder.path)
         imported = state.list_messages(self._name) if mailbox_record is not None else {}
         if mailbox_record is not None and now and now == mailbox_record.signature:
@@ -207,6 +210,13 @@ class MailboxImport:
             await self._importer.number_mailbox(mailbox, MailboxNumbering(numbers.uid_validity, numbers.uid_next))
         self._record_mailbox(mailbox, now if covers_all_dates and len(self._report.problems) == problems else "")
         state.commit()
+
+    async def _record_pending(self, row: MailboxRow, uid_from: int) -> None:
+        """Record the messages that a killed run has stored, so that later changes of their files count."""
+        if pending := self._state.list_pending(self._name):
+            present = await self._importer.find_present_messages(row, uid_from=uid_from)
+            found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
+            self._state.record_messages(self._name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
 
     async def _find_exported(
         self, row: MailboxRow | None, imported: dict[str, ImportedMessage]
@@ -358,13 +368,17 @@ class MailboxImport:
             (report.add_remark if missed.is_deleted else report.add_problem)(
                 self._format_place(missed.file), missed.reason
             )
-        records = [_make_record(self._format_place(loaded.file), loaded, uid) for loaded, uid in batch.present]
+        records = [self._describe_pending(loaded).make_record(uid) for loaded, uid in batch.present]
         report.known += len(records)
+        state, pending = self._state, list(map(self._describe_pending, batch.new))
+        state.record_pending(self._name, pending)
+        self._record_mailbox(mailbox)
+        state.commit()
         outcomes = await self._insert_messages(mailbox, batch)
-        for loaded, message, outcome in zip(batch.new, batch.messages, outcomes, strict=True):
-            location = self._format_place(loaded.file)
+        for loaded, message, entry, outcome in zip(batch.new, batch.messages, pending, outcomes, strict=True):
+            location = entry.path
             if isinstance(outcome, InsertedMessage):
-                records.append(_make_record(location, loaded, outcome.uid))
+                records.append(entry.make_record(outcome.uid))
                 report.messages += 1
                 report.octets += len(loaded.examined.raw)
                 if loaded.file.uid is not None and message.uid not in (None, outcome.uid):
@@ -372,14 +386,25 @@ class MailboxImport:
             elif not isinstance(outcome, OverQuota):
                 report.add_problem(location, str(outcome))
         self._uid_next = max([self._uid_next, *[inserted.message.uid + 1 for inserted in records]])
-        state = self._state
         state.record_messages(self._name, records)
+        state.record_pending(self._name, ())
         self._record_mailbox(mailbox)
         state.commit()
         self._run.progress.add_done(len(batch.new) + len(batch.present) + len(batch.missed))
         raise_over_quota(outcomes)
         if batch.left_files:
             await self._store_batch(mailbox, await self._read_batch(batch.left_files))
+
+    def _describe_pending(self, loaded: LoadedMessage) -> PendingMessage:
+        name, body = loaded.file.name, loaded.examined
+        return PendingMessage(
+            path=self._format_place(loaded.file),
+            file=file_names.strip_flags(name),
+            hash=body.hash.hex(),
+            size=len(body.raw),
+            letters=file_names.read_letters(name),
+            arrived=int(loaded.internal_date.timestamp()),
+        )
 
     async def _insert_messages(self, mailbox: MailboxRow, batch: _PreparedBatch) -> list[InsertedMessage | SoraError]:
         r"""Store the new messages of a batch, and return an outcome for each.
@@ -466,10 +491,3 @@ def _replace_keywords(flags: tuple[int, tuple[str, ...]], letters: dict[str, str
     """Return system flags, and the letters of those keywords that have one."""
     bits, words = flags
     return bits, "".join(letters.get(word.lower(), "") for word in words)
-
-
-def _make_record(where: str, loaded: LoadedMessage, uid: int) -> MessageToRecord:
-    name = loaded.file.name
-    examined = loaded.examined
-    done = ImportedMessage(uid, file_names.read_letters(name))
-    return MessageToRecord(where, file_names.strip_flags(name), examined.hash.hex(), len(examined.raw), done)

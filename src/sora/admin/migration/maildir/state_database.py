@@ -5,6 +5,7 @@ the account. Other tools know these columns of the table `messages`: path, filen
 and s3_uploaded_at. A message was copied if it has a `uid`, for the account that the table `facts` names.
 """
 
+import json
 import os
 import sqlite3
 from collections.abc import Iterable
@@ -80,6 +81,23 @@ class MessageToRecord:
     hash: str
     size: int
     message: ImportedMessage
+
+
+@attrs.frozen
+class PendingMessage:
+    """A message whose UID is not known yet."""
+
+    path: str
+    file: str
+    hash: str
+    size: int
+    letters: str
+    arrived: int
+    """The internal date in epoch seconds."""
+
+    def make_record(self, uid: int) -> MessageToRecord:
+        """Return the row for the stored message."""
+        return MessageToRecord(self.path, self.file, self.hash, self.size, ImportedMessage(uid, self.letters))
 
 
 class MaildirStateDatabase:
@@ -210,6 +228,7 @@ class MaildirStateDatabase:
         """Delete the record of a mailbox, and mark its messages as not copied."""
         self._database.execute("UPDATE messages SET uid = NULL, flags = NULL WHERE mailbox = ?", (name,))
         self._database.execute("DELETE FROM mailboxes WHERE mailbox = ?", (name,))
+        self.record_pending(name, ())
 
     # ------------------------------------------------------------ messages
 
@@ -241,6 +260,15 @@ class MaildirStateDatabase:
                 for message in messages
             ],
         )
+
+    def record_pending(self, name: str, messages: Iterable[PendingMessage]) -> None:
+        """Replace the messages that a run is about to store in a mailbox."""
+        value = json.dumps([attrs.astuple(message) for message in messages])
+        self._database.execute("INSERT OR REPLACE INTO facts VALUES (?, ?)", (f"pending {name}", value))
+
+    def list_pending(self, name: str) -> list[PendingMessage]:
+        """Return the messages that a killed run may have stored without recording them."""
+        return [PendingMessage(*row) for row in json.loads(self._read_fact(f"pending {name}") or "[]")]
 
     def forget_files(self, name: str, files: Iterable[str]) -> None:
         """Delete the records of files that no longer exist."""

@@ -1,6 +1,7 @@
 """Tests of importing a Maildir folder as a mailbox."""
 
 from sora.admin.migration.maildir import reading
+from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
 from tests.integration.admin.dovecot_maildir import mail
@@ -62,6 +63,17 @@ class KilledRunTests(AccountCase):
         self.made.add("", mail("Two"), 2, "")
         self.assertEqual(self.import_maildir(preserve_uids=True, is_part_of_move=True).flagged, 1)
         self.assertEqual(self.read_flags(), ([FLAGGED, 0], {1: ("Unlettered",)}))
+
+    def test_message_that_was_stored_but_not_recorded_is_deleted_with_its_file(self) -> None:
+        gone = self.made.add("", mail("One"), 1, "")
+        self.made.add("", mail("Two"), 2, "F")
+        killing = self.patch(MaildirStateDatabase, "record_messages", lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.import_maildir, preserve_uids=True, delete=True)
+        killing.restore()
+        self.assertEqual(self.row().messages, 2)
+        gone.unlink()
+        self.assertEqual(self.import_maildir(preserve_uids=True, delete=True).deleted, 1)
+        self.assertEqual(self.read_flags(), ([FLAGGED], {}))
 
     def test_export_records_a_renamed_file_so_that_the_next_import_sees_its_flag_removed(self) -> None:
         unseen = self.made.add("", mail("One"), 1, "")
