@@ -112,9 +112,21 @@ test-openapi: $(SCHEMATHESIS)/.ready  ## call both HTTP APIs with requests gener
 	@exec $(CONTAINED) $(BIN)/python -m tests.openapi "$$(realpath '$(SCHEMATHESIS)')/bin/schemathesis" $(ARGS)
 
 .PHONY: test-docs
-test-docs: venv  ## run the commands of docs/operate and of the README on hosts of their own (as root, with Postfix; DEBIAN=trixie)
-	@$(CONTAINED) $(BIN)/python -m tests.documentation
-	@exec $(CONTAINED) $(BIN)/python -m tests.documentation.readme $(DEBIAN)
+test-docs: venv  ## run the commands of the guides, and compare their output (as root; PAGES='quotas ldap', WRITE=1, DEBIAN=trixie)
+	@$(CONTAINED) $(BIN)/python -m tests.documentation $(if $(WRITE),--write) $(PAGES)
+	@$(if $(PAGES),,exec $(CONTAINED) $(BIN)/python -m tests.documentation.readme $(if $(WRITE),--write) $(DEBIAN))
+
+SITE_TOOLS := build/site-tools
+$(SITE_TOOLS)/.ready: docs/site/requirements.txt
+	$(PYTHON) -m venv --clear $(SITE_TOOLS)
+	$(SITE_TOOLS)/bin/python -m pip install --quiet --disable-pip-version-check --requirement $<
+	@touch $@
+
+.PHONY: site
+site: $(SITE_TOOLS)/.ready  ## build the manual as a site in build/site; fails on a broken link
+	@rm -rf build/site
+	$(SITE_TOOLS)/bin/sphinx-build --quiet --fail-on-warning --fresh-env --conf-dir docs/site --doctree-dir build/site-cache docs build/site
+	@echo "open build/site/index.html"
 
 check: venv  ## format, lint, types, import layers, sizes, the webmail's files
 	$(BIN)/ruff format --check src tests twisted bench docs etc requirements

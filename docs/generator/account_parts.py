@@ -10,10 +10,10 @@ _HEAD: Final = """# What comes back
 
 <!-- `make docs` writes this page from storage/interfaces/account_parts.py. -->
 
-A [whole restore](../operate/back-up.md#restore-all-mail) brings everything back, and a
+A [whole restore](../operate/restore-database.md) brings everything back, and a
 [move](../operate/move-accounts.md) takes all parts of an account along. This table is for an account that is gone, and
-returns by [`restore --email`](../operate/back-up.md#restore-one-account) or by
-[`import-s3`](../operate/restore-deleted-mail.md#the-database-is-lost).
+returns by [`restore --email`](../operate/restore-account.md) or by
+[`import-s3`](../operate/rebuild-database.md).
 """
 
 

@@ -28,7 +28,7 @@ All settings with their defaults, ranges and meanings.
 [`etc/sora.toml`](../../etc/sora.toml) has the same with examples, as a file to start from.
 
 `twistd -n sora --config FILE` reads one TOML 1.0 file. Without a file the server uses an embedded PostgreSQL and a
-directory of bodies, and listens [on loopback](../operate/certificates.md#addresses).
+directory of bodies, and listens [on loopback](../operate/ports.md#without-quickstart).
 
 * `sora-admin config check --config FILE` shows all errors at once, with line and key. Unknown keys are errors.
 * `sora-admin config show --config FILE` shows the configuration in force.
@@ -38,6 +38,28 @@ directory of bodies, and listens [on loopback](../operate/certificates.md#addres
 * Relative paths start at the directory of the configuration file.
 
 `make docs` writes this page and `etc/sora.toml` from the classes in `src/sora/config`.
+
+## Settings by task
+
+| to | see |
+|---|---|
+| choose where data is kept | [`embedded`](#embedded), [`database`](#database), [`s3`](#s3), [`storage`](#storage) |
+| open ports, limit connections | [`servers.NAME`](#serversname), [`server`](#server) |
+| get a certificate | [`tls`](#tls) |
+| accept larger messages | [`limits`](#limits) |
+| limit storage, share mailboxes | [`quota`](#quota), [`shared_mailboxes`](#shared_mailboxes) |
+| send mail, and limit it | [`relay`](#relay), [`submission`](#submission) |
+| filter mail for all users, file spam | [`sieve`](#sieve), [`spam_training`](#spam_training) |
+| limit passwords and guessing | [`auth`](#auth), [`servers.NAME.auth_rate_limit`](#serversnameauth_rate_limit) |
+| use LDAP or an SQL database | [`directory`](#directory) |
+| use an OpenID provider | [`single_sign_on`](#single_sign_on), [`oauth`](#oauth) |
+| adapt the webmail | [`appearance`](#appearance), [`web_push`](#web_push) |
+| keep deleted mail longer, delete old mail | [`cleanup`](#cleanup) |
+| encrypt stored mail | [`storage.sealing`](#storagesealing) |
+| back up | [`backup`](#backup) |
+| use more or less CPU or memory | [`process`](#process), [`local_cache`](#local_cache) |
+| choose where the log goes | [`logging`](#logging) |
+| use several hosts | [`cluster`](#cluster), [`pool`](#pool), [`cells`](#cells) |
 """
 
 _TABLES: Final = {

@@ -359,7 +359,7 @@ class ProofCases(SaslCases):
         self.assert_refused(self.client.answer(b"*"))
         self.assert_accepted(self.client.start("PLAIN", plain()))
 
-    # Covers A9 of docs/develop/test-cases.md.
+    # Covers A8 of docs/develop/test-cases.md.
     def test_scram_for_a_suspended_account_is_refused(self) -> None:
         row = self.successResultOf(self.servers.store.accounts.read_account(USER))
         self.successResultOf(self.servers.store.accounts.set_status(row.id, AccountStatus.SUSPENDED))

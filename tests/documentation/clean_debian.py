@@ -4,9 +4,11 @@ import os
 import shutil
 import subprocess
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from typing import Final
 
+from tests.documentation.terminal import run_with_answers
 from tests.integration.clients.programs import ProgramFailed, die_with_parent
 
 NEEDED_PROGRAMS: Final = ("debootstrap", "git", "systemd-nspawn")
@@ -48,9 +50,9 @@ class CleanDebian:
         """Run a script as root while the system is not booted, and return its output. Raises `ProgramFailed`."""
         return _run(*self._nspawn, "--console=pipe", *_ENVIRONMENT, *_SHELL, script)
 
-    def run(self, script: str) -> str:
+    def run(self, script: str, answers: Sequence[str] | None = None) -> str:
         """Run a script as root in the booted system, and return its output. Raises `ProgramFailed`."""
-        return _run("nsenter", "--target", self._systemd, "--all", *_ENVIRONMENT, *_SHELL, script)
+        return _run("nsenter", "--target", self._systemd, "--all", *_ENVIRONMENT, *_SHELL, script, answers=answers)
 
     def boot(self) -> None:
         """Start systemd in a network of its own, and wait until it has started the services."""
@@ -82,17 +84,8 @@ class CleanDebian:
             self._container = None
 
 
-def _run(*command: str) -> str:
-    done = subprocess.run(
-        command,
-        stdin=subprocess.DEVNULL,
-        stdout=subprocess.PIPE,
-        stderr=subprocess.STDOUT,
-        text=True,
-        errors="replace",
-        timeout=TIME_MAX,
-        check=False,
-    )
+def _run(*command: str, answers: Sequence[str] | None = None) -> str:
+    done = run_with_answers(command, answers, seconds=TIME_MAX)
     if done.returncode != 0:
         raise ProgramFailed(f"{command[-1]}\nended with status {done.returncode}:\n{done.stdout[-4000:]}")
     return done.stdout

@@ -1,28 +1,31 @@
-"""Runs the README's commands and the installation on a clean Debian, and then follows the package through its life.
+"""Follows the first pages of the manual on a clean Debian, and then the package through its life.
 
 `python -m tests.documentation.readme [bookworm | trixie | FOLDER]`, as root. It tests the last commit, and downloads
-packages. `make test` is left to the continuous integration.
+packages. The README has the same commands as these pages.
 """
 
+import argparse
 import platform
-import re
 import shutil
 import subprocess
 import sys
 import tempfile
 import time
+from collections.abc import Sequence
 from pathlib import Path
 from shlex import quote
 from typing import Final
 
 from tests.documentation.clean_debian import NEEDED_PROGRAMS, CleanDebian
 from tests.documentation.host_mail import PASSWORD
+from tests.documentation.pages import CLEAN_DEBIAN, CodeBlock, has_shape, list_blocks, write_outputs
 from tests.integration.clients.programs import CHECKOUT, ProgramFailed
 
 MAIL: Final = "python3 /root/sora/tests/documentation/host_mail.py"
 SERVER_PID: Final = "$(systemctl show --property=MainPID --value sora)"
-ANSWERS: Final = "--yes --hostname mail.example.org --email ann --password-stdin"
-"""The options that stand for the answers to quickstart's questions."""
+TRIAL_PAGE: Final = CHECKOUT / "docs/start/try-it.md"
+DOMAIN_PAGE: Final = CHECKOUT / "docs/operate/domains.md"
+HOST_PAGE: Final = CHECKOUT / "docs/start/first-host.md"
 
 PREPARE_FOR_NO_NETWORK: Final = """
 apt-get install -y --no-install-recommends lintian
@@ -32,9 +35,15 @@ mv dist /root/first
 git -c user.name=test -c user.email=test@example.org commit --allow-empty --message 'A newer version'
 make deb
 """
+CHECK_LINKS: Final = r"""
+mkdir /root/unpacked; dpkg-deb --extract dist/sora_*.deb /root/unpacked; cd /root/unpacked/usr/share/doc/sora
+test -e README.md
+grep -rPo --include='*.md' '\]\(\K[^):# ]+(?=[#)])' . | while IFS=: read -r page link; do ls "${page%/*}/$link"; done
+"""
 TRY_SERVER: Final = """
 timeout 300 {command} > /root/run.log 2>&1 & server=$!
 until grep -q demo@example.org /root/run.log; do kill -0 $server || {{ cat /root/run.log; exit 1; }}; sleep 1; done
+sleep 3; cat /root/run.log
 kill $server; wait $server || true
 """
 LIFE: Final = {
@@ -88,49 +97,59 @@ LIFE: Final = {
 """Scripts that run one after the other on the host that the installation has set up."""
 
 
-def list_commands() -> list[str]:
-    """Return the README's commands, and those of the installation up to the first `quickstart`."""
-    readme, install = (
-        re.findall(r"(?m)^ {4}(\S.*)", (CHECKOUT / page).read_text())
-        for page in ("README.md", "docs/start/first-host.md")
-    )
-    return readme + install[: install.index("sora-admin quickstart example.org") + 1]
-
-
-def run_step(host: CleanDebian, title: str, script: str, *, has_network: bool = False) -> None:
-    """Run a script in the checkout, and print its title and its duration."""
-    start = time.monotonic()
-    (host.run_with_network if has_network else host.run)(f"cd /root/sora\n{script}")
+def run_step(
+    host: CleanDebian, title: str, script: str, *, has_network: bool = False, answers: Sequence[str] | None = None
+) -> str:
+    """Run a script in the checkout, print its title and its duration, and return its output."""
+    start, script = time.monotonic(), f"cd /root/sora\n{script}"
+    printed = host.run_with_network(script) if has_network else host.run(script, answers)
     print(f"works    {title} ({time.monotonic() - start:.0f} s)", flush=True)
+    return printed
 
 
-def follow_readme(host: CleanDebian) -> None:
+def list_own_blocks(page: Path) -> list[CodeBlock]:
+    """Return the blocks of a page that are to run here."""
+    return [block for block in list_blocks(page.read_text()) if CLEAN_DEBIAN in block.notes]
+
+
+def compare_output(page: Path, printed: str, *, may_write: bool) -> None:
+    """Compare an output with that of a page's last block for this test. Raises `ProgramFailed`."""
+    shown = list_own_blocks(page)[-1].output
+    assert shown is not None
+    if has_shape(printed, shown.text):
+        return
+    if not may_write:
+        raise ProgramFailed(f"{page.name}: the command printed:\n{printed}but the page shows:\n{shown.text}")
+    write_outputs(page, [(shown, printed)])
+
+
+def follow_pages(host: CleanDebian, *, may_write: bool) -> None:
     """Run the documented commands: first those that download, and then the others on the booted system."""
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, host.root / "root/sora"], check=True)
-    commands = [command for command in list_commands() if command != "make test"]
-    starts = [command for command in commands if command.startswith(("make run", "sora-admin"))]
-    for command in commands:
-        if command not in starts:
-            run_step(host, command, command, has_network=True)
+    (trial,), (installation, quickstart) = list_own_blocks(TRIAL_PAGE), list_own_blocks(HOST_PAGE)
+    for command in installation.text.splitlines():
+        run_step(host, command, command, has_network=True)
     run_step(host, "a newer build", PREPARE_FOR_NO_NETWORK, has_network=True)
     run_step(host, "lintian finds no error", "lintian --fail-on error dist/sora_*.deb", has_network=True)
+    run_step(host, "the links of the packaged pages have targets", CHECK_LINKS, has_network=True)
     host.boot()
-    for command in starts:
-        if command.startswith("sora-admin"):
-            run_step(host, command, f"echo {quote(PASSWORD)} | {command} {ANSWERS}")
-        else:
-            # Another Python would need an environment of its own, and so the network.
-            run_step(host, command, TRY_SERVER.format(command=re.sub(r" PYTHON=\S+", "", command)))
+    printed = run_step(host, TRIAL_PAGE.name, TRY_SERVER.format(command=trial.text.strip()))
+    compare_output(TRIAL_PAGE, printed, may_write=may_write)
+    printed = run_step(host, HOST_PAGE.name, quickstart.text, answers=quickstart.answers)
+    compare_output(HOST_PAGE, printed, may_write=may_write)
+    for block in list_own_blocks(DOMAIN_PAGE):
+        run_step(host, DOMAIN_PAGE.name, block.text, answers=block.answers)
+    host.run(f"echo {quote(PASSWORD)} | sora-admin accounts update --email ann@example.org --password-stdin")
 
 
-def main(source: str) -> None:
+def main(source: str, *, may_write: bool) -> None:
     """Run all steps on a new system; exit with the output of the first that fails."""
     if missing := [program for program in NEEDED_PROGRAMS if shutil.which(program) is None]:
         sys.exit(f"{', '.join(missing)} not found: apt-get install debootstrap git systemd-container")
     with tempfile.TemporaryDirectory(prefix="sora-debian-") as folder:
         host = CleanDebian(Path(folder, "root"), source)
         try:
-            follow_readme(host)
+            follow_pages(host, may_write=may_write)
             for title, script in LIFE.items():
                 if title == "reboot":
                     host.shut_down()
@@ -143,4 +162,8 @@ def main(source: str) -> None:
 
 
 if __name__ == "__main__":
-    main(sys.argv[1] if len(sys.argv) > 1 else platform.freedesktop_os_release()["VERSION_CODENAME"])
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("debian", nargs="?", default=platform.freedesktop_os_release()["VERSION_CODENAME"])
+    parser.add_argument("--write", action="store_true", help="write differing outputs into the pages")
+    options = parser.parse_args()
+    main(options.debian, may_write=options.write)

@@ -65,7 +65,7 @@ class DovecotTests(AdminCase):
                 return number
         raise AssertionError("it never ends")
 
-    # Covers U7 of docs/develop/test-cases.md.
+    # Covers U4 of docs/develop/test-cases.md.
     async def test_maildir_import_and_export_lose_no_mail_when_killed_and_restarted(self) -> None:
         folder = Path(tempfile.mkdtemp(prefix="sora-dovecot-"))
         self.addCleanup(shutil.rmtree, folder)

@@ -56,7 +56,7 @@ class MigrationTests(unittest.TestCase):
         self.assertTrue(fault.happened.is_done)
         self.proxy.clear_faults()
 
-    # Covers U4 of docs/develop/test-cases.md.
+    # Covers U2 of docs/develop/test-cases.md.
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_schema_migration_resumes_after_an_interruption_before_or_after_any_commit(self) -> None:
         for number, version in enumerate(VERSIONS):
@@ -72,7 +72,7 @@ class MigrationTests(unittest.TestCase):
         self.assertEqual(await migrate.migrate_database(self.make_proxied_settings(), reactor), [])
         await self.check_database()
 
-    # Covers U4 of docs/develop/test-cases.md.
+    # Covers U2 of docs/develop/test-cases.md.
     async def test_schema_migration_repeats_a_step_that_was_interrupted_halfway(self) -> None:
         for number, version in enumerate(VERSIONS[:MIDWAY_STEPS]):
             await self.interrupt_at(ProxyFault(FaultAction.RESET, Direction.TO_CLIENT, RECORD))
@@ -105,7 +105,7 @@ class KilledServerTests(unittest.TestCase):
         self.addCleanup(lambda: aio.start(self.environment.stop()))
         return aio.start(self.environment.prepare())
 
-    # Covers U4 of docs/develop/test-cases.md.
+    # Covers U2 of docs/develop/test-cases.md.
     async def test_server_killed_during_a_schema_migration_completes_it_on_restart(self) -> None:
         assert self.environment.proxy is not None
         for skip in (2, 5):

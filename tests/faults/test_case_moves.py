@@ -72,7 +72,7 @@ class KilledMoveTests(MovingTests):
         code: int | None = await in_thread(partial(self.migrate, *options, limit=limit))
         return code
 
-    # Covers U7 of docs/develop/test-cases.md.
+    # Covers U4 of docs/develop/test-cases.md.
     async def test_dovecot_migration_loses_no_mail_if_it_is_killed_and_resumed(self) -> None:
         chance = random.Random(7)
         sender, reader = await self.start_workers()

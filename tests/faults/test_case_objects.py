@@ -134,7 +134,7 @@ class TemporaryFaultTests(ObjectsTests):
 class S3OutageTests(ObjectsTests):
     """S3 becomes unreachable and returns."""
 
-    # Covers U8 of docs/develop/test-cases.md.
+    # Covers U5 of docs/develop/test-cases.md.
     async def test_imap_search_finds_newly_delivered_mail_in_the_local_cache_while_s3_is_down(self) -> None:
         sora = await self.start_server(self.start_s3())
         for number in range(3):
@@ -150,7 +150,7 @@ class S3OutageTests(ObjectsTests):
         answer = await session.command("SEARCH BODY other")
         self.assertEqual((answer.status, b"[UNAVAILABLE]" in answer.text), ("NO", True), answer)
 
-    # Covers U8 of docs/develop/test-cases.md.
+    # Covers U5 of docs/develop/test-cases.md.
     async def test_imap_search_works_during_an_s3_outage_if_the_texts_are_in_the_database(self) -> None:
         await self.start_server(self.start_s3(), NO_CACHE, f"{SMALL}text_packs = false\n")
         for number in range(3):
@@ -194,7 +194,7 @@ class S3OutageTests(ObjectsTests):
             await self.pause(0.1)
         self.assertEqual(await self.deliver(message("large", 10_000)), 250)
 
-    # Covers U8 of docs/develop/test-cases.md.
+    # Covers U5 of docs/develop/test-cases.md.
     async def test_imap_fetch_fails_while_s3_is_stalled_and_succeeds_afterwards(self) -> None:
         await self.start_with_s3()
         self.assertEqual(await self.deliver(message("one")), 250)

@@ -22,10 +22,12 @@ from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.imap.table import COMMANDS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 from sora.sieve.compile import EXTENSIONS
+from tests.documentation.pages import CLEAN_DEBIAN, GUIDES, has_shape, list_blocks
 
 ROOT = Path(__file__).resolve().parents[2]
-PAGES = (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")))
+PAGES = (*sorted(ROOT.glob("*.md")), *sorted((ROOT / "docs").rglob("*.md")))
 BLOCK = re.compile(r"(?m)(?:^(?: {4}.*|[ \t]*)\n)+")
+FENCE = re.compile(r"(?ms)^ *```.*?^ *```$")
 SPAN = re.compile(r"`([^`\n]+)`")
 SETTING = re.compile(r"\[{0,2}([a-z][a-z0-9_]*(?:\.(?:[a-z][a-z0-9_]*|NAME|\*))*)\]{0,2}(?: = .*)?\Z")
 HERE = re.compile(r"(?ms)<<'END'\n(.*?)^END$")
@@ -58,17 +60,26 @@ def find_sources(name: str) -> Iterator[Path]:
 
 
 def blocks(text: str) -> Iterator[str]:
-    """Yield the indented blocks of a page; files that follow each other in one are yielded one by one."""
-    for found in BLOCK.findall(text):
+    """Yield the code blocks of a page; files that follow each other in one are yielded one by one."""
+    for block in list_whole_blocks(text):
+        yield from HERE.findall(block)
+        yield from re.split(r"\n\s*\n(?=# /)", HERE.sub("", block))
+
+
+def list_whole_blocks(text: str) -> Iterator[str]:
+    """Yield the fenced blocks of a page except outputs and files of other programs, and its indented blocks."""
+    yield from (block.text for block in list_blocks(text) if block.language != "ini")
+    for found in BLOCK.findall(FENCE.sub("", text)):
         if found.strip():
-            block = re.sub(r"(?m)^ {4}", "", found).strip("\n")
-            yield from HERE.findall(block)
-            yield from re.split(r"\n\s*\n(?=# /)", HERE.sub("", block))
+            yield re.sub(r"(?m)^ {4}", "", found).strip("\n")
 
 
 def commands(text: str) -> Iterator[str]:
     """Yield the arguments of each call of sora-admin; `accounts list` alone means it, too."""
-    for line in (*(line for block in blocks(text) for line in block.splitlines()), *SPAN.findall(text)):
+    for line in (
+        *(line for block in blocks(text) for line in block.replace("\\\n", "").splitlines()),
+        *SPAN.findall(FENCE.sub("", text)),
+    ):
         words = line.split()
         line = line.replace("\\|", "|")
         group = main.commands.get(words[0]) if words else None
@@ -167,8 +178,8 @@ class DocumentationTests(unittest.SynchronousTestCase):
 
     def test_no_code_block_in_the_docs_mixes_commands_and_file_content(self) -> None:
         for page in PAGES:
-            for found in BLOCK.findall(page.read_text()):
-                block = HERE.sub("", re.sub(r"(?m)^ {4}", "", found))
+            for found in list_whole_blocks(page.read_text()):
+                block = HERE.sub("", found)
                 if re.search(r"(?m)^(\[+[a-z_.]+\]+|# /etc/.*)$", block):
                     self.assertIsNone(COMMAND.search(block), f"{page.name}: this cannot be pasted:\n{block}")
 
@@ -204,7 +215,7 @@ class DocumentationTests(unittest.SynchronousTestCase):
                 target = (page.parent / path).resolve() if path else page
                 self.assertTrue(target.exists(), f"{page.name}: {link}")
                 if anchor:
-                    titles = re.findall(r"(?m)^#+ (.+)$", target.read_text())
+                    titles = re.findall(r"(?m)^#+ (.+)$", FENCE.sub("", target.read_text()))
                     anchors = {re.sub(r"[^\w\- ]", "", title.lower()).replace(" ", "-") for title in titles}
                     self.assertIn(anchor, anchors, f"{page.name}: {link}")
 
@@ -224,16 +235,64 @@ class DocumentationTests(unittest.SynchronousTestCase):
             missing = [name for name in names if name not in ("py", "sql") and not re.search(rf"\b{name}\b", text)]
             self.assertEqual(missing, [], step)
 
-    def test_readme_links_to_every_page_for_operators(self) -> None:
-        links = set(LINK.findall((ROOT / "README.md").read_text()))
-        pages = {f"docs/operate/{page.name}" for page in (ROOT / "docs/operate").glob("*.md")}
-        self.assertEqual(pages - links, set())
+    def test_an_index_links_to_every_page(self) -> None:
+        indexes = list((ROOT / "docs").rglob("README.md"))
+        listed = {index.parent / link for index in indexes for link in LINK.findall(index.read_text())}
+        self.assertEqual(set((ROOT / "docs").rglob("*.md")) - listed, {ROOT / "docs/README.md"})
+
+    def test_readme_has_the_commands_that_are_tested_on_a_clean_debian(self) -> None:
+        guides = (block for page in GUIDES if page.parent.name == "start" for block in list_blocks(page.read_text()))
+        tested = {line for block in guides if CLEAN_DEBIAN in block.notes for line in block.text.splitlines()}
+        readme = list_blocks((ROOT / "README.md").read_text())
+        shown = {line.partition("#")[0].strip() for block in readme for line in block.text.splitlines()}
+        self.assertEqual(shown, {*tested, "make test"})
+
+    def test_guides_show_only_outputs_of_commands_that_are_run(self) -> None:
+        outputs = [(page.name, block) for page in GUIDES for block in list_blocks(page.read_text()) if block.output]
+        self.assertGreater(len(outputs), 50)
+        self.assertEqual([name for name, block in outputs if "not run" in block.notes], [])
+
+    def test_pages_that_programs_and_alerts_name_exist(self) -> None:
+        files = [*(ROOT / "src/sora").rglob("*.py"), *(ROOT / "debian").glob("sora.*"), *(ROOT / "etc").rglob("*.*ml")]
+        page_name = re.compile(r"\b(?:start|operate|reference|design|develop|adr)/[\w-]+\.md\b")
+        named = {name for file in (*files, ROOT / "Makefile") for name in page_name.findall(file.read_text())}
+        self.assertGreater(len(named), 4)
+        self.assertEqual({name for name in named if not (ROOT / "docs" / name).exists()}, set())
 
     def test_docs_never_tell_the_reader_to_install_sora_from_pypi(self) -> None:
         lines = [line for page in PAGES for line in page.read_text().splitlines() if re.search(r"pip3? install", line)]
         self.assertTrue(any("/sora-*.whl" in line for line in lines), lines)
         for line in lines:
             self.assertNotRegex(line, r"install(?: -\S+)* ['\"]?sora\b(?! @)")
+
+
+class OutputShapeTests(unittest.SynchronousTestCase):
+    """How `make test-docs` compares a real output with the one in a guide."""
+
+    def test_numbers_times_ids_and_column_widths_may_differ(self) -> None:
+        shown = "4VfX2s1Q2Z  2026-03-04 10:00  900 B  stored\npassword: abcde-fghij-kmnpq-rstuv\n"
+        self.assertTrue(
+            has_shape("ABCDEFABCD 2027-11-14 09:59 1.2 KB stored\npassword: vutsr-2pnmk-jihgf-edcba\n", shown)
+        )
+
+    def test_changed_added_or_missing_words_and_lines_are_noticed(self) -> None:
+        shown = "restored 2 messages\ndone\n"
+        for printed in (
+            "deleted 2 messages\ndone\n",
+            "restored 2 messages\n",
+            f"{shown}warning\n",
+            "restored messages\ndone\n",
+        ):
+            self.assertFalse(has_shape(printed, shown), printed)
+
+    def test_omission_stands_for_any_lines_but_not_for_the_others(self) -> None:
+        self.assertTrue(has_shape("first\na\nb\nlast\n", "first\n…\nlast\n"))
+        self.assertFalse(has_shape("first\na\nb\n", "first\n…\nlast\n"))
+
+    def test_text_block_is_an_output_only_right_below_commands(self) -> None:
+        page = "<!-- answers: a, b -->\n```sh\nx\n```\n\n```text\ny\n```\n\n```sh\nz\n```\nOr:\n```text\np\n```\n"
+        found = [(block.text, block.answers, block.output and block.output.text) for block in list_blocks(page)]
+        self.assertEqual(found, [("x\n", ["a", "b"], "y\n"), ("z\n", [], None), ("p\n", [], None)])
 
 
 class ReferenceTests(unittest.SynchronousTestCase):

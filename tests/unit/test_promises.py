@@ -15,13 +15,13 @@ CASES = (
     *("D1", "D2", "D3", "D4", "D5", "D6", "D7", "D8", "D9", "D10", "D11", "D12", "D13", "D14"),
     *("V1", "V2", "V3", "V4", "V5", "V6", "V7", "V8", "V9", "V10", "V11", "V12", "V13"),
     *("L1", "L2", "L3", "L4", "L5", "L6", "L7", "L8", "L9", "L10", "L11", "L12", "L13", "L14", "L15"),
-    *("A1", "A2", "A3", "A4", "A5", "A7", "T1", "T2", "T3", "T4", "T5", "T6", "T7"),
-    *("Z1", "Z2", "Z3", "Z4", "Z5", "P5", "U4", "U6", "U7", "U8"),
+    *("A1", "A2", "A3", "A4", "A5", "A6", "A7", "A8", "T1", "T2", "T3", "T4", "T5", "T6", "T7"),
+    *("Z1", "Z2", "Z3", "Z4", "Z5", "U1", "U2", "U3", "U4", "U5", "U6"),
 )
 NAMED_CASES = re.compile(r"(?m)^##.*\bcase (C\d+(?:, C\d+)*)")
 """The cases that the first lines of a dialog name."""
-CLIENTS = (*(f"C{number}" for number in range(1, 18)), "C19", "C20", "C22")
-PROMISES = ("P1", "P2", "P3", "P4", "P5", "P6", "P7", "P8", "P10", "P11", "P12", "P13", "P14")
+CLIENTS = tuple(f"C{number}" for number in range(1, 21))
+PROMISES = tuple(f"P{number}" for number in range(1, 14))
 
 
 def missing(text: str) -> list[str]:

@@ -257,7 +257,7 @@ def confirm(question: str, *, yes: bool) -> None:
 
 
 def confirm_at_terminal(question: str, *, yes: bool) -> None:
-    """Ask for confirmation only at a terminal, so that existing scripts continue to work."""
+    """Ask for confirmation only at a terminal, so that scripts are never stopped by a question."""
     confirm(question, yes=yes or not sys.stdin.isatty())
 
 

@@ -104,7 +104,7 @@ class MetricRegistry:
         return counter
 
     def add_gauge(self, name: str, text: str, labels: Sequence[str] = (), *, highest: bool = False) -> Gauge:
-        """Add a gauge. One that existing dashboards know by the name of a counter is shown as `untyped`."""
+        """Add a gauge. One that was released under the name of a counter is shown as `untyped`."""
         gauge = _UnlockedGauge(name, text, labels, registry=None)
         self._add(MetricFamily(name, "untyped" if name.endswith("_total") else "gauge", text, labels, gauge, highest))
         return gauge

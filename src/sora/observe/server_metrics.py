@@ -1,6 +1,6 @@
 """Metrics of the mail servers by protocol, by server and, if enabled, by domain and by user.
 
-Names and labels are those that existing dashboards use. The values of each label come from an enumeration or from the
+Names and labels are released, and must not change. The values of each label come from an enumeration or from the
 configuration. Those of `tenant_metrics` do not, so their number is limited.
 """
 
@@ -24,7 +24,7 @@ from sora.observe.metrics import (
 
 _PART: Final = REGISTRY.add_chapter(
     "Traffic",
-    "The names are those that existing dashboards use. `server_name` is the name in `[servers.NAME]`.",
+    "`server_name` is the name in `[servers.NAME]`.",
 )
 SUCCESS: Final = "success"
 FAILURE: Final = "failure"

@@ -1,4 +1,4 @@
-"""Metrics of storage, queues and health, with the names that existing dashboards use.
+"""Metrics of storage, queues and health, whose names are released and must not change.
 
 Many of them repeat a metric of `metrics` under another name, with the buckets and labels that belong to that name.
 """
@@ -13,7 +13,7 @@ from sora.observe.metrics import REGISTRY
 
 _PART: Final = REGISTRY.add_chapter(
     "Storage, queues and health",
-    "Some repeat metrics above, under names that existing dashboards use. `untyped` values can fall, although their "
+    "Some repeat metrics above, under a second name that stays valid too. `untyped` values can fall, although their "
     "names end like a counter's. `sora_auth_rate_limiter_…` always has the protocol `all`: servers share failures.",
 )
 QUERIES: Final = _PART.add_counter(

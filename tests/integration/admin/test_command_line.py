@@ -1,4 +1,4 @@
-"""Tests of `sora-admin` with a complete server: commands from existing scripts, and use through the HTTP API."""
+"""Tests of `sora-admin` with a complete server: commands in their released forms, and use through the HTTP API."""
 
 import os
 import shlex

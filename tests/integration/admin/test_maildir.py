@@ -89,7 +89,7 @@ class MaildirCase(AdminCase):
 class RoundTripTests(MaildirCase):
     """Importing a Maildir and exporting it again."""
 
-    # Covers U7 of docs/develop/test-cases.md.
+    # Covers U4 of docs/develop/test-cases.md.
     async def test_maildir_is_unchanged_after_import_and_export(self) -> None:
         made = self.made
         for uid, letters in ((3, ""), (4, "S"), (9, "DFRSTab")):

@@ -5,17 +5,16 @@ from pathlib import Path
 
 from tests.integration.database import DatabaseTests
 
-PAGES = Path(__file__).resolve().parents[3] / "docs" / "operate"
+PAGES = Path(__file__).resolve().parents[3] / "docs" / "reference"
 BLOCK = re.compile(r"(?m)^    (?:--|SELECT)[^\n]*\n(?:    .*\n)*")
 
 
 class DocumentedQueriesTests(DatabaseTests):
-    """SQL in `docs/operate`."""
+    """SQL in `docs/reference`."""
 
     async def test_every_sql_query_in_the_operator_manual_runs_without_error(self) -> None:
         asked = 0
-        # The queries on that page are for other programs' databases.
-        for page in set(PAGES.glob("*.md")) - {PAGES / "sql-directory.md"}:
+        for page in PAGES.glob("*.md"):
             for block in BLOCK.findall(page.read_text()):
                 for query in re.findall(r"(?ms)^ *(SELECT .*?);", block):
                     if "setval" not in query:

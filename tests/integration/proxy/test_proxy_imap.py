@@ -159,7 +159,7 @@ class ImapProxyTests(ProxyTests):
             self.assertEqual(rest[len(said) :][: len(last) or 99], last)
             await self.wait_until_disconnected(sora)
 
-    # Covers P4 of docs/develop/test-cases.md.
+    # Covers U6 of docs/develop/test-cases.md.
     async def test_connection_counts_of_the_imap_proxy_return_to_zero_after_failed_logins(self) -> None:
         backend = await self.backend()
         sora, port = await self.proxy("imap_proxy", backend.ports["imap"], settings="max_connections_per_user = 1")
@@ -182,7 +182,7 @@ class ImapProxyTests(ProxyTests):
         self.assertTrue((await in_thread(provoke_failures)).startswith(b"a NO [LIMIT]"))
         await self.wait_until_disconnected(sora)
 
-    # Covers A9 of docs/develop/test-cases.md.
+    # Covers A8 of docs/develop/test-cases.md.
     async def test_network_restriction_of_a_password_applies_to_the_real_client_behind_a_proxy(self) -> None:
         """A password that is restricted to a network or protocol is checked against the real client."""
         backend = await self.backend()

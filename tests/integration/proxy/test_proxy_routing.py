@@ -65,7 +65,7 @@ class MasterTests(ProxyTests):
         self.addCleanup(wrong.close)
         self.assertTrue(wrong.greeting.startswith(b"a NO [AUTHENTICATIONFAILED]"), wrong.greeting)
 
-    # Covers A9 of docs/develop/test-cases.md.
+    # Covers A8 of docs/develop/test-cases.md.
     async def test_imap_proxy_refuses_a_password_that_is_restricted_to_pop3(self) -> None:
         await self.store.masters.add(NewMaster(name="front", hash=PASSWORD_HASH))
         self.sql("UPDATE secrets SET protocols = '{pop3}'")

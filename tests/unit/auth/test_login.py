@@ -316,7 +316,7 @@ class AppPasswordTests(LoginTestCase):
     def listed(self) -> dict[str, CredentialRow]:
         return {row.name: row for row in self.successResultOf(self.store.credentials.list_credentials(self.account))}
 
-    # Covers A9 of docs/develop/test-cases.md.
+    # Covers A8 of docs/develop/test-cases.md.
     def test_app_password_is_refused_outside_its_allowed_protocols(self) -> None:
         self.add(protocols=("imap", "smtp"))
         self.successResultOf(self.sign_in(password="app"))
@@ -324,7 +324,7 @@ class AppPasswordTests(LoginTestCase):
         self.successResultOf(self.sign_in(password="app"))
         self.successResultOf(self.sign_in(protocol="pop3"))
 
-    # Covers A9 of docs/develop/test-cases.md.
+    # Covers A8 of docs/develop/test-cases.md.
     def test_app_password_is_refused_outside_its_allowed_networks(self) -> None:
         self.add(networks=(ip_network("192.0.2.0/24"), ip_network("2001:db8::/32")))
         for peer in (PEER, "2001:db8::1", "::ffff:192.0.2.9"):
@@ -334,7 +334,7 @@ class AppPasswordTests(LoginTestCase):
         self.add("here", networks=(ip_network("127.0.0.0/8"),))
         self.successResultOf(self.sign_in(password="here", peer=""))
 
-    # Covers A9 of docs/develop/test-cases.md.
+    # Covers A8 of docs/develop/test-cases.md.
     def test_expired_or_revoked_app_password_is_refused_at_once(self) -> None:
         until = self.store.state.now() + timedelta(seconds=60)
         self.add(expires_at=until)

@@ -236,7 +236,7 @@ class BodyLocationTests(ReaderCase):
 class ReadFailureTests(ReaderCase):
     """What cannot be read."""
 
-    # Covers U8 of docs/develop/test-cases.md.
+    # Covers U5 of docs/develop/test-cases.md.
     def test_body_reader_returns_the_other_bodies_if_one_is_unreadable(self) -> None:
         self.objects.error = ObjectStoreUnavailable("away")
         self.bodies.held[2] = b"two"
@@ -302,7 +302,7 @@ class ConcurrentReadTests(ReaderCase):
         self.objects.slow = True
         self.objects.held["key/1"] = b"one"
 
-    # Covers U8 of docs/develop/test-cases.md.
+    # Covers U5 of docs/develop/test-cases.md.
     def test_read_callback_can_request_the_same_message_body_again(self) -> None:
         """Two copies of one large body in a FETCH: the second is asked for from within the answer for the first."""
         self.reader = self.make(memory_max=0)

@@ -65,7 +65,7 @@ def list_(invocation: Invocation, *, status: str | None, as_json: bool) -> None:
     if as_json:
         print_json(rows)
         return
-    # Existing programs that read this output expect no headings.
+    # This output was released without headings, and scripts of operators may rely on that.
     heads = ("id", "state", "reason", "attempts", "next attempt", "from and to", "last answer")
     TerminalTable(*(heads if is_for_terminal else [""] * len(heads)), right=(0, 3)).add_rows(
         (

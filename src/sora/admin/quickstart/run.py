@@ -70,7 +70,8 @@ def _require_postfix() -> None:
     if host.has_other_mail_server():
         exit_refused(
             "quickstart sets up only Postfix, and this host has another mail server, such as Exim. To keep that, "
-            "follow operate/postfix.md; `apt-get install postfix` removes it, and leaves its queue undelivered"
+            "follow operate/exim.md in the manual; `apt-get install postfix` removes it, "
+            "and leaves its queue undelivered"
         )
     if not host.has_program("postconf"):
         exit_refused("Postfix is not installed: `apt-get install postfix` brings it")

@@ -66,7 +66,7 @@ class ConnectionFactTests(unittest.SynchronousTestCase):
             fake_node.tally.update_process("a", {TEXT: count})
         self.assertEqual([value for _, value in fake_node.published], [5, 6, None])
 
-    # Covers P4 of docs/develop/test-cases.md.
+    # Covers U6 of docs/develop/test-cases.md.
     def test_no_connection_count_remains_after_all_processes_and_nodes_are_removed(self) -> None:
         for seed in range(20):
             random = Random(seed)  # noqa: S311  a game

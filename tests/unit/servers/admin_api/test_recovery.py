@@ -19,7 +19,7 @@ class RecoveryApiTests(ApiTestCase):
             self.call_ok("POST", "/mail/deliver", mail)
         self.call_ok("DELETE", f"{ANN}/mailboxes/Old")
 
-    # Covers U6 of docs/develop/test-cases.md.
+    # Covers U3 of docs/develop/test-cases.md.
     def test_admin_api_lists_deleted_messages_and_restores_each_only_once(self) -> None:
         listed = self.call_ok("GET", f"{ANN}/messages/deleted?limit=2&mailbox=Old")
         self.assertEqual((len(listed["messages"]), listed["more"]), (2, True))
@@ -33,7 +33,7 @@ class RecoveryApiTests(ApiTestCase):
         for wrong in ({}, {"ids": ["1"]}, {"ids": ["x.1"]}):
             self.refused(422, "POST", f"{ANN}/messages/restore", wrong)
 
-    # Covers U6 of docs/develop/test-cases.md.
+    # Covers U3 of docs/develop/test-cases.md.
     def test_admin_api_restores_a_deleted_mailbox_with_its_messages(self) -> None:
         [old] = self.call_ok("GET", f"{ANN}/deleted-mailboxes")["mailboxes"]
         self.assertEqual((old["mailbox"], old["messages"]), ("Old", 3))
@@ -41,7 +41,7 @@ class RecoveryApiTests(ApiTestCase):
         self.assertEqual((restored["into"], restored["messages"]), ("Old", 3))
         self.refused(404, "POST", f"{ANN}/deleted-mailboxes/restore", {"mailbox": "Old"})
 
-    # Covers U6 of docs/develop/test-cases.md.
+    # Covers U3 of docs/develop/test-cases.md.
     def test_restored_account_has_its_former_quota_usage(self) -> None:
         had = self.call_ok("GET", f"{ANN}/quota")
         self.call_ok("POST", f"{ANN}/deleted-mailboxes/restore", {"mailbox": "Old"})

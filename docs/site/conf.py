@@ -1,0 +1,58 @@
+"""Tells Sphinx how to build the manual as a site: `make site`."""
+
+import re
+import shutil
+from pathlib import Path, PurePosixPath
+
+from sphinx.application import Sphinx
+
+INDEX = "README"
+"""The name of the pages that list other pages."""
+PAGE_LINK = re.compile(r"\]\(([\w/-]+)\.md\)")
+"""A link to a page in the same folder or below it."""
+
+project = "sora"
+root_doc = INDEX
+extensions = ["myst_parser"]
+source_suffix = {".md": "markdown"}
+myst_heading_anchors = 4
+smartquotes = False
+highlight_language = "text"
+
+html_theme = "furo"
+html_title = "The sora manual"
+html_static_path = ["manual.css"]
+html_css_files = ["manual.css"]
+html_copy_source = False
+html_show_copyright = False
+html_use_index = False
+
+
+def make_navigation(title: str, text: str) -> str:
+    """Return the hidden table of contents for the pages that a text links to."""
+    caption = [f":caption: {title}"] if title else []
+    return "\n".join(["", "```{toctree}", ":hidden:", *caption, *dict.fromkeys(PAGE_LINK.findall(text)), "```", ""])
+
+
+def add_navigation(app: Sphinx, name: str, source: list[str]) -> None:
+    """Add the navigation to an index. The main index gets a part for each of its sections."""
+    if name == INDEX:
+        for title, text in re.findall(r"(?ms)^## (.+?)\n(.*?)(?=^## |\Z)", source[0]):
+            # The pages of a folder with an index stand below that index.
+            for folder in (path.parent.name for path in Path(app.srcdir).glob(f"*/{INDEX}.md")):
+                text = re.sub(rf"\({folder}/(?!{INDEX})", "", text)
+            source[0] += make_navigation(title, text)
+    elif PurePosixPath(name).name == INDEX:
+        source[0] += make_navigation("", source[0])
+
+
+def copy_start_page(app: Sphinx, error: Exception | None) -> None:
+    """Give the main index the name under which web servers look for it."""
+    if error is None:
+        shutil.copyfile(Path(app.outdir, f"{INDEX}.html"), Path(app.outdir, "index.html"))
+
+
+def setup(app: Sphinx) -> None:
+    """Connect the functions above; Sphinx calls this."""
+    app.connect("source-read", add_navigation)
+    app.connect("build-finished", copy_start_page)

@@ -1,0 +1,429 @@
+# The host on which the guides are tested, and the situations that they describe. Each block's shell reads this file.
+# All host names lead to the loopback interface of that host, which has no other network.
+
+# The functions below replace files of the host.
+grep -q bare_host /proc/1/cmdline || { echo 'scenes.sh is only for the isolated host'; exit 1; }
+
+unset SORA_CONFIG
+PASSWORD='a long password'
+HOSTS=(mail.example.org {ldap1,ldap2,db1,node-1,node-2,sora,dovecot}.example.org imap.old.example mail1 mail2)
+SAVED=(/etc/sora.toml /etc/sora /etc/postfix /var/lib/sora)
+
+# ---------------------------------------------------------------- stand-ins for systemd
+
+# start_server NAME CONFIGURATION
+start_server() {
+    : > "/var/log/$1.log"
+    setsid twistd -n --pidfile= sora --config "$2" >> "/var/log/$1.log" 2>&1 < /dev/null &
+    echo $! > "/run/$1.server"
+    # Reading the log is much cheaper than asking again and again.
+    wait_for grep -qE 'listening on|cannot start|^sora: ' "/var/log/$1.log"
+    if grep -E 'cannot start|^sora: ' "/var/log/$1.log"; then return 1; fi
+    wait_for sora-admin health --config "$2"
+}
+
+stop_server() {
+    local pid
+    pid=$(cat "/run/$1.server" 2> /dev/null) || return 0
+    kill "$pid" 2> /dev/null || true
+    while kill -0 "$pid" 2> /dev/null; do sleep 0.1; done
+    rm "/run/$1.server"
+}
+
+systemctl() {
+    case "$*" in
+        'start sora') start_server sora /etc/sora.toml ;;
+        'stop sora') stop_server sora ;;
+        # After a reload, the next command must find the new settings, as it does for a person.
+        'restart sora' | 'reload sora') stop_server sora && start_server sora /etc/sora.toml ;;
+        *) echo "this host cannot run: systemctl $*"; return 1 ;;
+    esac
+}
+
+journalctl() {
+    if [[ "$*" == *'--unit sora'* ]]; then cat /var/log/sora.log; else cat /var/log/mail.log; fi
+}
+
+wait_for() {
+    for _ in $(seq 120); do "$@" > /dev/null 2>&1 && return; sleep 0.5; done
+    "$@"
+}
+
+# ---------------------------------------------------------------- the host
+
+set_up_host() {
+    for folder in /srv /mnt /usr/local/share; do mount -t tmpfs tmpfs $folder; done
+    mkdir /srv/root-{upper,work}
+    mount -t overlay overlay -o lowerdir=/root,upperdir=/srv/root-upper,workdir=/srv/root-work /root
+    echo "127.0.0.1 localhost ${HOSTS[*]}" > /srv/hosts
+    mount --bind /srv/hosts /etc/hosts
+    # No name server answers at once.
+    echo 'nameserver 127.0.0.1' > /srv/resolv.conf
+    mount --bind /srv/resolv.conf /etc/resolv.conf
+    openssl req -x509 -newkey rsa:2048 -nodes -subj /CN=others -keyout /srv/others.key -out /srv/others.pem \
+        -addext "subjectAltName=$(printf 'DNS:%s,' "${HOSTS[@]}")IP:127.0.0.1"
+    chmod a+r /srv/others.key
+    cat /srv/others.pem >> /etc/ssl/certs/ca-certificates.crt
+    postconf -e 'maillog_file = /var/log/mail.log' 'myhostname = mail.example.org'
+    quickstart || [ $? = 75 ]
+    systemctl start sora
+    quickstart
+    create_account bob@example.org
+    sora-admin mailboxes create --email ann@example.org --mailbox Projects
+    for subject in 'Lunch on Friday' 'Invoice 2041'; do send_mail ann@example.org "$subject"; done
+    in_mailbox ann@example.org INBOX "
+for subject in ('Plan for the fair', 'Budget', 'Minutes'):
+    imap.append('Projects', None, None, f'From: bob@example.org\nSubject: {subject}\n\nHello\n'.encode())"
+    # The test messages of quickstart are to be no recently deleted mail.
+    run_sql "UPDATE tombstones SET expunged_at = now() - interval '10 days'"
+    wait_for has_uploaded
+    systemctl stop sora
+    tar -cf /srv/host.tar "${SAVED[@]}"
+}
+
+quickstart() {
+    echo "$PASSWORD" |
+        sora-admin quickstart example.org --hostname mail.example.org --email ann --password-stdin --no-spam-filter --yes
+}
+
+run_sql() {
+    psql -h "$(sed -n 5p /var/lib/sora/postgres/data/postmaster.pid)" -U sora sora -c "$1"
+}
+
+has_uploaded() {
+    sora-admin uploader status --json | grep -E '"total_pending": ?0'
+}
+
+# Ends all that the last page has started, and brings back the state after `set_up_host`.
+reset_host() {
+    for server in /run/*.server; do stop_server "$(basename "$server" .server)"; done
+    postfix stop || true
+    [ ! -e /srv/page/postgresql/postmaster.pid ] || as_postgres pg_ctl -D /srv/page/postgresql -m immediate stop
+    rm -rf "${SAVED[@]}" /srv/page /srv/export /mnt/* /var/backups/sora/* /var/vmail /var/lib/sora-*
+    tar -xf /srv/host.tar -C /
+    # One process starts faster than several.
+    sed -i 's/^\[process\]$/&\nworkers = 0/' /etc/sora.toml
+    install -d -m 1777 /srv/page
+    mkdir /mnt/backup
+    find /var/spool/postfix/{active,deferred,incoming} -type f -delete
+    : > /var/log/mail.log
+    postfix start
+    systemctl start sora
+}
+
+# ---------------------------------------------------------------- what the reader does
+
+add_settings() {
+    { echo; cat; } >> /etc/sora.toml
+}
+
+# Replaces the lines of the settings that its input has.
+change_settings() {
+    grep ' = ' | while read -r name rest; do sed -i "s|^$name = .*|$name $rest|" /etc/sora.toml; done
+}
+
+fill_secrets() {
+    for file in $(find /etc/sora -maxdepth 1 -type f -empty); do
+        echo "$PASSWORD" | install -m 640 -g sora /dev/stdin "$file"
+    done
+}
+
+create_account() {
+    echo "$PASSWORD" | sora-admin accounts create --email "$1" --password-stdin
+}
+
+# ---------------------------------------------------------------- what users and senders do
+
+# submit_mail RECIPIENT SUBJECT: sends to Postfix as another server does.
+submit_mail() {
+    python3 - "$@" <<'END'
+import smtplib, sys
+recipient, subject = sys.argv[1:]
+with smtplib.SMTP("127.0.0.1", 25, "mail.example.net", source_address=("127.0.0.2", 0)) as smtp:
+    smtp.sendmail("eve@example.net", recipient, f"From: eve@example.net\r\nSubject: {subject}\r\n\r\nHello\r\n")
+END
+}
+
+send_mail() {
+    submit_mail "$@"
+    wait_for sh -c 'postqueue -p | grep empty'
+}
+
+# in_mailbox ACCOUNT MAILBOX CODE: runs Python code with the signed-in connection `imap`.
+in_mailbox() {
+    python3 -c "
+import imaplib, ssl
+imap = imaplib.IMAP4_SSL('127.0.0.1', ssl_context=ssl._create_unverified_context())
+imap.login('$1', '$PASSWORD')
+imap.select('$2')
+$3
+imap.logout()"
+}
+
+delete_mail() {
+    in_mailbox ann@example.org "${1:-INBOX}" "imap.store('1:2', '+FLAGS', r'\Deleted'); imap.expunge()"
+    wait_for sh -c 'sora-admin audit --account ann@example.org | grep expunge'
+}
+
+empty_folder_since_last_week() {
+    run_sql "UPDATE messages SET save_date = now() - interval '10 days'"
+    delete_mail Projects
+}
+
+lose_mail() {
+    echo 'require "fileinto"; if header :contains "Subject" "Invoice" { fileinto "Archive"; }' |
+        sora-admin sieve put --email bob@example.org --name main --activate -
+    send_mail bob@example.org 'Invoice 2042'
+    wait_for sora-admin messages trace --recipient bob@example.org
+}
+
+misaddress_mail() {
+    : > /var/log/mail.log
+    submit_mail bbo@example.org Hello || wait_for grep reject /var/log/mail.log
+}
+
+queue_mail() {
+    postfix stop
+    sora-admin forwards add bob@example.org bob@example.net
+    printf 'Subject: Hello\n\nHello\n' | sora-admin deliver --from eve@example.com --to bob@example.org
+    wait_for grep 'outgoing mail waits' /var/log/sora.log
+}
+
+mistype_password() {
+    PASSWORD=wrong in_mailbox bob@example.org INBOX '' || wait_for grep 'sign-in refused' /var/log/sora.log
+}
+
+act_as_thief() {
+    sora-admin credentials add bob@example.org --name tablet
+    sora-admin forwards add bob@example.org thief@example.net
+}
+
+# ---------------------------------------------------------------- losses
+
+wait_for_catalogue() {
+    printf '[catalogue]\ninterval = "1s"\n' | add_settings
+    systemctl restart sora
+    # Its mark, and a record for each account.
+    wait_for sh -c '[ "$(find /var/lib/sora/objects/objects/catalogue+ -type f | wc -l)" -ge 3 ]'
+}
+
+lose_bodies() {
+    wait_for has_uploaded
+    find /var/lib/sora/objects/objects/domain+ -type f -delete
+}
+
+lose_host() {
+    sora-admin backup
+    cp /etc/sora/backup-key /root/
+    systemctl stop sora
+    rm -r /etc/sora.toml /etc/sora /var/lib/sora
+}
+
+# ---------------------------------------------------------------- other servers
+
+start_ldap() {
+    mkdir /srv/page/ldap
+    cat > /srv/page/slapd.conf <<END
+$(printf 'include /etc/ldap/schema/%s.schema\n' core cosine inetorgperson)
+moduleload back_mdb
+TLSCertificateFile /srv/others.pem
+TLSCertificateKeyFile /srv/others.key
+pidfile /run/ldap.server
+database mdb
+directory /srv/page/ldap
+suffix dc=example,dc=org
+rootdn cn=sora,dc=example,dc=org
+rootpw "$PASSWORD"
+END
+    slapadd -f /srv/page/slapd.conf <<END
+dn: dc=example,dc=org
+objectClass: domain
+
+dn: ou=people,dc=example,dc=org
+objectClass: organizationalUnit
+
+dn: ou=groups,dc=example,dc=org
+objectClass: organizationalUnit
+
+dn: uid=dora,ou=people,dc=example,dc=org
+objectClass: inetOrgPerson
+cn: Dora Klein
+sn: Klein
+mail: dora@example.org
+userPassword: $PASSWORD
+END
+    slapd -f /srv/page/slapd.conf -h ldaps:/// < /dev/null
+}
+
+as_postgres() {
+    (cd /; setpriv --reuid=postgres --regid=postgres --init-groups \
+        env PATH="$(printf '%s:' /usr/lib/postgresql/*/bin)$PATH" PGHOST=/srv/page "$@")
+}
+createuser() { as_postgres createuser "$@"; }
+createdb() { as_postgres createdb "$@"; }
+
+start_postgresql() {
+    as_postgres initdb -D /srv/page/postgresql --auth-host=scram-sha-256 --no-sync --encoding=UTF8
+    install -m 600 -o postgres /srv/others.key /srv/page/postgresql/server.key
+    cp /srv/others.pem /srv/page/postgresql/server.crt
+    as_postgres pg_ctl -D /srv/page/postgresql -l /srv/page/postgresql.log -o '-c ssl=on -k /srv/page' start < /dev/null
+}
+
+# Runs the SQL of its input in a database like PostfixAdmin's.
+start_postfixadmin() {
+    start_postgresql
+    createdb postfixadmin
+    as_postgres psql postfixadmin -v ON_ERROR_STOP=1 -f - <<END
+CREATE TABLE domain AS SELECT 'example.org' AS domain, true AS active;
+CREATE TABLE alias AS SELECT 'dora.klein@example.org' AS address, 'dora@example.org' AS goto, true AS active;
+CREATE TABLE mailbox AS SELECT 'dora@example.org' AS username, 'example.org' AS domain, 'Dora Klein' AS name,
+    '$(openssl passwd -6 "$PASSWORD")' AS password, 0::bigint AS quota, true AS active, now() AS created;
+$(cat)
+END
+    echo 'choose one' | install -m 640 -g sora /dev/stdin /etc/sora/directory-password
+}
+
+write_dovecot_users() {
+    mkdir -p /etc/dovecot
+    for name in erik fay; do echo "$name@example.org:{SHA512-CRYPT}$(openssl passwd -6 "$PASSWORD")::::::"; done \
+        > /etc/dovecot/users
+}
+
+# write_maildir [NAME]: makes a Maildir with three messages, and the account in sora.
+write_maildir() {
+    local folder=/var/vmail/${1:-dora}/Maildir
+    mkdir -p "$folder"/{cur,new,tmp}
+    for number in 1 2 3; do
+        printf 'Subject: Letter %s\n\nHello\n' $number > "$folder/cur/170000000$number.M1P1.old:2,S"
+    done
+    chown -R nobody: /var/vmail
+    create_account "${1:-dora}@example.org"
+}
+
+write_takeout() {
+    for label in Inbox Travel; do
+        printf 'From 1@xxx Thu Jan 01 00:00:00 +0000 2026\nX-GM-THRID: 1\nX-Gmail-Labels: %s\nSubject: %s\n\nHello\n\n' \
+            $label $label
+    done > mail.mbox
+    python3 -m zipfile -c takeout.zip mail.mbox
+}
+
+# A Dovecot with the mail of Carl, on the port for IMAP.
+start_old_server() {
+    write_maildir carl
+    echo "$PASSWORD" > /etc/sora/old-password
+    sed -i 's/addr = ":993"/addr = ":1993"/' /etc/sora.toml
+    systemctl restart sora
+    echo "carl@example.org:{PLAIN}$PASSWORD:$(id -u nobody):$(id -g nobody)::/var/vmail/carl::" > /etc/dovecot/users
+    cat > /etc/dovecot/dovecot.conf <<END
+protocols = imap
+listen = 127.0.0.1
+log_path = /srv/page/dovecot.log
+mail_location = maildir:~/Maildir
+ssl_cert = </srv/others.pem
+ssl_key = </srv/others.key
+passdb {
+  driver = passwd-file
+  args = /etc/dovecot/users
+}
+userdb {
+  driver = passwd-file
+  args = /etc/dovecot/users
+}
+END
+    setsid dovecot -F < /dev/null > /dev/null 2>&1 &
+    echo $! > /run/dovecot.server
+    wait_for doveadm user carl@example.org
+}
+
+# ---------------------------------------------------------------- several nodes
+
+start_second_node() {
+    cat > /srv/page/node-2.toml <<END
+[embedded]
+state = "/srv/page/node-2"
+[process]
+workers = 0
+[servers.imap]
+addr = "127.0.0.2:143"
+[cluster]
+enabled = true
+node_id = "node-2"
+bind_port = 7947
+peers = ["node-1.example.org"]
+secret_key = "file:/etc/sora/cluster.key"
+END
+    start_server node-2 /srv/page/node-2.toml
+}
+
+wait_for_second_node() {
+    wait_for sh -c 'sora-admin cluster members | grep node-2'
+}
+
+add_proxy() {
+    add_settings <<END
+[servers.backend]
+type = "imap"
+addr = "127.0.0.1:143"
+[servers.imap_proxy]
+addr = "127.0.0.1:1143"
+remote_addrs = ["mail1:143", "mail2:143"]
+END
+}
+
+# describe_database SECTION NAME
+describe_database() {
+    printf '[%s]\nhosts = ["127.0.0.1"]\nname = "%s"\nuser = "sora"\npassword = "%s"\n' "$1" "$2" "$PASSWORD"
+}
+
+# describe_pool NAME BACKEND OBJECTS
+describe_pool() {
+    printf '[[pool]]\nname = "%s"\nbackends = ["%s"]\nobjects = "%s"\n' "$@"
+    describe_database pool.database "$1"
+}
+
+prepare_first_cell() {
+    start_postgresql
+    as_postgres psql -c "CREATE ROLE sora LOGIN PASSWORD '$PASSWORD'"
+    for name in directory one two; do createdb --owner=sora $name; done
+    systemctl stop sora
+    sora-admin backup
+    describe_database database one | add_settings
+    sora-admin restore
+    systemctl start sora
+    {
+        cat /etc/sora.toml
+        describe_database cells.directory directory
+        describe_pool one mail1 /var/lib/sora/objects
+    } > /etc/sora-cells.toml
+}
+
+use_cells() {
+    cat /etc/sora-cells.toml > /etc/sora.toml
+    systemctl restart sora
+}
+
+add_second_pool() {
+    install -d -o sora -g sora /srv/page/two /srv/page/two/objects
+    describe_pool two mail2 /srv/page/two/objects | add_settings
+    systemctl reload sora
+}
+
+start_second_cell() {
+    {
+        printf '[embedded]\nstate = "/srv/page/two"\n[process]\nworkers = 0\nhostname = "mail2"\n'
+        printf '[servers.imap]\naddr = "127.0.0.2:143"\n'
+        describe_database database two
+        sed -n '/^\[cells.directory\]/,$p' /etc/sora.toml
+    } > /srv/page/two.toml
+    start_server two /srv/page/two.toml
+}
+
+start_two_cells() {
+    prepare_first_cell
+    sora-admin cells init one --config /etc/sora-cells.toml
+    use_cells
+    add_second_pool
+    sora-admin cells add two
+    start_second_cell
+}
