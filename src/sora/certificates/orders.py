@@ -27,6 +27,7 @@ from sora.certificates.proofs import DomainProof, ProofFailed
 from sora.certificates.vault import PrivateKeyVault
 from sora.config.letsencrypt import LetsEncryptSection
 from sora.core.errors import SoraError
+from sora.storage.held_lease import HeldLease, hold_lease
 from sora.storage.interfaces.certificates import CERTIFICATES_LEASE, CertificateRow, CertificateStore
 from sora.storage.interfaces.leases import LeaseStore
 
@@ -34,7 +35,7 @@ T = TypeVar("T")
 P = ParamSpec("P")
 
 LEASE_TIME: Final = 90.0
-"""Seconds after which another node takes over from a silent one; a call to the authority takes less."""
+"""Seconds after which another node takes over from a silent one."""
 
 
 @attrs.frozen(kw_only=True)
@@ -53,7 +54,7 @@ class AuthorityTimeouts:
 class _OrderingTurn:
     """The work of one node under one lease, and its session with the authority."""
 
-    number: int
+    lease: HeldLease
     dialogue: AcmeDialogue | None = None
 
 
@@ -94,15 +95,14 @@ class CertificateOrderer:
         """Order and renew all due certificates, unless another node does; return whether any were handled."""
         if not await self._find_due():
             return False
-        number = await self._leases.acquire(CERTIFICATES_LEASE, self._holder, seconds=LEASE_TIME)
-        if number is None:
-            return False
-        turn = _OrderingTurn(number)
-        try:
+        async with hold_lease(
+            self._leases, CERTIFICATES_LEASE, holder=self._holder, seconds=LEASE_TIME, clock=self._reactor
+        ) as lease:
+            if lease is None:
+                return False
+            turn = _OrderingTurn(lease)
             # Another node may have renewed them in the meantime.
             handled = [await attempt(name, partial(self._handle_host, turn, name)) for name in await self._find_due()]
-        finally:
-            await self._leases.release(CERTIFICATES_LEASE, number)
         return any(handled) or not handled
 
     async def _find_due(self) -> list[str]:
@@ -125,7 +125,7 @@ class CertificateOrderer:
         if row is None:
             return
         if not schedule.is_due(row, now):
-            await self._certificates.save_certificate(turn.number, await self._ask_renewal_time(turn, row))
+            await self._certificates.save_certificate(turn.lease.turn, await self._ask_renewal_time(turn, row))
             return
         try:
             row = await self._order_certificate(turn, row)
@@ -147,7 +147,7 @@ class CertificateOrderer:
                 name=name,
                 until=row.ends_at,
             )
-        await self._certificates.save_certificate(turn.number, row)
+        await self._certificates.save_certificate(turn.lease.turn, row)
 
     # ------------------------------------------------------------ one certificate
 
@@ -158,7 +158,7 @@ class CertificateOrderer:
             # The key is stored before the order begins. If that fails, nothing is ordered.
             key = {"key": await aio.run_in_own_thread(self._reactor, make_private_key, self._section.key_type)}
             row = attrs.evolve(row, order_key=await self._vault.put(key), order_url=None)
-            await self._certificates.save_certificate(turn.number, row)
+            await self._certificates.save_certificate(turn.lease.turn, row)
         order = await self._find_or_begin_order(turn, row)
         for authorization in order.authorizations:
             await self._prove_host(turn, row.name, authorization)
@@ -187,7 +187,7 @@ class CertificateOrderer:
             pem_texts = await self._vault.get(row.object_key)
             replaces = None if pem_texts is None else pem_texts["chain"].encode()
         order = await self._call_authority(turn, AcmeDialogue.begin_order, row.name, replaces=replaces)
-        await self._certificates.save_certificate(turn.number, attrs.evolve(row, order_url=order.url))
+        await self._certificates.save_certificate(turn.lease.turn, attrs.evolve(row, order_url=order.url))
         return order
 
     async def _prove_host(self, turn: _OrderingTurn, name: str, authorization: str) -> None:
@@ -196,10 +196,10 @@ class CertificateOrderer:
             return
         await self._proof.show(name, challenge)
         try:
-            await self._wait_under_lease(turn, self._proof.delay)
+            await self._wait(self._proof.delay)
             if challenge.is_pending:
                 await self._call_authority(turn, AcmeDialogue.accept_challenge, challenge)
-            async for _ in self._wait_between_polls(turn):
+            async for _ in self._wait_between_polls():
                 if await self._call_authority(turn, AcmeDialogue.is_host_proven, authorization):
                     return
             raise AuthorityUnavailable(
@@ -221,15 +221,15 @@ class CertificateOrderer:
             if order.status == "invalid":
                 raise AuthorityRefused(f"the order has failed: {order.error}")
             pause = min(max(self._timeouts.poll_interval, order.retry_after or 0.0), seconds_left)
-            await self._wait_under_lease(turn, pause)
+            await self._wait(pause)
             seconds_left -= pause
         raise AuthorityUnavailable(f"the authority has made no certificate within {self._timeouts.work_timeout:.0f} s")
 
-    async def _wait_between_polls(self, turn: _OrderingTurn) -> AsyncIterator[None]:
+    async def _wait_between_polls(self) -> AsyncIterator[None]:
         """Yield at each time for another check, until `work_timeout` is over."""
         for _ in range(int(self._timeouts.work_timeout / self._timeouts.poll_interval)):
             yield
-            await self._wait_under_lease(turn, self._timeouts.poll_interval)
+            await self._wait(self._timeouts.poll_interval)
 
     async def _store_certificate(self, row: CertificateRow, pair: CertificatePair) -> CertificateRow:
         """Store a certificate, and return its row."""
@@ -282,14 +282,13 @@ class CertificateOrderer:
     async def _call_in_thread(
         self, turn: _OrderingTurn, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs
     ) -> T:
-        await self._leases.extend(CERTIFICATES_LEASE, turn.number, seconds=LEASE_TIME)
+        await turn.lease.confirm()
         call = aio.run_in_own_thread(self._reactor, function, *args, **kwargs)
         late = f"the authority has not answered within {self._timeouts.call_timeout:.0f} s"
         return await aio.timeout(call, self._timeouts.call_timeout, self._reactor, lambda: AuthorityUnavailable(late))
 
-    async def _wait_under_lease(self, turn: _OrderingTurn, seconds: float) -> None:
+    async def _wait(self, seconds: float) -> None:
         if seconds:
-            await self._leases.extend(CERTIFICATES_LEASE, turn.number, seconds=seconds + LEASE_TIME)
             await aio.sleep(self._reactor, seconds)
 
     async def _load_account_key(self) -> bytes:

@@ -3,17 +3,13 @@
 import secrets
 from collections import Counter, deque
 from collections.abc import Sequence
-from contextlib import suppress
 from functools import partial
 from typing import Final
 
 import attrs
-from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from sora import aio
-from sora.core.errors import SoraError
 from sora.core.ids import AccountId, BodyId
 from sora.extraction.launcher import ExtractionUnavailable
 from sora.extraction.outcome import ExtractionOutcome
@@ -24,6 +20,7 @@ from sora.mail.attachment_reader import AttachmentReader
 from sora.mail.text_reader import TextReader
 from sora.mime.description import VERSION
 from sora.observe import metrics
+from sora.storage.held_lease import HeldLease, hold_lease
 from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.mail_store import BodyReader
 from sora.storage.interfaces.texts import TextStore, WaitingAttachments
@@ -75,39 +72,26 @@ class AttachmentExtractor(BackgroundWorker):
             self._report_at = self._clock.seconds() + _REPORT_INTERVAL
             metrics.ATTACHMENTS_WAITING.set((await self._texts.count_waiting_attachments())[0])
         waiting = await self._texts.list_waiting_attachments(VERSION, limit=_BODIES_AT_ONCE)
-        turn = await self._leases.acquire(_NAME, self._holder, seconds=_LEASE) if waiting else None
-        if turn is None:
+        if not waiting:
             return False
-        places = {account: place for place, account in enumerate(self._served)}
-        account = min((one.account for one in waiting), key=lambda account: places.get(account, -1))
-        self._served.append(account)
-        keeping = aio.start(self._keep_lease(turn))
-        try:
-            await self._extract_batch([one for one in waiting if one.account == account], turn)
-        finally:
-            keeping.cancel()
-            if self.running:
-                await self._leases.release(_NAME, turn)
+        async with hold_lease(self._leases, _NAME, holder=self._holder, seconds=_LEASE, clock=self._clock) as lease:
+            if lease is None:
+                return False
+            places = {account: place for place, account in enumerate(self._served)}
+            account = min((one.account for one in waiting), key=lambda account: places.get(account, -1))
+            self._served.append(account)
+            await self._extract_batch([one for one in waiting if one.account == account], lease)
         if (error := self._unavailable) is not None:
             self._unavailable = None
             raise error
         return True
 
-    async def _keep_lease(self, turn: int) -> None:
-        """Extend the lease until cancelled. Otherwise two nodes would take a slow body from each other without end."""
-        with suppress(CancelledError):
-            while True:
-                await aio.sleep(self._clock, _LEASE / 3)
-                # The work notices a lost lease before its next file.
-                with suppress(SoraError):
-                    await self._leases.extend(_NAME, turn, seconds=_LEASE)
-
-    async def _extract_batch(self, waiting: Sequence[WaitingAttachments], turn: int) -> None:
+    async def _extract_batch(self, waiting: Sequence[WaitingAttachments], lease: HeldLease) -> None:
         batch: dict[BodyId, BodyTexts] = {}
         end = self._clock.seconds() + _BATCH_SECONDS
         for one in waiting:
             item = f"body {one.body.id}"
-            await self.guard.attempt([item], partial(self._extract_body, one, turn, batch))
+            await self.guard.attempt([item], partial(self._extract_body, one, lease, batch))
             if self._unavailable or self._clock.seconds() > end or sum(t.size for t in batch.values()) > _BATCH_OCTETS:
                 break
         if batch:
@@ -115,16 +99,16 @@ class AttachmentExtractor(BackgroundWorker):
             if await self.guard.attempt([f"body {id}" for id in batch], store, ObjectAccess.WRITE):
                 await self._reader.forget(None, [one.body for one in waiting if one.body.id in batch])
 
-    async def _extract_body(self, waiting: WaitingAttachments, turn: int, batch: dict[BodyId, BodyTexts]) -> None:
+    async def _extract_body(
+        self, waiting: WaitingAttachments, lease: HeldLease, batch: dict[BodyId, BodyTexts]
+    ) -> None:
         """Store the texts of a body, or add them to `batch` if they belong into a pack."""
         body = waiting.body
         raw = (await self._bodies.read_bodies([body]))[body.id]
         if isinstance(raw, Exception):
             raise raw
         try:
-            extracted = await self._attachments.read_texts(
-                raw, partial(self._leases.extend, _NAME, turn, seconds=_LEASE)
-            )
+            extracted = await self._attachments.read_texts(raw, lease.confirm)
         except ExtractionUnavailable as error:
             # It is no fault of this body, so the whole round fails.
             self._unavailable = error

@@ -2,7 +2,6 @@
 
 import math
 import time
-from contextlib import suppress
 from typing import Final
 
 from twisted.logger import Logger
@@ -12,6 +11,7 @@ from sora.directory.sync import DirectorySync, DirectorySyncReport
 from sora.directory.user_directory import UserDirectory
 from sora.jobs.worker import BackgroundWorker
 from sora.observe import metrics
+from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.directory_links import SyncOutcome
 
 LEASE: Final = "user directory"
@@ -61,22 +61,10 @@ class DirectorySyncJob(BackgroundWorker):
     async def _sync_alone(self) -> None:
         """Run a sync, unless another node runs one."""
         leases = self._directory.store.leases
-        turn = await leases.acquire(LEASE, "", seconds=_LEASE_SECONDS)
-        if turn is None:
-            return
-        extended_at, self._is_first_round = self._clock.seconds(), False
-
-        async def keep_lease() -> None:
-            nonlocal extended_at
-            if self._clock.seconds() - extended_at > _LEASE_SECONDS / 10:
-                extended_at = self._clock.seconds()
-                await leases.extend(LEASE, turn, seconds=_LEASE_SECONDS)
-
-        try:
-            self._log_report(await DirectorySync(self._directory, keep_lease).run())
-        finally:
-            with suppress(Temporary):
-                await leases.release(LEASE, turn)
+        async with hold_lease(leases, LEASE, seconds=_LEASE_SECONDS, clock=self._clock) as lease:
+            if lease is not None:
+                self._is_first_round = False
+                self._log_report(await DirectorySync(self._directory, lease.confirm_if_old).run())
 
     def _log_report(self, report: DirectorySyncReport) -> None:
         if report.held:

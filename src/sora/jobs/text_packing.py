@@ -16,6 +16,7 @@ from sora.mail.message_reader import split_sizes
 from sora.mail.text_reader import TextReader
 from sora.mime.description import VERSION
 from sora.observe import metrics
+from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.interfaces.texts import NewPackMember, TextPack, TextStore, TextWork, WaitingTexts
@@ -101,10 +102,10 @@ class TextPacker(BackgroundWorker):
     async def _work_alone(self, work: TextWork) -> bool:
         """Do due work unless another process does; return whether anything was done."""
         # The lease only avoids double work: the database accepts each text and each object once.
-        turn = await self._leases.acquire(self.name or "", self._holder, seconds=_LEASE)
-        if turn is None:
-            return False
-        try:
+        name = self.name or ""
+        async with hold_lease(self._leases, name, holder=self._holder, seconds=_LEASE, clock=self._clock) as lease:
+            if lease is None:
+                return False
             if work.has_arrivals and await self._texts.assign_arrivals(delay=self._delay, enough=ENOUGH_BODIES):
                 return True
             due_pack = await self._texts.find_due_pack(garbage_age=self._delay) if work.has_due_packs else None
@@ -115,9 +116,6 @@ class TextPacker(BackgroundWorker):
             if due_texts is not None:
                 await self._pack_or_postpone(*due_texts)
             return due_pack is not None or due_texts is not None
-        finally:
-            if self.running:
-                await self._leases.release(self.name or "", turn)
 
     async def _pack_or_postpone(self, account: AccountId, waiting: Sequence[WaitingTexts]) -> None:
         pack = partial(self._pack_texts, account, waiting)

@@ -42,10 +42,10 @@ class OrderPollingTests(unittest.SynchronousTestCase):
                 retry_after=retry_after,
             )
 
-        async def wait(_: Any, seconds: float) -> None:
+        async def wait(seconds: float) -> None:
             pauses.append(seconds)
 
-        orders._call_authority, orders._wait_under_lease = ask, wait
+        orders._call_authority, orders._wait = ask, wait
         return aio.start(orders._wait_for_status(None, make_pending_order(), "valid")), pauses
 
     def test_acme_polling_honours_retry_after(self) -> None:

@@ -85,7 +85,7 @@ async def _make_backup(
     """Make a backup, and return what the command prints as JSON, and `warnings`."""
     from sora import aio
     from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
-    from sora.admin.backup.create import BackupRun, BackupSource, hold_lease
+    from sora.admin.backup.create import BackupRun, BackupSource, run_alone
     from sora.admin.backup.database_dump import pin_primary, read_history
     from sora.admin.backup.host_files import collect_host_files
     from sora.admin.backup.restore import report_damages
@@ -116,7 +116,7 @@ async def _make_backup(
         missing_files=tuple(files.problems) if files is not None else (),
     )
     run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=section.verify_days)
-    async with hold_lease(storage.store.leases, reactor) as confirm_lease:
+    async with run_alone(storage.store.leases, reactor) as confirm_lease:
         repository.confirm_lease = confirm_lease
         try:
             await repository.open(create=True)

@@ -7,13 +7,11 @@ longer and objects are gone, the database is dumped again; only what the next du
 import io
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
-from functools import partial
+from contextlib import asynccontextmanager
 from typing import Any, Final, TypeVar
 
 import attrs
-from twisted.internet.defer import CancelledError, Deferred, DeferredLock
-from twisted.python.failure import Failure
+from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.backup.database_dump import DumpReader, read_facts, read_history
@@ -28,7 +26,8 @@ from sora.admin.backup.inventory import (
 )
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository, list_all_objects, read_chunk
 from sora.aio import Reactor
-from sora.core.errors import StorageFull, Temporary
+from sora.core.errors import StorageFull
+from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -238,42 +237,22 @@ class BackupRun:
 
 
 @asynccontextmanager
-async def hold_lease(
+async def run_alone(
     leases: LeaseStore, clock: Reactor, job: str = "backup"
 ) -> AsyncIterator[Callable[[], Awaitable[None]]]:
     """Hold this database's lease for a job while the context lasts. Raises `BackupFailed` if it is taken.
 
     Yields a function that extends the lease, and raises `BackupFailed` if another run has had it meanwhile.
     """
-    acquire = partial(leases.acquire, job, f"sora-admin {job}", seconds=_LEASE_SECONDS)
-    first = await acquire()
-    if first is None:
-        raise BackupFailed(f"another {job} of this database is running, or was ended by force in the last minute")
-    turn, renewal = first, DeferredLock()
+    holder = f"sora-admin {job}"
+    async with hold_lease(leases, job, holder=holder, seconds=_LEASE_SECONDS, clock=clock, resumes=True) as lease:
+        if lease is None:
+            raise BackupFailed(f"another {job} of this database is running, or was ended by force in the last minute")
 
-    async def confirm() -> None:
-        nonlocal turn
-        async with renewal:
+        async def confirm() -> None:
             try:
-                await leases.extend(job, turn, seconds=_LEASE_SECONDS)
+                await lease.confirm()
             except LeaseLost:
-                # A pause or a jump of the clock is harmless if no other run took a turn.
-                if (later := await acquire()) != turn + 1:
-                    if later is not None:
-                        await leases.release(job, later)
-                    raise BackupFailed(f"another {job} began while this one was held up: run it again") from None
-                turn += 1
+                raise BackupFailed(f"another {job} began while this one was held up: run it again") from None
 
-    async def extend() -> None:
-        while True:
-            await aio.sleep(clock, _LEASE_SECONDS / 4)
-            with suppress(Temporary):
-                await confirm()
-
-    extending = aio.start(extend())
-    extending.addErrback(Failure.trap, CancelledError, BackupFailed)
-    try:
         yield confirm
-    finally:
-        extending.cancel()
-        await leases.release(job, turn)

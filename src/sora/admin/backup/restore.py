@@ -17,7 +17,7 @@ from twisted.internet.defer import Deferred
 from sora import aio
 from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult, read_receiving_account
 from sora.admin.backup.backup_location import check_mail_directory, open_mail_objects
-from sora.admin.backup.create import hold_lease
+from sora.admin.backup.create import run_alone
 from sora.admin.backup.database_dump import (
     DatabaseFacts,
     disconnect_other_cells,
@@ -336,7 +336,7 @@ class RestoreRun:
         embedded = self._configuration.embedded
         async with (
             # Two runs at once would each add all that is missing.
-            hold_lease(storage.store.leases, self._reactor, "restore"),
+            run_alone(storage.store.leases, self._reactor, "restore"),
             open_scratch_store(self._source, embedded, self._reactor, self._show, with_moved=True) as (source, _),
             open_bulk_run(storage, self._configuration, self._reactor, processes=count_usable_processors()) as run,
         ):

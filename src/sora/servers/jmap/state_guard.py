@@ -1,13 +1,13 @@
 """Runs calls that expect a state one after the other, in all processes, so that only one of them finds that state."""
 
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from typing import Final
 
 from sora import aio
-from sora.core.errors import Temporary
 from sora.protocols.jmap.errors import MethodError
 from sora.servers.jmap.context import JmapContext, is_read_only
+from sora.storage.held_lease import hold_lease
 
 _LEASE_SECONDS: Final = 30
 """For how long a process that has died keeps the others waiting."""
@@ -21,19 +21,16 @@ async def guard_state(context: JmapContext, type_name: str, if_in_state: str | N
     if if_in_state is None or (context.shared is not None and is_read_only(context.shared)):
         yield
         return
-    leases, name = context.services.leases, f"jmap {type_name} {context.account}"
+    services, name = context.services, f"jmap {type_name} {context.account}"
     for pause in _PAUSES:
-        if (turn := await leases.acquire(name, "jmap", seconds=_LEASE_SECONDS)) is not None:
-            break
-        await aio.sleep(context.services.clock, pause)
-    else:
-        raise MethodError("serverUnavailable", "another call with ifInState is still running")
-    try:
-        context.forget_view()
-        if type_name in ("Email", "Mailbox"):
-            await context.reload_view()
-        yield
-    finally:
-        # The lease also ends by itself.
-        with suppress(Temporary):
-            await leases.release(name, turn)
+        async with hold_lease(
+            services.leases, name, holder="jmap", seconds=_LEASE_SECONDS, clock=services.clock
+        ) as lease:
+            if lease is not None:
+                context.forget_view()
+                if type_name in ("Email", "Mailbox"):
+                    await context.reload_view()
+                yield
+                return
+        await aio.sleep(services.clock, pause)
+    raise MethodError("serverUnavailable", "another call with ifInState is still running")

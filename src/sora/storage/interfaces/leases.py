@@ -2,6 +2,9 @@
 
 Each time a lease is acquired it gets a greater number, its `turn`. The holder passes this number when it writes, and
 storage refuses writes with the number of an expired lease. A lease ends by itself if its holder dies.
+
+Work under a lease uses `hold_lease` (`storage/held_lease`). A job that only needs to run at most once in some time
+acquires a lease and lets it expire.
 """
 
 from typing import TYPE_CHECKING, Protocol

@@ -10,7 +10,7 @@ from twisted.internet.defer import fail, succeed
 from twisted.internet.task import Clock
 
 from sora import aio
-from sora.admin.backup.create import BackupOutcome, hold_lease
+from sora.admin.backup.create import BackupOutcome, run_alone
 from sora.admin.backup.inventory import SEALED
 from sora.admin.backup.repository import BackupFailed, BackupRepository
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
@@ -268,7 +268,7 @@ class BackupLeaseTests(MemoryBackupCase):
         )
 
         async def work() -> None:
-            async with hold_lease(leases, Clock()) as confirm:
+            async with run_alone(leases, Clock()) as confirm:
                 await confirm()
 
         self.wait(work())
@@ -284,7 +284,7 @@ class BackupLeaseTests(MemoryBackupCase):
         )
 
         async def work(job: str) -> None:
-            async with hold_lease(leases, Clock(), job):
+            async with run_alone(leases, Clock(), job):
                 pass
 
         self.wait(work("backup"))

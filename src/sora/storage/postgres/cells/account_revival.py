@@ -10,7 +10,8 @@ from sora.storage.interfaces.cells import CellAccount, CellDirectory, LostAccoun
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.cells.own_cell import ACCESS_NAMES, ACTIVE_ACCESS, PASSWORD_ACCESS, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
-from sora.storage.postgres.moves.leftovers import LeftCopy, find_lost_copies, note_deletion
+from sora.storage.postgres.moves.deletion_notes import note_deletion
+from sora.storage.postgres.moves.leftovers import LeftCopy, find_lost_copies
 from sora.storage.postgres.moves.marks import SourceMarks
 
 _NUMBERS: Final = "SELECT current_epoch(), last_value FROM uid_validities"

@@ -26,7 +26,7 @@ from sora.storage.postgres.accounts.single_sign_on import PostgresSingleSignOn
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.cells.own_cell import PAGE_SIZE, CellMembership, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
-from sora.storage.postgres.moves.leftovers import note_deletion
+from sora.storage.postgres.moves.deletion_notes import note_deletion
 from sora.storage.postgres.sql_store import StoragePolicy
 
 T = TypeVar("T")

@@ -11,6 +11,7 @@ from sora.storage.interfaces.cells import CellDirectory, name_move
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import format_integers
+from sora.storage.postgres.moves.deletion_notes import FIND_DELETED
 
 _OPEN_MARKS: Final = "SELECT move, state, account_id FROM move_marks WHERE settled_at IS NULL AND state <> 'discarded'"
 _COPIES: Final = """
@@ -35,22 +36,6 @@ _SERVED_IDS: Final = """
 SELECT permanent_id::text FROM accounts
  WHERE permanent_id = ANY (%(ids)s::uuid[]) AND id NOT IN (SELECT account_id FROM absent_accounts)
 """
-# The note outlives the account, so that a copy in another cell is not taken for the last one of a lost account.
-_DELETION: Final = "'deleted account '"
-_NOTE_DELETION: Final = f"""
-DELETE FROM leases WHERE starts_with(name, {_DELETION}) AND until < now() - interval '1 year';
-INSERT INTO leases (name, turn, holder, until) VALUES ({_DELETION} || %(account)s::bigint, 1, '', now())
-    ON CONFLICT (name) DO UPDATE SET until = now()
-"""  # noqa: S608  the piece is a constant
-NOTE_DELETED_ARRIVALS: Final = f"""
-INSERT INTO leases (name, turn, holder, until)
-SELECT {_DELETION} || id, 1, '', now() FROM accounts WHERE id = ANY (%(accounts)s::bigint[]) AND status = 'deleted'
-    ON CONFLICT (name) DO UPDATE SET until = now()
-"""  # noqa: S608  the piece is a constant
-"""Does the same in the target for accounts that were deleted before they moved."""
-_FIND_DELETED: Final = f"""
-SELECT id FROM unnest(%(accounts)s::bigint[]) AS id JOIN leases ON name = {_DELETION} || id
-"""  # noqa: S608  the piece is a constant
 # The other accounts of a move include the owner of its domain's mailboxes.
 _RESTART_GRACE: Final = """
 UPDATE move_marks SET settled_at = now()
@@ -126,11 +111,6 @@ async def find_in_cells(databases: Mapping[str, DatabaseClient], accounts: Colle
     return {account for database in databases.values() for account in await _find_accounts(database, accounts, **more)}
 
 
-async def note_deletion(database: DatabaseClient, account: int) -> None:
-    """Remember for a year that an account was deleted on purpose."""
-    await database.change(_NOTE_DELETION, {"account": account}, mailboxes=())
-
-
 async def find_lost_copies(
     directory: CellDirectory, databases: Mapping[str, DatabaseClient], cell: str
 ) -> list[LeftCopy]:
@@ -146,7 +126,7 @@ async def find_lost_copies(
     lost = {one for one in lost if copies[one].address}
     for name, database in databases.items():
         if name != cell:
-            lost -= {row[0] for row in await database.fetch(_FIND_DELETED, {"accounts": format_integers(lost)})}
+            lost -= {row[0] for row in await database.fetch(FIND_DELETED, {"accounts": format_integers(lost)})}
         # A restored account has a new number. The owner of a domain's mailboxes has the same name in each cell.
         names = [copies[account].address for account in lost if name == cell or not copies[account].is_owner]
         addresses = {row[0] for row in await database.fetch(_SERVED_ADDRESSES, {"addresses": names})}

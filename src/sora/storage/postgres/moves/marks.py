@@ -15,7 +15,7 @@ from sora.storage.interfaces.account_parts import AccountPart
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import Parameters, format_integers
 from sora.storage.postgres.moves.bodies import condemn_unused_bodies
-from sora.storage.postgres.moves.leftovers import NOTE_DELETED_ARRIVALS
+from sora.storage.postgres.moves.deletion_notes import NOTE_DELETED_ARRIVALS
 from sora.storage.postgres.schema.moved_tables import DERIVED_TABLES, MOVED_TABLES, RowOwner
 
 T = TypeVar("T")
