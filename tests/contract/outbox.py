@@ -14,7 +14,6 @@ from sora.storage.interfaces.outbox import (
     DsnOptions,
     NewOutgoing,
     OutboxState,
-    OutgoingQueue,
     OutgoingReason,
     RememberedKey,
 )
@@ -33,10 +32,12 @@ def outgoing(recipient: str = "b@example.net", **around: Any) -> NewOutgoing:
     return NewOutgoing(recipient=recipient, **{**given, **around})
 
 
-class QueueContract:
-    """The queue in `self.outbox`, in a database or a directory."""
+class OutboxContract(StoreContract):
+    """The queue of a store, also with deliveries that queue messages."""
 
-    outbox: OutgoingQueue
+    async def setUp(self) -> None:
+        await super().setUp()
+        self.outbox = self.store.outbox
 
     async def add(self, *messages: NewOutgoing) -> list[int]:
         """Queue messages and return the ids of the new ones."""
@@ -186,14 +187,6 @@ class QueueContract:
         found = await self.outbox.count_backlog()
         self.assertEqual((found.pending, found.processing, found.failed, found.octets), (1, 1, 1, 2 * 16))
         self.assertGreaterEqual(found.oldest, 0.0)
-
-
-class OutboxContract(QueueContract, StoreContract):
-    """The queue of a store, with deliveries that queue messages."""
-
-    async def setUp(self) -> None:
-        await super().setUp()
-        self.outbox = self.store.outbox
 
     def make_key(self, key: bytes, seconds: float = 60.0, *, again: bool = False) -> RememberedKey:
         """Return a key to remember."""

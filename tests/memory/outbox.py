@@ -2,7 +2,8 @@
 
 import json
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Sequence
 from datetime import UTC, datetime, timedelta
 
 import attrs
@@ -17,7 +18,6 @@ from sora.storage.interfaces.outbox import (
     TRAINING_REASONS,
     Destination,
     DsnOptions,
-    FailingDestinations,
     NewOutgoing,
     OutboxState,
     OutgoingMessage,
@@ -32,8 +32,68 @@ from tests.memory.state import MemoryState, StoredMailbox, StoredMessage, return
 from tests.memory.undo import undo_on_error
 
 
+class FailingDestinations:
+    """The destinations whose deliveries fail."""
+
+    def __init__(self, clock: Callable[[], float]) -> None:
+        """`clock` returns seconds since 1970."""
+        self._clock = clock
+        self._failing: dict[str, Destination] = {}
+
+    def record_failure(self, name: str, error: str | None, pauses: Sequence[float]) -> None:
+        """Record a failure and pause the destination. Without an error, forget its failures.
+
+        `pauses` are the seconds after the first failure, the second and so on; the last one repeats.
+        """
+        if error is None:
+            self._failing.pop(name, None)
+            return
+        now = self._clock()
+        before = self._failing.get(name)
+        failures = 1 if before is None else before.failures + 1
+        until = now + pauses[min(failures, len(pauses)) - 1]
+        since = datetime.fromtimestamp(now, UTC) if before is None else before.failing_since
+        self._failing[name] = Destination(name, 0, failures, since, datetime.fromtimestamp(until, UTC), error)
+
+    def resume(self, recipients: Iterable[str]) -> None:
+        """Forget the failures of the destinations of some recipients."""
+        for recipient in recipients:
+            self._failing.pop(get_destination(recipient), None)
+
+    def record_success(self, recipients: Iterable[str]) -> None:
+        """Forget the failures of destinations that accepted mail, and those of the relay."""
+        self.resume(recipients)
+        self._failing.pop(RELAY_DESTINATION, None)
+
+    def list_paused(self) -> set[str]:
+        """Return the destinations that are paused now."""
+        now = datetime.fromtimestamp(self._clock(), UTC)
+        return {
+            name
+            for name, failing in self._failing.items()
+            if name != RELAY_DESTINATION and failing.paused_until and failing.paused_until > now
+        }
+
+    def list_destinations(self, recipients: Iterable[str], limit: int) -> list[Destination]:
+        """Return the result of `OutgoingQueue.list_destinations`; `recipients` are those of all waiting messages."""
+        waiting = Counter(map(get_destination, recipients))
+        destinations = [
+            attrs.evolve(destination, waiting=waiting.pop(name, 0)) for name, destination in self._failing.items()
+        ]
+        destinations += [Destination(name, count) for name, count in waiting.items()]
+        return sorted(
+            destinations,
+            key=lambda destination: (
+                not destination.failures,
+                destination.name != RELAY_DESTINATION,
+                -destination.waiting,
+                destination.name,
+            ),
+        )[:limit]
+
+
 class MemoryOutbox:
-    """`DatabaseOutbox` in memory."""
+    """`OutgoingQueue` in memory."""
 
     def __init__(self, state: MemoryState, messages: MemoryMessages) -> None:
         self._state = state

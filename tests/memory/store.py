@@ -44,7 +44,7 @@ from sora.storage.interfaces.masters import MasterStore
 from sora.storage.interfaces.model import BodyRef, LocatedMessages
 from sora.storage.interfaces.object_changes import ObjectChangeLog
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.interfaces.outbox import DatabaseOutbox
+from sora.storage.interfaces.outbox import OutgoingQueue
 from sora.storage.interfaces.push_subscriptions import PushSubscriptionStore
 from sora.storage.interfaces.quotas import QuotaStore
 from sora.storage.interfaces.recovery import RecoveryStore
@@ -171,7 +171,7 @@ class MemoryStore:
         self.scripts: ScriptStore = MemoryScripts(self.state)
         self.vacations: VacationStore = MemoryVacations(self.state)
         outbox = MemoryOutbox(self.state, messages)
-        self.outbox: DatabaseOutbox = outbox
+        self.outbox: OutgoingQueue = outbox
         self.submissions: SubmissionStore = MemorySubmissions(self.state, messages, outbox)
         self.mailbox_events: MailboxEventStore = MemoryMailboxEvents(self.state)
         self.recoveries: RecoveryStore = MemoryRecoveries(self.state)

@@ -71,9 +71,7 @@ class RelaySection:
 class RelayQueueSection:
     """The queue of outgoing mail. It is in the database, and every node sends from it."""
 
-    enabled: bool = setting(
-        BOOLEAN, False, "Also send messages from a directory in which nodes without a database leave them."
-    )
+    enabled: bool = setting(BOOLEAN, False, "Also send the messages that an earlier version has left in a directory.")
     path: Path = setting(PATH, Path("/var/spool/sora/relay"), "That directory.")
     worker_interval: float = setting(
         in_range(DURATION, 0.1), 60.0, "How often to look for messages that are due. New messages are sent at once."

@@ -111,13 +111,12 @@ class OutgoingMailSender(BackgroundWorker):
         send_member_copy: Callable[[MemberCopy, bytes], Awaitable[None]] | None = None,
         prepare: Callable[[], Awaitable[None]] | None = None,
         feed: ChangeFeed | None = None,
-        updates_metrics: bool = True,
         now: Callable[[], datetime] = lambda: datetime.now(UTC),
     ) -> None:
         """`carrier` sends mail to the relay, `spam_trainer` sends messages to a spam filter; None if not configured.
 
-        Without a carrier mail stays in the queue. `prepare` is called once before the first round. `updates_metrics`:
-        whether the metrics describe this queue. `send_member_copy` is `MemberCourier.send_copy`.
+        Without a carrier mail stays in the queue. `prepare` is called once before the first round.
+        `send_member_copy` is `MemberCourier.send_copy`.
         """
         super().__init__("relay", clock=clock, interval=settings.worker_interval)
         self._outbox = outbox
@@ -131,7 +130,6 @@ class OutgoingMailSender(BackgroundWorker):
         self._feed = feed
         self._settings = settings
         self._retry_backoff = settings.retry_backoff or (60.0,)
-        self._updates_metrics = updates_metrics
         self._now = now
         self._clean_next = 0.0
         self._measure_next = 0.0
@@ -262,8 +260,6 @@ class OutgoingMailSender(BackgroundWorker):
     async def _update_metrics(self) -> None:
         """Update the queue's metrics, at most every few seconds, since this counts all rows."""
         now = self._clock.seconds()
-        if not self._updates_metrics:
-            return
         if now < self._measure_next:
             if not self._are_metrics_current:
                 self.wake_at(self._measure_next)

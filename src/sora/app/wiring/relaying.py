@@ -2,8 +2,8 @@
 
 from collections.abc import Iterator
 from functools import partial
-from typing import TYPE_CHECKING
 
+from sora.aio import Reactor, run_in_own_thread
 from sora.app.wiring.forwards import make_member_cells
 from sora.app.wiring.services import ProcessServices
 from sora.config.filters import SpamTrainingSection
@@ -14,16 +14,11 @@ from sora.jobs.worker import BackgroundWorker
 from sora.mail.delivery.deliver import DUPLICATE_WINDOW
 from sora.mail.delivery.member_copies import MemberCourier
 from sora.relay.http import HttpCarrier, SpamTrainer
-from sora.storage.disk.outbox import DirectoryOutbox
 from sora.storage.interfaces.carrier import MailCarrier
-from sora.storage.interfaces.outbox import OutgoingQueue
-
-if TYPE_CHECKING:
-    from sora.aio import Reactor
 
 
 def make_relay_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
-    """Yield the jobs that send: from the database's queue, from a directory, and for the lists of other cells.
+    """Yield the jobs that send outgoing mail, and the copies for the lists of other cells.
 
     Raises `ConfigurationInvalid`.
     """
@@ -33,41 +28,34 @@ def make_relay_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
     cells = make_member_cells(store)
     deliverer = services.make_deliverer(duplicate_window=max(windows, default=DUPLICATE_WINDOW))
     courier = MemberCourier(deliverer, store.accounts, cells)
-    carrier = make_carrier(services) if configuration.relay.type else None
-    # Without a relay, this job still serves members, and ends the entries of an earlier configuration.
-    yield _make_relay_job(services, store.outbox, carrier, courier)
-    if cells is not None and configuration.cells is not None:
-        interval = configuration.cells.refresh_interval
-        yield HandOverReceiver(cells, courier, store.accounts, clock=reactor, interval=interval)
-    if carrier is not None and configuration.relay_queue.enabled:
-        yield _make_relay_job(
-            services, DirectoryOutbox(configuration.relay_queue.path, reactor=reactor), carrier, courier
-        )
-
-
-def _make_relay_job(
-    services: ProcessServices, outbox: OutgoingQueue, carrier: MailCarrier | None, courier: MemberCourier
-) -> OutgoingMailSender:
-    configuration, store, reactor = services.configuration, services.store, services.reactor
-    ours = outbox is store.outbox
     training = configuration.spam_training
-    return OutgoingMailSender(
-        outbox,
-        carrier,
+    # Without a relay, this job still serves members, and ends the entries of an earlier configuration.
+    yield OutgoingMailSender(
+        store.outbox,
+        make_carrier(services) if configuration.relay.type else None,
         services.storage.bodies,
         gate=services.make_outgoing_gate(),
         clock=reactor,
         hostname=services.hostname,
         settings=configuration.relay_queue,
         feed=store.feed,
-        updates_metrics=ours,
-        spam_trainer=_make_spam_trainer(training, reactor) if ours and training.enabled else None,
+        spam_trainer=_make_spam_trainer(training, reactor) if training.enabled else None,
         send_member_copy=courier.send_copy,
-        prepare=partial(store.outbox.set_training, training.enabled) if ours else None,
+        prepare=partial(store.outbox.set_training, training.enabled),
     )
+    if cells is not None and configuration.cells is not None:
+        interval = configuration.cells.refresh_interval
+        yield HandOverReceiver(cells, courier, store.accounts, clock=reactor, interval=interval)
+    if (section := configuration.relay_queue).enabled:
+        from sora.jobs.left_queue import LeftQueueMover
+
+        run_in_thread = partial(run_in_own_thread, reactor)
+        yield LeftQueueMover(
+            section.path, store.outbox, run_in_thread=run_in_thread, clock=reactor, interval=section.worker_interval
+        )
 
 
-def _make_spam_trainer(section: SpamTrainingSection, reactor: "Reactor") -> SpamTrainer:
+def _make_spam_trainer(section: SpamTrainingSection, reactor: Reactor) -> SpamTrainer:
     if not section.endpoint.startswith(("http://", "https://")):
         raise ConfigurationInvalid(
             ["spam_training.endpoint: an address that begins with http:// or https:// is needed"]

@@ -39,7 +39,7 @@ from sora.observe import metrics
 from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.forwards import MemberCopy
 from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
-from sora.storage.interfaces.outbox import DatabaseOutbox
+from sora.storage.interfaces.outbox import OutgoingQueue
 
 DUPLICATE_WINDOW: Final = 86_400.0
 """Seconds in which equal messages for the same recipient count as retries.
@@ -63,7 +63,7 @@ class Deliverer:
         appender: Appender,
         hostname: str,
         decide: FilingDecider = decide_for_inbox,
-        outbox: DatabaseOutbox | None = None,
+        outbox: OutgoingQueue | None = None,
         forwarding: ForwardingServices | None = None,
         duplicate_window: float = DUPLICATE_WINDOW,
         quota_watch: QuotaWatch | None = None,

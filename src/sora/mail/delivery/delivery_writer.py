@@ -26,7 +26,7 @@ from sora.mail.mailbox_rules import find_or_create_mailbox
 from sora.mail.quota import QuotaWatch
 from sora.storage.interfaces.mail_store import MailboxStore, MessageStore
 from sora.storage.interfaces.model import InsertedMessage, MailboxByName, NewMailbox, NewMessage
-from sora.storage.interfaces.outbox import DatabaseOutbox, NewOutgoing
+from sora.storage.interfaces.outbox import NewOutgoing, OutgoingQueue
 
 log = Logger()
 
@@ -37,7 +37,7 @@ class DeliveryWriter:
 
     _mailboxes: MailboxStore
     _messages: MessageStore
-    _outbox: DatabaseOutbox | None
+    _outbox: OutgoingQueue | None
     _quota_watch: QuotaWatch
     _refuses_for_good: bool
 

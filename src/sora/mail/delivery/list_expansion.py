@@ -22,7 +22,7 @@ from sora.sieve.message import ScriptMessage
 from sora.storage.interfaces.accounts import AccountStore, RecipientRow
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.hand_overs import MemberCells
-from sora.storage.interfaces.outbox import DatabaseOutbox
+from sora.storage.interfaces.outbox import OutgoingQueue
 
 _LOOP_TEXT: Final = "its forward is a loop"
 
@@ -32,7 +32,7 @@ class ForwardingServices:
     """The stores and rules that all forwarded messages share."""
 
     accounts: AccountStore
-    outbox: DatabaseOutbox
+    outbox: OutgoingQueue
     redirects: RedirectRules
     rules: ForwardRules = attrs.Factory(ForwardRules)
     cells: MemberCells | None = None

@@ -28,7 +28,7 @@ from sora.storage.interfaces.accounts import AccountStatus, RecipientRow
 from sora.storage.interfaces.mail_store import MessageStore
 from sora.storage.interfaces.mailbox_events import MailboxEvent
 from sora.storage.interfaces.model import FetchWant, FlagChange, InsertedMessage, MailboxByName, NewMessage
-from sora.storage.interfaces.outbox import DatabaseOutbox, NewOutgoing, RememberedKey
+from sora.storage.interfaces.outbox import NewOutgoing, OutgoingQueue, RememberedKey
 from sora.storage.interfaces.scripts import ActiveScript, ScriptStore
 
 PAGE: Final = 25
@@ -52,7 +52,7 @@ class EventScriptRunner:
         appender: Appender,
         reader: MessageReader,
         messages: MessageStore,
-        outbox: DatabaseOutbox,
+        outbox: OutgoingQueue,
         scripts: ScriptStore,
     ) -> None:
         """`messages` must not record events, or scripts would trigger each other."""

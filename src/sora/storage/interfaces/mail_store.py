@@ -62,7 +62,7 @@ from sora.storage.interfaces.model import (
     TransferResult,
 )
 from sora.storage.interfaces.object_changes import ObjectChangeLog
-from sora.storage.interfaces.outbox import DatabaseOutbox
+from sora.storage.interfaces.outbox import OutgoingQueue
 from sora.storage.interfaces.push_subscriptions import PushSubscriptionStore
 from sora.storage.interfaces.quotas import QuotaStore
 from sora.storage.interfaces.recovery import RecoveryStore
@@ -487,7 +487,7 @@ class MailStore(TransactionalStore, Protocol):
     texts: TextStore
     scripts: ScriptStore
     vacations: VacationStore
-    outbox: DatabaseOutbox
+    outbox: OutgoingQueue
     mailbox_events: MailboxEventStore
     recoveries: RecoveryStore
     deleted_mail: DeletedMailStore

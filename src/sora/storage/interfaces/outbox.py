@@ -5,9 +5,8 @@ all nodes claim rows for a limited time and record the results.
 """
 
 import math
-from collections import Counter
-from collections.abc import Callable, Collection, Iterable, Sequence
-from datetime import UTC, datetime
+from collections.abc import Collection, Sequence
+from datetime import datetime
 from enum import Enum
 from typing import TYPE_CHECKING, Final, Protocol
 
@@ -158,66 +157,6 @@ class Destination:
     error: str | None = None
 
 
-class FailingDestinations:
-    """Failing destinations, for queues that keep this state in memory."""
-
-    def __init__(self, clock: Callable[[], float]) -> None:
-        """`clock` returns seconds since 1970."""
-        self._clock = clock
-        self._failing: dict[str, Destination] = {}
-
-    def record_failure(self, name: str, error: str | None, pauses: Sequence[float]) -> None:
-        """Record a failure and pause the destination. Without an error, forget its failures.
-
-        `pauses` are the seconds after the first failure, the second and so on; the last one repeats.
-        """
-        if error is None:
-            self._failing.pop(name, None)
-            return
-        now = self._clock()
-        before = self._failing.get(name)
-        failures = 1 if before is None else before.failures + 1
-        until = now + pauses[min(failures, len(pauses)) - 1]
-        since = datetime.fromtimestamp(now, UTC) if before is None else before.failing_since
-        self._failing[name] = Destination(name, 0, failures, since, datetime.fromtimestamp(until, UTC), error)
-
-    def resume(self, recipients: Iterable[str]) -> None:
-        """Forget the failures of the destinations of some recipients."""
-        for recipient in recipients:
-            self._failing.pop(get_destination(recipient), None)
-
-    def record_success(self, recipients: Iterable[str]) -> None:
-        """Forget the failures of destinations that accepted mail, and those of the relay."""
-        self.resume(recipients)
-        self._failing.pop(RELAY_DESTINATION, None)
-
-    def list_paused(self) -> set[str]:
-        """Return the destinations that are paused now."""
-        now = datetime.fromtimestamp(self._clock(), UTC)
-        return {
-            name
-            for name, failing in self._failing.items()
-            if name != RELAY_DESTINATION and failing.paused_until and failing.paused_until > now
-        }
-
-    def list_destinations(self, recipients: Iterable[str], limit: int) -> list[Destination]:
-        """Return the result of `OutgoingQueue.list_destinations`; `recipients` are those of all waiting messages."""
-        waiting = Counter(map(get_destination, recipients))
-        destinations = [
-            attrs.evolve(destination, waiting=waiting.pop(name, 0)) for name, destination in self._failing.items()
-        ]
-        destinations += [Destination(name, count) for name, count in waiting.items()]
-        return sorted(
-            destinations,
-            key=lambda destination: (
-                not destination.failures,
-                destination.name != RELAY_DESTINATION,
-                -destination.waiting,
-                destination.name,
-            ),
-        )[:limit]
-
-
 @attrs.frozen
 class QueueBacklog:
     """The numbers and sizes of queued messages."""
@@ -231,7 +170,7 @@ class QueueBacklog:
 
 
 class OutgoingQueue(Protocol):
-    """The outgoing queue."""
+    """The outgoing queue, whose transactions can also store mail."""
 
     def add(self, outgoing: Sequence[NewOutgoing]) -> "Deferred[None]":
         """Queue messages, all or none."""
@@ -306,10 +245,6 @@ class OutgoingQueue(Protocol):
 
     def count_backlog(self) -> "Deferred[QueueBacklog]":
         """Return the numbers and sizes of queued messages."""
-
-
-class DatabaseOutbox(OutgoingQueue, Protocol):
-    """The outgoing queue in the database, whose transactions can also store mail."""
 
     def set_training(self, wanted: bool) -> "Deferred[None]":
         """Set whether moving messages into or out of Junk queues them for spam training."""

@@ -201,7 +201,7 @@ SELECT count(*) FILTER (WHERE o.failed_at IS NULL AND coalesce(o.leased_until <=
 
 
 class PostgresOutbox:
-    """`storage.interfaces.outbox.DatabaseOutbox` on PostgreSQL."""
+    """`storage.interfaces.outbox.OutgoingQueue` on PostgreSQL."""
 
     def __init__(self, database: DatabaseClient, messages: MessageInserter) -> None:
         """`messages` stores the mail of deliveries that also queue some."""
