@@ -29,7 +29,8 @@ PIP_PROGRESS := { line[NR % 30] = $$0 } \
 CHECKOUT_FILE := $(VENV)/lib/python3*/site-packages/sora-checkout.pth
 IS_SAME_CHECKOUT := [ "$$(cat $(CHECKOUT_FILE) 2>/dev/null)" = "$$(pwd -P)" ]
 
-# Installs sora with the extras $(1). Replaces an environment that is incomplete, or of another Python or checkout.
+# Installs sora with the extras $(1) and the options $(2) of pip.
+# Replaces an environment that is incomplete, or of another Python or checkout.
 define install
 	@$(PYTHON) -c 'import sys; sys.exit(sys.version_info < (3, 11))' || \
 	  { echo "sora needs Python 3.11 or newer, and $(PYTHON) is not; name another: make $(MAKECMDGOALS) PYTHON=python3.12"; exit 1; }
@@ -38,7 +39,7 @@ define install
 	@printf 'installing into $(VENV), once, a minute or two:'
 	@$(BIN)/python -m pip install --quiet --upgrade pip setuptools-scm
 	@# setuptools warns that a folder with the package's name could hide the package. This checkout has none.
-	@{ PYTHONWARNINGS='ignore:Editable installation' $(BIN)/python -m pip install --editable '.[$(1)]' 2>&1; \
+	@{ PYTHONWARNINGS='ignore:Editable installation' $(BIN)/python -m pip install $(2) --editable '.[$(1)]' 2>&1; \
 	  echo "status $$?"; } | awk '$(PIP_PROGRESS)'
 	@# An editable installation adds only src/ to Python's path, not twisted/plugins.
 	@pwd -P > "$$($(BIN)/python -c 'import sysconfig; print(sysconfig.get_path("purelib"))')/sora-checkout.pth"
@@ -61,7 +62,7 @@ endif
 reinstall:
 
 $(VENV)/.ready: setup.cfg pyproject.toml $(REINSTALL)
-	$(call install,embedded$(comma)dev)
+	$(call install,embedded$(comma)dev,--constraint requirements/tests.txt)
 	@$(BIN)/python -m pip install --quiet python-ldap >/dev/null 2>&1 || \
 	  echo "the tests of LDAP are skipped: python-ldap needs libldap-dev and libsasl2-dev to be built"
 	@touch $(VENV)/.ready-to-run $@

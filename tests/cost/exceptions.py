@@ -45,7 +45,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.admin.migration.decompression": "wraps files; the parsers of their contents are searched",
     "sora.admin.migration.mail_files.streams": "wraps files; the parsers of their contents are searched",
     "sora.auth.password_verifier": "passes passwords to threads; the hash determines the cost",
-    "sora.servers.http.server.UpgradedInput": "forwards octets; the package wsproto parses WebSocket frames",
+    "sora.servers.http.streams.UpgradedInput": "forwards octets; the package wsproto parses WebSocket frames",
     "sora.servers.use_cases.downloads": "sends octets without parsing them",
     "sora.servers.user_api.messages": "sends octets without parsing them; the parsers of messages are searched",
     "sora.mail.part_reader": "runs functions in other threads",

@@ -9,7 +9,7 @@ from twisted.internet.protocol import Factory
 
 from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.config.load import parse_configuration
-from sora.servers.proxy import pool
+from sora.servers.proxy import backend_health
 from tests.dialogs.connections import TcpClient
 from tests.dialogs.runner import Run
 from tests.dialogs.script import Dialog
@@ -49,7 +49,7 @@ class ProxiedDialogServer(TcpDialogServer):
         )
         self.node = ProxyOnlyServer(parse_configuration(text, Path(self._state.name)), self._reactor)
         # On a busy machine the proxy would give up waiting, and offer none of the backend's capabilities.
-        with mock.patch.object(pool, "FIRST_ANSWER_TIMEOUT", 60.0):
+        with mock.patch.object(backend_health, "FIRST_ANSWER_TIMEOUT", 60.0):
             await self.node.start()
 
     async def connect(self) -> TcpClient:

@@ -53,8 +53,3 @@ expires_option = click.option(
 def format_bounds(protocols: tuple[str, ...], networks: tuple[str, ...]) -> str:
     """Return the protocols and networks of a password as text."""
     return f"{', '.join(protocols) or 'all protocols'} from {', '.join(networks) or 'everywhere'}"
-
-
-def format_time(moment: datetime | None, none: str) -> str:
-    """Return a time in UTC as text for lists, or `none` if there is no time."""
-    return none if moment is None else f"{moment.astimezone(UTC):%Y-%m-%d %H:%M}"

@@ -11,7 +11,7 @@ import sys
 import time
 import unicodedata
 from collections.abc import Callable, Iterable, Sequence
-from datetime import datetime
+from datetime import UTC, datetime
 from enum import Enum
 from typing import Any, Final, TypeVar
 
@@ -117,6 +117,11 @@ def _cut_text(text: str, most: int) -> str:
 def format_count(number: int, noun: str) -> str:
     """Return a number with a noun whose plural ends in s."""
     return f"{number:,} {noun}{'' if number == 1 else 's'}"
+
+
+def format_time(moment: datetime | None, none: str) -> str:
+    """Return a time in UTC as text for lists, or `none` if there is no time."""
+    return none if moment is None else f"{moment.astimezone(UTC):%Y-%m-%d %H:%M}"
 
 
 def format_octets(number: int) -> str:

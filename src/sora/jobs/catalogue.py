@@ -11,6 +11,7 @@ from twisted.logger import Logger
 from sora import aio
 from sora.core.errors import Busy, NoSuchAccount, SoraError
 from sora.jobs.item_guard import ObjectAccess
+from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.catalogue import CatalogueWriter
 from sora.storage.interfaces.catalogue import CatalogueStore, ExaminedAccount
@@ -64,7 +65,7 @@ class CatalogueKeeper(BackgroundWorker):
                 began = self._clock.seconds()
                 write = partial(self._write_account, account)
                 await self.guard.attempt([f"account {account.account}"], write, ObjectAccess.WRITE, pause=self._age)
-                await aio.sleep(self._clock, (self._clock.seconds() - began) * (1.0 / _SHARE - 1.0))
+                await rest_after_work(self._clock, began, share=_SHARE)
         if len(accounts) == _ACCOUNTS_PAGE:
             return True
         self._is_complete = self._is_complete or await self._cataloguer.mark_complete()

@@ -7,10 +7,10 @@ from typing import Final
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
-from sora import aio
 from sora.config.storage import DescriptionsSection
 from sora.core.errors import BodyMissing, Corrupt
 from sora.core.ids import BodyId
+from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.description_renewal import DescriptionRenewer
 from sora.mime.description import VERSION
@@ -70,7 +70,7 @@ class Describer(BackgroundWorker):
                 await self._describe_bodies(page.bodies)
             self._position = page.upto
             self._done = BodyId(max(0, min(page.upto, turn.newest - _CHECKED_AGAIN)))
-        await aio.sleep(self._clock, (self._clock.seconds() - began) * (100.0 / self._settings.share - 1.0))
+        await rest_after_work(self._clock, began, share=self._settings.share / 100)
         return True
 
     async def _find_due_bodies(self) -> list[BodyRef]:

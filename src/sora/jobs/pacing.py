@@ -1,7 +1,9 @@
 """Lets the jobs whose work can wait give way to clients.
 
-While the processors are busy, such a job works for a tenth of the time. So it never stops completely, and a little
-work is still done at once.
+A job that burdens this host's processors has a `JobPacer`. While they are busy, it works for a tenth of the time. So it
+never stops completely, and a little work is still done at once.
+
+A job that burdens the stores calls `rest_after_work`, because this host cannot see how busy they are.
 """
 
 import os
@@ -22,6 +24,11 @@ PAUSE: Final = 0.1
 """Seconds after which a waiting job looks at the processors again."""
 _SPARE_MIN: Final = 0.5
 """The part of a processor that must be unused."""
+
+
+async def rest_after_work(clock: IReactorTime, began: float, *, share: float) -> None:
+    """Pause for so long that the work since `began` was the part `share` of the time."""
+    await aio.sleep(clock, (clock.seconds() - began) * (1.0 / share - 1.0))
 
 
 def read_idle_seconds(path: Path = Path("/proc/stat")) -> float | None:

@@ -5,15 +5,15 @@ from typing import Final
 
 from twisted.internet.interfaces import IReactorTime
 
-from sora import aio
+from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
 from sora.storage.interfaces.mail_store import MessageStore
 
 _INTERVAL: Final = 30.0
 _MESSAGES_MIN: Final = 20_000
 """Messages of a mailbox whose sort keys are packed. For fewer, reading the bodies takes less than 0.2 s."""
-_PAUSE: Final = 2
-"""The length of the pauses, as a multiple of the time that packing took: PostgreSQL has other work."""
+_SHARE: Final = 1 / 3
+"""The part of its time that the job works: PostgreSQL has other work."""
 
 
 class SortKeyPacker(BackgroundWorker):
@@ -31,5 +31,5 @@ class SortKeyPacker(BackgroundWorker):
             return False
         mailbox, page = unpacked
         await self.guard.attempt([f"mailbox {mailbox}"], partial(self._messages.pack_sort_keys, mailbox, page))
-        await aio.sleep(self._clock, _PAUSE * (self._clock.seconds() - began))
+        await rest_after_work(self._clock, began, share=_SHARE)
         return True

@@ -29,7 +29,7 @@ class LogRecord:
     level: str
     message: str
     event: str = ""
-    """The event's name in `events.py`; empty for messages of libraries."""
+    """The event's name in the reference; empty for messages of libraries."""
     source: str = ""
     context: Mapping[str, str] = attrs.Factory(dict)
     values: Mapping[str, Any] = attrs.Factory(dict)
@@ -70,9 +70,14 @@ def _format_message(record: LogRecord) -> str:
     return escape_text(text)
 
 
+def _format_event(record: LogRecord) -> str:
+    """Return the last field of a line. Patterns such as that for fail2ban expect the message right after the level."""
+    return f" event={record.event}" if record.event else ""
+
+
 def format_text(record: LogRecord) -> bytes:
     """Return a line of text, followed by the indented traceback if there is one."""
-    line = f"{_format_time(record.time)} {record.level:5} {_format_message(record)}\n"
+    line = f"{_format_time(record.time)} {record.level:5} {_format_message(record)}{_format_event(record)}\n"
     if record.trace:
         line += "".join(f"  {escape_text(trace_line)}\n" for trace_line in record.trace.rstrip().split("\n"))
     return line.encode("utf-8", "backslashreplace")
@@ -128,7 +133,9 @@ class SyslogFormat:
         """Return a record in the format of syslog(3), which daemons expect at the system's own socket."""
         when = time.strftime("%b %e %H:%M:%S", time.localtime(record.time))
         head = f"<{self._facility + _SEVERITIES[record.level]}>{when} {PROGRAM}[{os.getpid()}]: "
-        return _cut_octets(head.encode() + self._format_content(record), SYSLOG_OCTETS_MAX)
+        # This format has no field for the event's name.
+        event = b"" if self._json else _format_event(record).encode()
+        return _cut_octets(head.encode() + self._format_content(record) + event, SYSLOG_OCTETS_MAX)
 
 
 def format_journald(record: LogRecord) -> bytes:

@@ -1,6 +1,8 @@
 """How events are written: one record each, whatever users put into them."""
 
 import json
+import re
+from pathlib import Path
 from typing import Any
 
 from twisted.trial import unittest
@@ -23,6 +25,22 @@ class TextTests(unittest.SynchronousTestCase):
             log_formats.format_text(record(context={"peer": "192.0.2.1"})),
             b"2023-11-14T22:13:20.125+00:00 warn  hello peer=192.0.2.1\n",
         )
+
+    def test_text_log_line_ends_with_the_name_of_its_event(self) -> None:
+        named = record(event="not-forwarded", context={"peer": "192.0.2.1"})
+        self.assertTrue(log_formats.format_text(named).endswith(b" hello peer=192.0.2.1 event=not-forwarded\n"))
+        self.assertTrue(log_formats.SyslogFormat(2, "mx").format_local(named).endswith(b" event=not-forwarded"))
+        self.assertTrue(log_formats.SyslogFormat(2, "mx", json_lines=True).format_local(named).endswith(b"}"))
+
+    def test_documented_pattern_for_fail2ban_finds_the_peer_of_a_refused_sign_in(self) -> None:
+        page = Path(__file__).parents[3] / "docs" / "operate" / "monitor.md"
+        [pattern] = re.findall("failregex = (.*)", page.read_text())
+        message = "sign-in refused: wrong password; name ann@example.org, peer 192.0.2.7, imap PLAIN"
+        for context in ({}, {"protocol": "imap", "session": "s1"}):
+            line = log_formats.format_text(record(message, "info", event="sign-in-refused", context=context)).decode()
+            # fail2ban removes the time before it applies the pattern.
+            found = re.search(pattern.replace("<ADDR>", "([0-9.]+)"), line[line.index(" ") :])
+            self.assertEqual(found and found[1], "192.0.2.7")
 
     def test_control_characters_in_logged_values_are_escaped(self) -> None:
         line = log_formats.format_text(record(HOSTILE, context={"account": HOSTILE})).decode()

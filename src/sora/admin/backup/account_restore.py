@@ -12,10 +12,11 @@ from typing import Final
 
 import attrs
 
+from sora.admin.backup.mailbox_audience import MailboxInStore, check_no_new_readers
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.migration.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
 from sora.core.address import find_released_address
-from sora.core.errors import AccountExists, NoSuchAccount, NotPermitted, SoraError
+from sora.core.errors import AccountExists, NoSuchAccount, SoraError
 from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.core.password_marker import is_marker
@@ -38,7 +39,7 @@ from sora.storage.interfaces.account_parts import list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, CredentialKind, StoredCredentialHash
 from sora.storage.interfaces.contacts import iterate_card_pages
 from sora.storage.interfaces.credentials import NewCredential
-from sora.storage.interfaces.grants import ANYONE, GROUP_PREFIX, VisibleMailbox
+from sora.storage.interfaces.grants import VisibleMailbox
 from sora.storage.interfaces.mail_store import BodyReader, MailStore
 from sora.storage.interfaces.model import FetchRow, FetchWant, InsertedMessage, MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.second_factors import FactorKind
@@ -47,9 +48,6 @@ PAGE: Final = 5_000
 _RECOUNTS_MAX: Final = 5
 """How often the account is read again for messages that were moved while it was read."""
 _LOCATION: Final = FetchWant.BODY_REF | FetchWant.INTERNAL_DATE
-
-_Person = str
-"""The permanent id of an account, or `@DOMAIN` for anyone in a domain."""
 
 
 @attrs.define
@@ -78,18 +76,6 @@ class _FormerMailbox:
     """All its messages by UID."""
     missing: list[int] = attrs.Factory(list)
     """The UIDs of the messages that the account lacks."""
-
-
-@attrs.frozen
-class _Audience:
-    """The people in the access control list of a mailbox."""
-
-    readers: dict[_Person, str] = attrs.Factory(dict)
-    """Those who are granted reading, each with an identifier that grants it."""
-    restricted: set[_Person] = attrs.Factory(set)
-    """Those whom a denial may keep from reading."""
-    excluded: set[_Person] = attrs.Factory(set)
-    """Those whom a denial certainly keeps from reading."""
 
 
 class AccountRestore:
@@ -174,7 +160,9 @@ class AccountRestore:
                 if row.id not in existing and mailbox.special_use is not None:
                     await importer.assign_special_uses({mailbox.special_use: row.name})
                 if one.missing:
-                    await self._check_no_new_readers(mailbox, row, former, account)
+                    await check_no_new_readers(
+                        MailboxInStore(self._source, former, mailbox), MailboxInStore(self._target, account, row)
+                    )
                 if row.uid_validity == mailbox.uid_validity:
                     was_lost = row.uid_next < mailbox.uid_next
                 else:
@@ -345,23 +333,6 @@ class AccountRestore:
                     if error.temporary:
                         raise
                     result.problems.append(f"rights in {row.name} of {owner.address} are no longer denied: {error}")
-
-    async def _check_no_new_readers(
-        self, mailbox: MailboxRow, present: MailboxRow, former: AccountRow, account: AccountRow
-    ) -> None:
-        """Raise `NotPermitted` if the present mailbox would show the messages to people who could not read them.
-
-        This holds also for the very same mailbox: its owner may have removed the messages in order to share it.
-        """
-        before = await _read_audience(self._source, mailbox.id, former)
-        now = await _read_audience(self._target, present.id, account)
-        is_denial_lifted = not before.restricted <= now.excluded
-        for person, identifier in now.readers.items():
-            if is_denial_lifted or not (person in before.readers or _make_anyone(account) in before.readers):
-                raise NotPermitted(
-                    f"not restored, because {present.name} is shared with {identifier} now, and so with somebody who "
-                    "could not read these messages: remove this right, and repeat the command"
-                )
 
     # ------------------------------------------------------------ messages
 
@@ -557,41 +528,6 @@ def _subtract_present(mailbox: _FormerMailbox, uids: Iterable[int], present: Cou
         else:
             missing.append(uid)
     return missing
-
-
-async def _read_audience(store: MailStore, mailbox: MailboxId, owner: AccountRow) -> _Audience:
-    """Return the people whom the access control list of a mailbox lets read, or keeps from reading."""
-    audience = _Audience()
-    entries = [entry for entry in await store.grants.read_acl_entries(mailbox) if _allows_reading(entry.grant.rights)]
-    has_administrator = any("a" in entry.grant.rights and not entry.grant.negative for entry in entries)
-    for entry in entries:
-        people = await _read_people(store, entry.identifier, owner)
-        if not entry.grant.negative:
-            audience.readers.update(dict.fromkeys(people, entry.identifier))
-            continue
-        audience.restricted.update(people)
-        if "r" in entry.grant.rights and ("a" in entry.grant.rights or not has_administrator):
-            audience.excluded.update(people)
-    return audience
-
-
-async def _read_people(store: MailStore, identifier: str, owner: AccountRow) -> list[_Person]:
-    """Return whom an identifier means in this store: groups change, and an address can pass to another person."""
-    if identifier == ANYONE:
-        return [_make_anyone(owner)]
-    addresses: Sequence[str] = [identifier]
-    if identifier.startswith(GROUP_PREFIX):
-        addresses = dict(await store.grants.list_groups(identifier.rpartition("@")[2])).get(identifier, ())
-    return [(await store.accounts.read_account(address)).permanent_id for address in addresses]
-
-
-def _make_anyone(owner: AccountRow) -> _Person:
-    return "@" + owner.address.rpartition("@")[2]
-
-
-def _allows_reading(rights: Rights) -> bool:
-    """Return whether rights let their holder read, or grant that right to themselves."""
-    return "r" in rights or "a" in rights
 
 
 def _combine_denials(mailbox: VisibleMailbox) -> Rights:

@@ -22,7 +22,7 @@ from sora.admin.backup.repository import BackupFailed
 from sora.mail.importing import MODSEQ_GAP, count_skipped_numbers
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
-from sora.storage.postgres.rows import MAILBOX_COLUMNS
+from sora.storage.postgres.mail.mailbox_rows import MAILBOX_COLUMNS
 from sora.storage.postgres.schema import definitions
 from sora.storage.postgres.schema.migrate import CREATE_VERSIONS, load_deltas
 

@@ -6,8 +6,8 @@ import click
 
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import domain_callback, make_callback
-from sora.admin.password_bounds import expires_option, format_time
-from sora.admin.terminal import json_option, print_json, print_lines, print_text
+from sora.admin.password_bounds import expires_option
+from sora.admin.terminal import format_time, json_option, print_json, print_lines, print_text
 from sora.servers.admin_api.masters import KEY_NAME, create_api_key, list_api_keys, revoke_api_key
 from sora.storage.interfaces.api_keys import ApiKeyRow
 

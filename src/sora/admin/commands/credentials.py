@@ -16,11 +16,12 @@ from sora.admin.parameters import (
     new_address_callback,
     print_released,
 )
-from sora.admin.password_bounds import expires_option, format_bounds, format_time, network_option, protocol_option
+from sora.admin.password_bounds import expires_option, format_bounds, network_option, protocol_option
 from sora.admin.password_input import PasswordInput, add_password_options
 from sora.admin.terminal import (
     TerminalTable,
     confirm,
+    format_time,
     json_option,
     print_json,
     print_note,

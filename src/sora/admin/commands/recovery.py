@@ -8,8 +8,15 @@ import click
 from sora.admin.client.operation_caller import OperationCaller
 from sora.admin.invocation import Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import add_account_argument, moment_callback
-from sora.admin.password_bounds import format_time
-from sora.admin.terminal import dry_run_option, json_option, make_visible, print_json, print_note, print_text
+from sora.admin.terminal import (
+    dry_run_option,
+    format_time,
+    json_option,
+    make_visible,
+    print_json,
+    print_note,
+    print_text,
+)
 from sora.core.units import format_duration
 from sora.mail.mailbox_rules import normalize_mailbox_name
 from sora.mail.recovery import RestoredPart

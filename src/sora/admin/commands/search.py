@@ -7,8 +7,7 @@ import click
 
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument, moment_callback
-from sora.admin.password_bounds import format_time
-from sora.admin.terminal import TerminalTable, json_option, print_json, print_note
+from sora.admin.terminal import TerminalTable, format_time, json_option, print_json, print_note
 from sora.servers.admin_api.search import find_messages
 from sora.servers.http.json_values import to_json_value
 from sora.servers.use_cases.search import PAGE_SIZE_DEFAULT, PAGE_SIZE_MAX

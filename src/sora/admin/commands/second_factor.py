@@ -4,8 +4,7 @@ import click
 
 from sora.admin.invocation import Invocation, pass_invocation
 from sora.admin.parameters import add_account_argument
-from sora.admin.password_bounds import format_time
-from sora.admin.terminal import confirm, json_option, print_json, print_text, yes_option
+from sora.admin.terminal import confirm, format_time, json_option, print_json, print_text, yes_option
 from sora.servers.admin_api.second_factors import list_second_factors, reset_second_factors, set_factor_requirement
 
 

@@ -6,10 +6,10 @@ from pathlib import Path
 import click
 
 from sora.admin.invocation import Invocation, pass_invocation
-from sora.admin.password_bounds import format_time
 from sora.admin.terminal import (
     TerminalTable,
     confirm,
+    format_time,
     json_option,
     print_json,
     print_note,

@@ -5,8 +5,15 @@ from collections.abc import Sequence
 import click
 
 from sora.admin.invocation import Invocation, pass_invocation
-from sora.admin.password_bounds import format_time
-from sora.admin.terminal import TerminalTable, dry_run_option, json_option, print_json, print_note, print_text
+from sora.admin.terminal import (
+    TerminalTable,
+    dry_run_option,
+    format_time,
+    json_option,
+    print_json,
+    print_note,
+    print_text,
+)
 from sora.servers.admin_api.caller import PAGE_SIZE_MAX
 from sora.servers.admin_api.uploads import get_uploader_status, resolve_uploads, retry_uploads
 

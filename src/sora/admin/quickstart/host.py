@@ -212,7 +212,7 @@ def find_start_failure(service: str, since: float) -> str | None:
     reasons = [line.partition(START_FAILURE_TEXT)[2] for line in log if START_FAILURE_TEXT in line]
     # If the server failed before it could log, the reason is the line before systemd's message.
     reasons = reasons or [line for line, after in pairwise(log) if "Main process exited" in after]
-    return reasons[-1] if reasons else None
+    return reasons[-1].removesuffix(" event=start-failed") if reasons else None
 
 
 def make_server_command(programs: Path, config: Path) -> list[str]:

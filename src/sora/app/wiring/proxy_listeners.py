@@ -28,6 +28,7 @@ from sora.servers.imap.services import normalize_capabilities
 from sora.servers.lmtp import IDLE_TIMEOUT, PRIVATE_NETWORKS
 from sora.servers.proxy.assigned_accounts import AssignedAccounts
 from sora.servers.proxy.backend import Backend
+from sora.servers.proxy.backend_health import BackendHealth
 from sora.servers.proxy.http import HttpDialogue, HttpProxyFactory, HttpProxyServices
 from sora.servers.proxy.imap import ImapProxyFactory, ImapProxyServices
 from sora.servers.proxy.imap_dialogue import ImapDialogue
@@ -35,7 +36,7 @@ from sora.servers.proxy.lmtp import LmtpProxyFactory, LmtpProxyServices
 from sora.servers.proxy.lmtp_dialogue import LmtpDialogue
 from sora.servers.proxy.lookup import RemoteUserLookup
 from sora.servers.proxy.managesieve import ManageSieveDialogue, ManageSieveProxyFactory
-from sora.servers.proxy.pool import BackendConnectOptions, BackendDialogue, BackendHealth, BackendPool, CellRoutes
+from sora.servers.proxy.pool import BackendConnectOptions, BackendDialogue, BackendPool, CellRoutes
 from sora.servers.proxy.pop3 import Pop3Dialogue, Pop3ProxyFactory
 from sora.servers.proxy.proxy_connection import BackendMaster, ProxyServices
 from sora.storage.interfaces.accounts import LoginAccount

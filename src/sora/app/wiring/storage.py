@@ -22,7 +22,7 @@ from sora.app.wiring.database import (
     make_database_settings,
     make_reader_settings,
 )
-from sora.app.wiring.objects import make_key_ring, mark_state, name_object_store, open_bucket, open_objects
+from sora.app.wiring.objects import make_key_ring, mark_state, open_bucket, open_objects
 from sora.app.wiring.state_directory import require_state
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
@@ -54,7 +54,6 @@ from sora.storage.text_packs import TextSection, TextTable
 
 if TYPE_CHECKING:
     from sora.directory.user_directory import UserDirectory
-    from sora.storage.postgres.cells.own_cell import CellMembership
     from sora.storage.postgres.cells.router import CellRouter
 
 log = Logger()
@@ -222,7 +221,9 @@ async def open_storage(
         store = await open_database(configuration, settings, reactor, closers, change_page, forwarded_feed, cells=cells)
         is_cell_node = cells is not None and configuration.uses_mail_storage()
         if is_cell_node:
-            await _record_node_objects(configuration, store)
+            from sora.app.wiring.cell_identity import record_node_objects
+
+            await record_node_objects(configuration, store)
         if store.user_directory is not None:
             # A missing library or secret ends the start. The directory itself may be away.
             store.user_directory.client.make_connection()
@@ -289,7 +290,11 @@ async def open_database(
 
     `checks_objects`: raise `ConfigurationInvalid` if a selected pool has another object store than the cell's nodes.
     """
-    cell = None if cells is None else await _find_membership(configuration, settings, reactor, cells.router)
+    cell = None
+    if cells is not None:
+        from sora.app.wiring.cell_identity import find_membership
+
+        cell = await find_membership(configuration, settings, reactor, cells.router)
     store = PostgresStore(
         settings,
         reactor,
@@ -314,11 +319,12 @@ async def open_database(
     wants_packs = configuration.storage.text_packs is not False
     store.policy.texts.are_packed = wants_packs and await store.is_delta_required(TEXT_PACKS_DELTA)
     if cell is not None:
+        from sora.app.wiring.cell_identity import check_pool_objects
         from sora.storage.postgres.cells.own_cell import OwnCell
 
         await OwnCell(store.database).raise_sequences()
         if configuration.selected_cell and checks_objects:
-            await _check_pool_objects(configuration, store)
+            await check_pool_objects(configuration, store)
     users = None
     if configuration.directory is not None:
         from sora.app.wiring.user_directory import make_user_directory
@@ -334,24 +340,6 @@ async def open_database(
         others = ProviderUsersOfCells(pools, cells.router, cells.reach_store, reactor)
         store.accounts.is_linked_elsewhere = others.is_linked
     return store
-
-
-async def _find_membership(
-    configuration: Configuration, settings: DatabaseSettings, reactor: Reactor, router: "CellRouter"
-) -> "CellMembership | None":
-    """Return the cell that a database is. Only that of a host without mail, such as a proxy, may be none."""
-    # An installation with one database does not import this module.
-    from sora.storage.postgres.cells.own_cell import CellMembership, read_cell_name
-
-    name, selected = await read_cell_name(settings, reactor), configuration.selected_cell
-    if name is not None and selected in ("", name):
-        return CellMembership(name, router)
-    if name is not None:
-        raise ConfigurationInvalid([f"the database of the pool {selected} is the cell {name}"])
-    if selected or configuration.uses_mail_storage():
-        database = f"the database of {selected}" if selected else "the database"
-        raise ConfigurationInvalid([f"{database} is no cell yet: run `sora-admin cells init` or `cells add` first"])
-    return None
 
 
 class CellStores:
@@ -439,36 +427,6 @@ class CellStores:
             await close_all(closers)
             raise
         return OpenStorage(store, configuration, settings, reactor, closers, examined)
-
-
-async def _record_node_objects(configuration: Configuration, store: PostgresStore) -> None:
-    """Record a node's object store in its cell. Raises `ConfigurationInvalid` if it is that of another cell's pool."""
-    from sora.storage.postgres.cells.own_cell import OwnCell
-
-    def locate_objects(settings: Configuration) -> tuple[object, str]:
-        return None if settings.s3 is None else settings.s3.url, name_object_store(settings)
-
-    own_cell, name = OwnCell(store.database), name_object_store(configuration)
-    cell = await own_cell.read_identity()
-    sharing = [
-        pool.name
-        for pool in configuration.pool
-        if pool.database is not None
-        and locate_objects(configuration.select_cell(pool.name)) == locate_objects(configuration)
-    ]
-    if cell is not None and sharing and cell.name not in sharing:
-        text = f"this node of the cell {cell.name} has {name}, which belongs to the pool {sharing[0]}"
-        raise ConfigurationInvalid([f"{text}: the cells would delete each other's bodies"])
-    await own_cell.record_object_store(name)
-
-
-async def _check_pool_objects(configuration: Configuration, store: PostgresStore) -> None:
-    from sora.storage.postgres.cells.own_cell import OwnCell
-
-    used, named = await OwnCell(store.database).read_object_store(), name_object_store(configuration)
-    if used not in (None, named):
-        text = f"the pool {configuration.selected_cell} has {named}, but the nodes of that cell use {used}"
-        raise ConfigurationInvalid([f"{text}: correct the pool, or restart a node if its store has changed"])
 
 
 async def open_cell_stores(

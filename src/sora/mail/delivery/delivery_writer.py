@@ -1,6 +1,7 @@
 """Writes the messages of a delivery to the store, and turns its answers into the outcomes of the recipients."""
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
+from typing import TypeVar
 
 import attrs
 from twisted.internet.defer import CancelledError
@@ -13,7 +14,6 @@ from sora.core.errors import (
     SoraError,
     Temporary,
 )
-from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
 from sora.mail.append import DeliveryBodies
 from sora.mail.filing_decision import (
@@ -29,6 +29,7 @@ from sora.storage.interfaces.model import InsertedMessage, MailboxByName, NewMai
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingQueue
 
 log = Logger()
+T = TypeVar("T")
 
 
 @attrs.define
@@ -49,7 +50,7 @@ class DeliveryWriter:
         outcomes: dict[str, DeliveryOutcome] = {}
         for (target, message), result in zip(copies, results, strict=True):
             if isinstance(result, NoSuchMailbox):
-                result = await self._retry_into_inbox(target, message, result)
+                result = await self._retry_with_inbox(target, [message], self._insert_only_message)
             bodies.record_outcome(message.body, result)
             self._check_quota_warnings(target, result)
             outcomes[target.full_address] = self._convert_outcome(result)
@@ -66,31 +67,29 @@ class DeliveryWriter:
         """Store and queue all that was decided in one transaction; missing mailboxes are replaced by INBOX."""
         if not (messages or outgoing or decision.keys_to_remember) or self._outbox is None:
             return HandledWithoutFiling()
-        used = [message.body for message in messages] + [mail.body for mail in outgoing if mail.body is not None]
-        result: InsertedMessage | Exception | None = None
-        for last in (False, True):
+        queued_bodies = [mail.body for mail in outgoing if mail.body is not None]
+        outbox = self._outbox
+
+        async def store(copies: list[NewMessage]) -> InsertedMessage | Exception | None:
             try:
-                stored = await self._outbox.insert_and_queue(messages, outgoing, decision.keys_to_remember)
-                result = stored[0] if stored else None
-                for message, outcome in zip(messages, stored, strict=True):
-                    bodies.record_outcome(message.body, outcome)
-                bodies.record_queued(used[len(messages) :])
-                break
+                stored = await outbox.insert_and_queue(copies, outgoing, decision.keys_to_remember)
             except CancelledError:
                 raise
-            except NoSuchMailbox as error:
-                result = error
-                if not last:
-                    messages = await self._substitute_inbox(target, messages)
             except SoraError as error:
-                result = error
-                break
+                return error
             except Exception as error:  # noqa: BLE001  a bug below may have committed: the bodies must be settled as unknown
                 log.failure("applying the result of a filter failed unexpectedly", event="decision-broke")
-                result = error
-                break
+                return error
+            for message, outcome in zip(copies, stored, strict=True):
+                bodies.record_outcome(message.body, outcome)
+            bodies.record_queued(queued_bodies)
+            return stored[0] if stored else None
+
+        result = await store(messages)
+        if isinstance(result, NoSuchMailbox):
+            result = await self._retry_with_inbox(target, messages, store)
         if isinstance(result, Exception):
-            for body in used:
+            for body in (*(message.body for message in messages), *queued_bodies):
                 bodies.record_outcome(body, result)
             return self._convert_outcome(result)
         if result is None:
@@ -105,10 +104,23 @@ class DeliveryWriter:
             bodies.record_queued([mail.body for mail in outgoing if mail.body is not None])
             await self._outbox.add(outgoing)
 
+    async def _retry_with_inbox(
+        self, target: DeliveryTarget, messages: list[NewMessage], store: Callable[[list[NewMessage]], Awaitable[T]]
+    ) -> T | SoraError:
+        """Store messages again after `NoSuchMailbox`, with INBOX in place of the missing mailboxes."""
+        try:
+            messages = await self._substitute_inbox(target, messages)
+        except SoraError as error:
+            return error if error.temporary else NoSuchMailbox(str(error))
+        return await store(messages)
+
     async def _substitute_inbox(self, target: DeliveryTarget, messages: list[NewMessage]) -> list[NewMessage]:
         """Return the messages with INBOX in place of missing mailboxes, at most one copy of each body there."""
-        present_names = {row.name for row in (await self._mailboxes.read_listing(target.recipient.account)).mailboxes}
-        inbox = await self._find_or_create_inbox(target)
+        account = target.recipient.account
+        inbox = (await find_or_create_mailbox(self._mailboxes, account, NewMailbox(INBOX, subscribed=True)))[0].id
+        if len(messages) == 1:
+            return [attrs.evolve(messages[0], mailbox=inbox)]
+        present_names = {row.name for row in (await self._mailboxes.read_listing(account)).mailboxes}
         moved: dict[tuple[object, int], NewMessage] = {}
         for message in messages:
             mailbox = message.mailbox
@@ -138,19 +150,9 @@ class DeliveryWriter:
             log.failure("inserting a delivered message failed unexpectedly", event="insert-broke")
             return [error] * len(messages)
 
-    async def _retry_into_inbox(
-        self, target: DeliveryTarget, message: NewMessage, error: NoSuchMailbox
-    ) -> InsertedMessage | Exception:
-        """Insert a message whose mailbox is missing into INBOX, which is created if necessary."""
-        try:
-            inbox = await self._find_or_create_inbox(target)
-        except SoraError:
-            return error
-        return (await self._insert_messages([attrs.evolve(message, mailbox=inbox)]))[0]
-
-    async def _find_or_create_inbox(self, target: DeliveryTarget) -> MailboxId:
-        inbox = NewMailbox(INBOX, subscribed=True)
-        return (await find_or_create_mailbox(self._mailboxes, target.recipient.account, inbox))[0].id
+    async def _insert_only_message(self, messages: list[NewMessage]) -> InsertedMessage | Exception:
+        [result] = await self._insert_messages(messages)
+        return result
 
     def _check_quota_warnings(self, target: DeliveryTarget, result: InsertedMessage | Exception) -> None:
         if type(result) is InsertedMessage and result.quota_fill is not None:

@@ -137,6 +137,7 @@ class WebmailResponder:
             "ids": [PageCall.parse(request, self._identify(request)).read("emailId", str)],
             "properties": [TARGETS, WISH],
         }
+        # As a request of the page, so that the same sign-in, rights and limits apply as to its own JMAP calls.
         call = encode_json({"using": [CORE, MAIL], "methodCalls": [["Email/get", arguments, "0"]]})
         headers = {**api_request.headers, "content-type": "application/json"}
         answer = await self._api.answer(

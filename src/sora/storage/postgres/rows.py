@@ -1,12 +1,10 @@
-"""Conversion of PostgreSQL's rows to the values of `storage.interfaces.model`, and the column lists for them."""
-
-# ruff: noqa: S608  the pieces are constants of this module
+"""Converts PostgreSQL's rows to the values of `storage.interfaces`, and such values to parameters."""
 
 import json
 import re
 import sys
 from array import array
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable
 from enum import Enum
 from functools import cache
 from ipaddress import IPv4Network, IPv6Network
@@ -15,40 +13,13 @@ from typing import Any, Final, TypeVar, get_args, get_origin
 
 import attrs
 
-from sora.core.ids import BodyId, Uid
-from sora.storage.interfaces.model import Actor, BodyRef, HistoryReach, MailboxRow, PackedMessages
+from sora.core.ids import BodyId
+from sora.storage.interfaces.model import Actor, BodyRef, PackedMessages
 
 T = TypeVar("T")
 
 _SWAP: Final = sys.byteorder == "little"
 
-EPOCH: Final = "(SELECT number FROM database_epoch)"
-"""The present epoch; NULL before the first one."""
-IS_IN_EPOCH: Final = f"b.epoch >= coalesce({EPOCH}, 0)"
-"""Whether UIDs and modseqs can be assigned from the row `b` of `mailboxes` without calling `lock_mailbox`."""
-_MISSED_EPOCHS: Final = f"greatest({EPOCH} - b.epoch, 0)"
-LOST_MODSEQS: Final = f"""
-    CASE WHEN b.lost_to > 0 OR b.epoch < {EPOCH}
-         THEN compute_lost_modseqs(b.lost_from, b.lost_to, b.kept_modseqs, b.highest_modseq, {_MISSED_EPOCHS})
-         ELSE int8multirange() END"""
-"""The modseqs of the mailbox `b` that may belong to lost changes, as a multirange."""
-
-# Not EXISTS: with some thousand subscriptions, PostgreSQL would read all of them instead of looking up each name.
-MAILBOX_COLUMNS: Final = f"""
-    b.id, b.name, b.special_use, b.uid_validity, skip_uids(b.uid_next, {_MISSED_EPOCHS}) AS uid_next,
-    skip_modseqs(b.highest_modseq, {_MISSED_EPOCHS}) AS highest_modseq, b.messages, b.unseen, b.deleted,
-    b.size, b.deleted_size, b.recent, b.keywords, b.named_elsewhere,
-    coalesce((SELECT true FROM subscriptions AS s WHERE s.account_id = b.account_id AND s.name = b.name), false)
-        AS subscribed
-"""
-PRIVATE_COLUMNS: Final = MAILBOX_COLUMNS.replace(
-    "b.unseen",
-    """b.messages - coalesce((SELECT r.seen FROM private_readers AS r
-                               WHERE r.mailbox_id = b.id AND r.account_id = {reader}), 0) AS unseen""",
-)
-"""`MAILBOX_COLUMNS` for a reader with a private \\Seen."""
-MAILBOX_WIDTH: Final = 15
-"""The number of columns that `make_mailbox_row` reads."""
 
 PACKED_COLUMNS: Final = """
     coalesce(string_agg(uid_octets(uid), ''), ''), coalesce(string_agg(int2send(flags), ''), ''),
@@ -56,17 +27,6 @@ PACKED_COLUMNS: Final = """
     convert_to((json_object_agg(uid, keywords) FILTER (WHERE keywords IS NOT NULL))::text, 'UTF8')
 """
 """Messages as packed columns. The rows must come from a subquery in ascending order."""
-
-MAILBOX_AS_OCTETS: Final = """
-    convert_to(json_build_array(box.id, box.name, box.special_use, box.uid_validity, box.uid_next, box.highest_modseq,
-        box.messages, box.unseen, box.deleted, box.size, box.deleted_size, box.recent, box.keywords,
-        box.named_elsewhere, box.subscribed, coalesce(box.recent_from, box.uid_next), box.forgotten_modseq,
-        box.lost)::text, 'UTF8')
-"""
-"""`MAILBOX_COLUMNS`, `HISTORY_COLUMNS` and the lost modseqs of a row named `box`, as octets."""
-HISTORY_COLUMNS: Final = "nullif(b.recent_from, b.uid_next) AS recent_from, b.forgotten_modseq"
-"""Further columns of `b` for session views. If all \\Recent messages are claimed, recent_from skips as UIDNEXT does."""
-_RANGE: Final = re.compile(r"\[(\d+),(\d+)\)")
 
 
 @cache
@@ -109,25 +69,12 @@ def _write_field(value: Any) -> Any:
     return list(value) if isinstance(value, tuple) else value
 
 
-def make_mailbox_row(row: "Sequence[Any]") -> MailboxRow:
-    """Return the mailbox from a row of `MAILBOX_COLUMNS`."""
-    return MailboxRow(*row[:12], tuple(row[12]), subscribed=row[14], has_foreign_unique_ids=row[13])  # type: ignore[misc, call-arg]
-
-
 def read_numbers(octets: "bytes | memoryview", typecode: str) -> "array[int]":
     """Return integers from octets in network byte order."""
     numbers = array(typecode, bytes(octets))
     if _SWAP:
         numbers.byteswap()
     return numbers
-
-
-def read_mailbox_octets(row: Any) -> tuple[MailboxRow, Uid, HistoryReach]:
-    """Return the mailbox, its first \\Recent UID and its history's reach from `MAILBOX_AS_OCTETS`."""
-    values = json.loads(bytes(row))
-    recent_from, forgotten, lost = values[MAILBOX_WIDTH:]
-    gaps = () if lost == "{}" else tuple([range(int(first), int(end)) for first, end in _RANGE.findall(lost)])
-    return make_mailbox_row(values), Uid(recent_from), HistoryReach(forgotten, gaps)
 
 
 def read_packed_columns(uids: Any, flags: Any, modseqs: Any, keywords: Any) -> PackedMessages:

@@ -468,6 +468,13 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "Work", negative=True)
         self.assertEqual(self.restore_bob_and_list_readable(), ["INBOX"])
 
+    def test_restore_stops_if_a_denial_cannot_be_written_for_now(self) -> None:
+        for store in (self.backup, self.live):
+            self.share(store, "Work", "anyone")
+            self.share(store, "Work", negative=True)
+        self.patch(self.live.grants, "change_rights", lambda *_, **__: fail(DatabaseUnavailable("away")))
+        self.assertRaises(DatabaseUnavailable, self.restore_bob_and_list_readable)
+
     def test_restored_group_member_is_still_denied_access_by_a_negative_acl_entry(self) -> None:
         for store in (self.backup, self.live):
             self.wait(store.grants.create_group("$guests@example.org"))

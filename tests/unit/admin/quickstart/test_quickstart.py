@@ -285,6 +285,7 @@ class HostTests(CliTestCase):
         for log, reason in (
             ("info one\nerror cannot start: a\nerror cannot start: b\ninfo stopped\n", "b"),
             ("Traceback\nImportError: x\nsora.service: Main process exited, code=exited\n", "ImportError: x"),
+            ("error cannot start: c event=start-failed\n", "c"),
             ("Starting sora\ninfo listening on :993\n", None),
             ("", None),
         ):

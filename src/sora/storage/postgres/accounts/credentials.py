@@ -1,4 +1,4 @@
-"""Credentials in PostgreSQL as administrators see them. `account_lookup` reads them for sign-ins."""
+"""Credentials in PostgreSQL as administrators see them. `DatabaseLookup` reads them for sign-ins."""
 
 from typing import Final
 

@@ -30,14 +30,13 @@ from sora.storage.postgres.answer_cache import AnswerCache
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import SqlStatement
-from sora.storage.postgres.rows import (
+from sora.storage.postgres.mail.mailbox_rows import (
     MAILBOX_COLUMNS,
     MAILBOX_WIDTH,
-    PRIVATE_COLUMNS,
-    clean_text,
     make_mailbox_row,
-    make_value,
+    select_private_columns,
 )
+from sora.storage.postgres.rows import clean_text, make_value
 from sora.storage.postgres.sql_store import SqlStore, StoragePolicy
 
 _CACHED_LISTS_MAX: Final = 1_024
@@ -50,7 +49,7 @@ SELECT {MAILBOX_COLUMNS}, b.account_id, v.address, v.granted
   FROM list_shared_mailboxes(%(reader)s) AS v JOIN mailboxes AS b ON b.id = v.mailbox_id
 """)
 _VISIBLE_PRIVATE: Final = SqlStatement(f"""
-SELECT {PRIVATE_COLUMNS.format(reader="%(reader)s")}, b.account_id, v.address, v.granted
+SELECT {select_private_columns("%(reader)s")}, b.account_id, v.address, v.granted
   FROM list_shared_mailboxes(%(reader)s) AS v JOIN mailboxes AS b ON b.id = v.mailbox_id
 """)
 _ENTRIES: Final = SqlStatement("""

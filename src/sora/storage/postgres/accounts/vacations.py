@@ -1,4 +1,4 @@
-"""Automatic replies in PostgreSQL. `account_lookup` reads the active ones together with recipients."""
+"""Automatic replies in PostgreSQL. `DatabaseLookup` reads the active ones together with recipients."""
 
 from typing import Final
 

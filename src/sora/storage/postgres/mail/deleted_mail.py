@@ -10,7 +10,8 @@ from sora.core.ids import AccountId, MailboxId
 from sora.storage.interfaces.deleted_mail import DeletedMailboxRow
 from sora.storage.interfaces.model import MailboxRow
 from sora.storage.postgres.connection.statement import SqlStatement
-from sora.storage.postgres.rows import MAILBOX_COLUMNS, make_mailbox_row, make_value
+from sora.storage.postgres.mail.mailbox_rows import MAILBOX_COLUMNS, make_mailbox_row
+from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
 _MESSAGES_PER_STEP: Final = 5_000

@@ -9,7 +9,8 @@ from sora.aio import returns_deferred
 from sora.core.ids import AccountId, BodyId, EmailId, MailboxId, ModSeq
 from sora.storage.interfaces.departures import DepartedMessages, RemovedBody
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
-from sora.storage.postgres.rows import LOST_MODSEQS, make_body_ref
+from sora.storage.postgres.mail.mailbox_rows import LOST_MODSEQS
+from sora.storage.postgres.rows import make_body_ref
 from sora.storage.postgres.sql_store import SqlStore
 
 _LIST: Final = SqlStatement(f"""

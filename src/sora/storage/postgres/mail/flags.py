@@ -21,7 +21,8 @@ from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.batch import RequestBatcher
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import SqlStatement, format_runs
-from sora.storage.postgres.rows import IS_IN_EPOCH, read_numbers, read_packed_columns
+from sora.storage.postgres.mail.mailbox_rows import IS_IN_EPOCH
+from sora.storage.postgres.rows import read_numbers, read_packed_columns
 from sora.storage.postgres.sql_store import SqlStore, StoragePolicy
 
 IN_FLIGHT_MAX: Final = 2

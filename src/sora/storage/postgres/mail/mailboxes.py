@@ -29,6 +29,13 @@ from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.batch import RequestBatcher
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
+from sora.storage.postgres.mail.mailbox_rows import (
+    MAILBOX_COLUMNS,
+    MAILBOX_WIDTH,
+    make_mailbox_row,
+    read_mailbox_octets,
+    select_private_columns,
+)
 from sora.storage.postgres.mail.views import (
     CHANGES,
     CHANGES_ALONE,
@@ -38,16 +45,7 @@ from sora.storage.postgres.mail.views import (
     OPEN_PRIVATE,
     PAGE,
 )
-from sora.storage.postgres.rows import (
-    MAILBOX_COLUMNS,
-    MAILBOX_WIDTH,
-    PRIVATE_COLUMNS,
-    make_actor_parameters,
-    make_mailbox_row,
-    read_mailbox_octets,
-    read_numbers,
-    read_packed_columns,
-)
+from sora.storage.postgres.rows import make_actor_parameters, read_numbers, read_packed_columns
 from sora.storage.postgres.sql_store import SqlStore, StoragePolicy
 
 _LISTING: Final = SqlStatement(f"""
@@ -60,7 +58,7 @@ _FIND: Final = SqlStatement(f"""
 SELECT {MAILBOX_COLUMNS} FROM mailboxes AS b WHERE b.account_id = %(account)s AND b.name = %(name)s
 """)
 _FIND_PRIVATE: Final = SqlStatement(f"""
-SELECT {PRIVATE_COLUMNS.format(reader="%(reader)s")} FROM mailboxes AS b
+SELECT {select_private_columns("%(reader)s")} FROM mailboxes AS b
  WHERE b.account_id = %(account)s AND b.name = %(name)s
 """)
 _CREATE: Final = SqlStatement(f"""

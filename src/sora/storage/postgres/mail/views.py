@@ -8,14 +8,14 @@ Each statement has two forms: for the owner of a mailbox, and for a reader with 
 from typing import Final
 
 from sora.storage.postgres.connection.binary import OctetStatement
-from sora.storage.postgres.rows import (
+from sora.storage.postgres.mail.mailbox_rows import (
     HISTORY_COLUMNS,
     LOST_MODSEQS,
     MAILBOX_AS_OCTETS,
     MAILBOX_COLUMNS,
-    PACKED_COLUMNS,
-    PRIVATE_COLUMNS,
+    select_private_columns,
 )
+from sora.storage.postgres.rows import PACKED_COLUMNS
 
 _VANISHED: Final = """
        SELECT coalesce(string_agg(uid_octets(uid), '' ORDER BY uid), '') AS octets
@@ -64,7 +64,7 @@ OPEN: Final = _make_claiming_statement(
 OPEN_PRIVATE: Final = _make_claiming_statement(
     _OPENED,
     _CLAIMED,
-    columns=PRIVATE_COLUMNS.format(reader="%(reader)s"),
+    columns=select_private_columns("%(reader)s"),
     messages="list_messages_for_reader(%(reader)s, box.id, 0, 0) WHERE true",
 )
 PAGE: Final = OctetStatement(f"""
@@ -103,7 +103,7 @@ _OWNER_VIEW: Final = {
                WHERE box.highest_modseq > box.since""",
 }
 _READER_VIEW: Final = {
-    "columns": PRIVATE_COLUMNS.format(reader="asked.reader"),
+    "columns": select_private_columns("asked.reader"),
     "reader": ", asked.reader",
     "messages": """list_changes_for_reader(box.reader, box.id, box.since, box.changed_modseq)
                WHERE box.highest_modseq > box.since ORDER BY uid""",
