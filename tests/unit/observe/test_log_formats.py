@@ -2,7 +2,6 @@
 
 import json
 import re
-from pathlib import Path
 from typing import Any
 
 from twisted.trial import unittest
@@ -33,8 +32,8 @@ class TextTests(unittest.SynchronousTestCase):
         self.assertTrue(log_formats.SyslogFormat(2, "mx", json_lines=True).format_local(named).endswith(b"}"))
 
     def test_documented_pattern_for_fail2ban_finds_the_peer_of_a_refused_sign_in(self) -> None:
-        page = Path(__file__).parents[3] / "docs" / "operate" / "monitor.md"
-        [pattern] = re.findall("failregex = (.*)", page.read_text())
+        # Operators have copied this from the manual.
+        pattern = r"^ *info +sign-in refused: .* name .*, peer <ADDR>, \S+ \S+( |$)"
         message = "sign-in refused: wrong password; name ann@example.org, peer 192.0.2.7, imap PLAIN"
         for context in ({}, {"protocol": "imap", "session": "s1"}):
             line = log_formats.format_text(record(message, "info", event="sign-in-refused", context=context)).decode()
