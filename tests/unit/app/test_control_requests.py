@@ -5,7 +5,7 @@ from unittest.mock import Mock
 
 from twisted.trial.unittest import TestCase
 
-from sora.app.control_requests import run_request
+from sora.app.control_requests import require_admin_request, run_request
 from sora.app.wiring.proxy_listeners import ProxyOnlyServer
 from sora.net.client_connection import ClientConnection
 
@@ -23,3 +23,8 @@ class ConnectionRequestTests(TestCase):
         self.assertEqual(run_request(servers, {"errand": "connections kick", "name": "ann@example.org"}), 1)
         ann.close_for_administrator.assert_called_once_with()
         bob.close_for_administrator.assert_not_called()
+
+    def test_control_socket_accepts_neither_unknown_requests_nor_those_of_the_parent(self) -> None:
+        require_admin_request({"errand": "throttle list"})
+        for name in ("tell sign-ins", "hear sign-ins", "tell health", "unheard of", None):
+            self.assertRaises(ValueError, require_admin_request, {"errand": name})

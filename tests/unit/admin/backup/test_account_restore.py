@@ -450,12 +450,15 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.assertIsNone(self.wait(self.live.accounts.find_login_account(ANN)))
         self.assertEqual(self.restore(into="a@example.org").messages, 1)
 
-    def restore_bob_and_list_readable(self) -> list[str]:
-        """Restore Bob as a lost account, and return the mailboxes of Ann that he can read."""
+    def purge_bob(self) -> None:
         bob = self.wait(self.live.accounts.read_account(BOB)).id
         self.wait(self.live.accounts.set_status(bob, AccountStatus.DELETED))
         for _ in range(3):
             self.wait(self.live.bodies.collect_garbage(grace=-1.0, generation=1.0, limit=10))
+
+    def restore_bob_and_list_readable(self) -> list[str]:
+        """Restore Bob as a lost account, and return the mailboxes of Ann that he can read."""
+        self.purge_bob()
         result = self.restore(BOB)
         self.assertEqual((result.created, result.problems), (True, []))
         bob = self.wait(self.live.accounts.read_account(BOB)).id
@@ -473,7 +476,8 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
             self.share(store, "Work", "anyone")
             self.share(store, "Work", negative=True)
         self.patch(self.live.grants, "change_rights", lambda *_, **__: fail(DatabaseUnavailable("away")))
-        self.assertRaises(DatabaseUnavailable, self.restore_bob_and_list_readable)
+        self.purge_bob()
+        self.failureResultOf(aio.start(self.start_restore(BOB, None)), DatabaseUnavailable)
 
     def test_restored_group_member_is_still_denied_access_by_a_negative_acl_entry(self) -> None:
         for store in (self.backup, self.live):

@@ -1,5 +1,6 @@
 """Tests that `sora-admin` behaves the same through the HTTP API as with direct database access."""
 
+import json
 import os
 from typing import Any
 
@@ -9,6 +10,7 @@ from twisted.python.failure import Failure
 from sora.admin.client.remote_caller import RemoteOperationCaller
 from sora.app.wiring.state_directory import NothingKept
 from sora.auth.networks import LOOPBACK
+from sora.core.errors import Impossible
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
@@ -84,6 +86,40 @@ class CredentialsTests(test_credentials.CredentialsTests, RemoteCliTestCase):
         for number in range(9):
             self.run_ok("credentials", "add", USER, "--name", f"phone {number}")
         self.assertIn("at most 10", self.refused("credentials", "add", USER, "--name", "one more"))
+
+
+class ClusterTests(RemoteCliTestCase):
+    """Cluster commands through the HTTP API."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.status = {"cluster": "mail", "node": "one", "address": "", "state": "alive", "trouble": ""}
+        self.status |= {"leader": "one", "others": 2, "strain": 0, "facts": 5}
+        self.member = {
+            "node": "one",
+            "address": "192.0.2.1:7946",
+            "state": "alive",
+            "leads": True,
+            "answers_here": True,
+        }
+        self.api.worker_replies = {"cluster status": [self.status], "cluster members": [[self.member]]}
+
+    def test_cluster_commands_ask_the_server_that_the_configuration_names(self) -> None:
+        self.assertEqual(json.loads(self.run_ok("cluster", "status", "--json")), self.status)
+        self.assertIn("alive; 2 other nodes; leader: one", self.run_ok("cluster", "status"))
+        self.assertEqual(json.loads(self.run_ok("cluster", "members", "--json")), [self.member])
+        self.assertIn("leader, this node", self.run_ok("cluster", "members"))
+        self.run_ok("cluster", "leave")
+        self.assertEqual(self.asked[-1], "POST /api/v1/cluster/leave")
+
+    def test_health_command_shows_the_cluster_of_that_server(self) -> None:
+        self.assertRegex(self.run_ok("health"), "cluster +on; 2 other nodes; leader: one")
+
+        async def refuse(*_: Any) -> Any:
+            raise Impossible("this server is in no cluster")
+
+        self.patch(self.api, "ask", refuse)
+        self.assertRegex(self.run_ok("health"), "cluster +off")
 
 
 class RefusalTests(RemoteCliTestCase):
