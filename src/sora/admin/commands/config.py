@@ -1,6 +1,5 @@
 """`sora-admin config`: checks and shows the configuration."""
 
-import secrets
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
@@ -185,6 +184,8 @@ async def _find_missing_features(storage: CommandStorage) -> list[str]:
 
     Raises `ObjectStoreUnavailable` unless the store keeps objects unchanged, and tells that one is missing.
     """
+    import secrets
+
     from sora.storage.interfaces.objects import PeculiarStore
 
     objects = storage.objects
