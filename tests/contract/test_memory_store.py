@@ -9,6 +9,7 @@ from sora.core.ids import MailboxId
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import BodyRef, RetryCheck
 from sora.storage.interfaces.objects import ObjectStore
+from tests.contract.account_changes import AccountChangesContract
 from tests.contract.accounts import AccountsContract
 from tests.contract.annotations import AnnotationsContract
 from tests.contract.api_keys import ApiKeysContract
@@ -185,6 +186,10 @@ class MemoryObjectChangesTests(MemoryStoreSetup, ObjectChangesContract, unittest
 
 class MemoryPushSubscriptionsTests(MemoryStoreSetup, PushSubscriptionsContract, unittest.TestCase):
     """Push subscriptions."""
+
+
+class MemoryAccountChangesTests(MemoryStoreSetup, AccountChangesContract, unittest.TestCase):
+    """Changes of accounts in one transaction."""
 
 
 class MemoryTransactionsTests(MemoryStoreSetup, TransactionsContract, unittest.TestCase):

@@ -11,6 +11,7 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.postgres.store import PostgresStore
+from tests.contract.account_changes import AccountChangesContract
 from tests.contract.accounts import AccountsContract
 from tests.contract.annotations import AnnotationsContract
 from tests.contract.api_keys import ApiKeysContract
@@ -204,6 +205,10 @@ class PostgresObjectChangesTests(PostgresStoreSetup, ObjectChangesContract, unit
 
 class PostgresPushSubscriptionsTests(PostgresStoreSetup, PushSubscriptionsContract, unittest.TestCase):
     """Push subscriptions."""
+
+
+class PostgresAccountChangesTests(PostgresStoreSetup, AccountChangesContract, unittest.TestCase):
+    """Changes of accounts in one transaction."""
 
 
 class PostgresTransactionsTests(PostgresStoreSetup, TransactionsContract, unittest.TestCase):

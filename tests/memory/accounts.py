@@ -18,6 +18,7 @@ from sora.storage.interfaces.accounts import (
     FORMER_PASSWORDS_MAX,
     PURGE_REFUSED_TEXT,
     UID_GAP,
+    AccountLabel,
     AccountLocation,
     AccountRow,
     AccountStatus,
@@ -28,7 +29,7 @@ from sora.storage.interfaces.accounts import (
     describe_taken_address,
 )
 from sora.storage.interfaces.credentials import NewCredential
-from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
+from sora.storage.interfaces.forwards import ForwardRow, ForwardSummary, ForwardTarget
 from sora.storage.interfaces.identities import IDENTITY_TYPE, make_address_id
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.single_sign_on import ProviderLink
@@ -200,7 +201,7 @@ class MemoryAccounts:
 
     @returns_fired_deferred
     def list_forwards(
-        self, *, after: str = "", limit: int = 1000, domain: str | None = None
+        self, *, after: str = "", limit: int = 1000, domain: str | None = None, address_part: str = ""
     ) -> list[tuple[str, ForwardRow]]:
         return [
             (account.address, forward)
@@ -209,6 +210,7 @@ class MemoryAccounts:
             and account.status is not AccountStatus.DELETED
             and account.address > after
             and domain in (None, account.address.rpartition("@")[2])
+            and address_part in account.address
         ][:limit]
 
     def _find_active_vacation(self, account: StoredAccount) -> VacationRow | None:
@@ -268,7 +270,13 @@ class MemoryAccounts:
 
     @returns_fired_deferred
     def list_accounts(
-        self, *, after: str = "", limit: int = 1000, domain: str | None = None, address_part: str | None = None
+        self,
+        *,
+        after: str = "",
+        limit: int = 1000,
+        domain: str | None = None,
+        address_part: str | None = None,
+        searches_names: bool = False,
     ) -> list[AccountRow]:
         accounts = sorted(self._state.accounts.values(), key=lambda account: account.address)
         return [
@@ -277,9 +285,25 @@ class MemoryAccounts:
             if account.address > after
             and (domain is None or account.address.endswith("@" + domain))
             and (
-                address_part is None or any(address_part in address for address in (account.address, *account.aliases))
+                address_part is None
+                or any(address_part in address for address in (account.address, *account.aliases))
+                or (searches_names and address_part in _make_label(account).name.lower())
             )
         ][:limit]
+
+    @returns_fired_deferred
+    def read_labels(self, accounts: Collection[AccountId]) -> dict[AccountId, AccountLabel]:
+        return {id: _make_label(one) for id, one in self._state.accounts.items() if id in accounts}
+
+    @returns_fired_deferred
+    def list_forwards_to(self, member: PermanentId) -> list[ForwardSummary]:
+        return [
+            ForwardSummary(account.id, account.address, forward.is_list, len(forward.targets))
+            for account in sorted(self._state.accounts.values(), key=lambda account: account.address)
+            if (forward := self._expand_forward(account, with_groups=False)) is not None
+            and account.status is not AccountStatus.DELETED
+            and any(target.permanent_id == member for target in forward.targets)
+        ]
 
     @returns_fired_deferred
     def list_domains(self, *, after: str = "", limit: int = 1000) -> list[tuple[str, int]]:
@@ -540,6 +564,11 @@ class MemoryAccounts:
             moved_at=account.moved_at,
             permanent_id=account.permanent_id,
         )
+
+
+def _make_label(account: StoredAccount) -> AccountLabel:
+    settings = account.address_settings.get(account.address)
+    return AccountLabel(settings.name if settings else "", account.forward is not None and account.forward.is_list)
 
 
 def _make_location(account: StoredAccount) -> AccountLocation:

@@ -21,6 +21,7 @@ from sora.storage.interfaces.outbox import (
     NewOutgoing,
     OutboxState,
     OutgoingMessage,
+    OutgoingQuery,
     OutgoingReason,
     QueueBacklog,
     RememberedKey,
@@ -365,6 +366,19 @@ class MemoryOutbox:
     ) -> list[OutgoingMessage]:
         shown = [self._copy_row(row) for id, row in sorted(self._rows.items()) if id > after]
         return [row for row in shown if state is None or row.state is state][:limit]
+
+    @returns_fired_deferred
+    def search_messages(self, sought: OutgoingQuery, *, limit: int) -> list[OutgoingMessage]:
+        def is_sought(row: OutgoingMessage) -> bool:
+            owner = None if row.account is None else self._state.accounts.get(row.account)
+            is_forwarded = row.reason is OutgoingReason.REDIRECT and owner is not None and owner.id == sought.forwarder
+            return (
+                (sought.sender or row.sender).lower() == row.sender.lower()
+                and (is_forwarded or (sought.recipient or row.recipient).lower() == row.recipient.lower())
+                and (sought.domain is None or (owner is not None and owner.address.endswith(f"@{sought.domain}")))
+            )
+
+        return [self._copy_row(row) for _, row in sorted(self._rows.items(), reverse=True) if is_sought(row)][:limit]
 
     @returns_fired_deferred
     def find_message(self, id: int) -> OutgoingMessage | None:

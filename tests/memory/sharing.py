@@ -20,6 +20,7 @@ from sora.storage.interfaces.grants import (
     DomainPrincipal,
     ForeignMailbox,
     MailboxShare,
+    ReceivedShare,
     ShareNotification,
     VisibleMailbox,
 )
@@ -289,6 +290,25 @@ class MemoryGrants:
             self._groups[group].add(account.id)
         else:
             self._groups[group].discard(account.id)
+
+    @returns_fired_deferred
+    def list_group_names(self, domain: str, *, member: AccountId | None = None) -> list[str]:
+        return [
+            group
+            for group, members in sorted(self._groups.items())
+            if group.endswith("@" + domain) and (member is None or member in members)
+        ]
+
+    @returns_fired_deferred
+    def list_received_shares(self, reader: AccountId) -> list[ReceivedShare]:
+        return [
+            ReceivedShare(owner.id, owner.address, name, RightsGrant(rights, negative))
+            for owner in sorted(self._state.accounts.values(), key=lambda owner: owner.address)
+            if owner.id != reader and owner.deleted_at is None
+            for name, mailbox in sorted(owner.mailboxes.items())
+            for (who, negative), rights in sorted(self._lists.get(mailbox.id, {}).items())
+            if who == str(reader)
+        ]
 
     @returns_fired_deferred
     def list_groups(self, domain: str | None = None) -> list[tuple[str, tuple[str, ...]]]:

@@ -11,7 +11,7 @@ from sora.core.errors import BodyMissing, BodyUnavailable, Corrupt, ObjectStoreU
 from sora.core.events import FeedLost, FeedUrgency
 from sora.core.ids import BodyId, MailboxId
 from sora.core.quota import NO_LIMITS, QuotaLimits
-from sora.storage.interfaces.accounts import AccountStore
+from sora.storage.interfaces.accounts import AccountChangeScope, AccountStore
 from sora.storage.interfaces.administrators import AdministratorStore
 from sora.storage.interfaces.annotations import AnnotationStore
 from sora.storage.interfaces.api_keys import ApiKeyStore
@@ -31,6 +31,7 @@ from sora.storage.interfaces.grants import GrantStore
 from sora.storage.interfaces.identities import IdentityStore
 from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.mail_store import (
+    AccountTransaction,
     BodyReader,
     BodyStore,
     ChangeFeed,
@@ -96,7 +97,7 @@ from tests.memory.stuck_items import MemoryStuckItems
 from tests.memory.submissions import MemorySubmissions
 from tests.memory.text_index import MemoryTextIndexes
 from tests.memory.thread_links import MemoryThreadLinks
-from tests.memory.undo import make_transaction
+from tests.memory.undo import make_transaction, undo_account_changes
 from tests.memory.uploads import MemoryUploads
 from tests.memory.vacations import MemoryVacations
 
@@ -188,6 +189,11 @@ class MemoryStore:
         self, body: Callable[[TransactionalStore], Awaitable[T]], *, locking: Collection[MailboxId] = ()
     ) -> T:
         with make_transaction(self.state), self._grants.undo_on_error():
+            return await body(self)
+
+    @returns_deferred
+    async def change_accounts(self, body: Callable[[AccountTransaction], Awaitable[T]], scope: AccountChangeScope) -> T:
+        with make_transaction(self.state), self._grants.undo_on_error(), undo_account_changes(self.state):
             return await body(self)
 
     def interrupt_feed(self) -> None:

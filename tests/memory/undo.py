@@ -9,7 +9,7 @@ import attrs
 
 from sora.core.errors import SoraError
 from sora.storage.interfaces.audit_trail import AuditEvent
-from tests.memory.state import MemoryState, StoredMailbox
+from tests.memory.state import MemoryState, StoredAccount, StoredMailbox
 
 
 @contextmanager
@@ -69,3 +69,29 @@ def make_transaction(state: MemoryState) -> Iterator[None]:
         record_audit_event(event)
     for notification in notifications:
         state.announce((notification.mailbox, notification.modseq), reader=notification.reader)
+
+
+@contextmanager
+def undo_account_changes(state: MemoryState) -> Iterator[None]:
+    """Hold back the ends of sign-ins until the context ends; if it raises, restore all accounts and groups."""
+    fields = [field.name for field in attrs.fields(StoredAccount)]
+    copies = [(one, {name: copy(getattr(one, name)) for name in fields}) for one in state.accounts.values()]
+    tables: list[dict[Any, Any]] = [state.accounts, state.addresses, state.groups, state.permanent_group_ids]
+    before = [dict(state.accounts), dict(state.addresses), deepcopy(state.groups), dict(state.permanent_group_ids)]
+    enders, ends = state.sign_in_enders, list[Any]()
+    state.sign_in_enders = [lambda *arguments: ends.append(arguments)]
+    try:
+        yield
+    except Exception:
+        for account, values in copies:
+            for name, value in values.items():
+                setattr(account, name, value)
+        for table, content in zip(tables, before, strict=True):
+            table.clear()
+            table.update(content)
+        raise
+    finally:
+        state.sign_in_enders = enders
+    for arguments in ends:
+        for end in enders:
+            end(*arguments)

@@ -28,6 +28,8 @@ _RECORDED_PARAMETERS: Final = frozenset(
     }
 )
 """Parameters that are recorded. None of them contains a secret."""
+_PASSWORD_PARAMETERS: Final = ("password", "password_from", "password_hash", "password_hash_stdin", "password_stdin")
+"""Only the word `password` is recorded for these."""
 _DETAIL_MAX: Final = 500
 
 
@@ -57,6 +59,7 @@ def describe_command() -> dict[str, Any] | None:
         for name, value in sorted(parameters.items())
         if name in _RECORDED_PARAMETERS and value
     ]
+    shown_words += ["password"] * any(parameters.get(name) for name in _PASSWORD_PARAMETERS)
     return {
         "action": " ".join(words),
         "who": find_caller(),

@@ -333,6 +333,65 @@ def change_member(world: World) -> None:
         person.targets.append(member.name)
 
 
+def _pick_list_at_home(world: World) -> Person | None:
+    """Return a list that has only people who exist, in the cell that one transaction reaches."""
+    people = world.model.people
+    lists = [
+        one
+        for one in world.model.list_present()
+        if one.is_list
+        and one.cell == world.model.home
+        and all(target in people and not people[target].is_deleted for target in one.targets)
+    ]
+    return world.pick(lists) if lists else None
+
+
+def _is_unused(world: World, address: str) -> bool:
+    return not any(address in one.addresses for one in world.model.people.values() if one.cell != world.model.home)
+
+
+@step(1.5)
+def let_person_join(world: World) -> None:
+    require(sum(map(is_local, world.model.list_present())) < _PEOPLE_MAX)
+    address, joined = pick_free_address(world), _pick_list_at_home(world)
+    require(_is_unused(world, address))
+    teams = [team for team in world.model.teams.values() if not team.is_from_directory][:1]
+    person = _add_person(world, address, password=f"password-{world.number}")
+    fields = {"joined_lists": [joined.address] if joined else [], "joined_groups": [team.address for team in teams]}
+    world.call_api("POST /profiles", person.cell, email=address, password=person.password, new_domain=True, **fields)
+    if joined:
+        joined.targets.append(person.name)
+    for team in teams:
+        team.members.add(person.name)
+
+
+@step(2)
+def change_profile(world: World) -> None:
+    """One call renames a person, sets the password and joins or leaves a list. With a mistake, it does none of that."""
+    person = world.pick_user(lambda one: is_local(one) and one.cell == world.model.home and not one.targets)
+    address, changed = pick_free_address(world), _pick_list_at_home(world)
+    require(_is_unused(world, address))
+    if changed and changed.targets == [person.name]:
+        changed = None
+    is_member, password = changed and person.name in changed.targets, f"profile-password-{world.number}"
+    fields = {"aliases": [address], "primary": address, "removed_aliases": [person.address], "password": password}
+    fields["left_lists" if is_member else "joined_lists"] = [changed.address] if changed else []
+    if world.chance(30):
+        mistake = [{"identifier": "anyone", "mailbox": "No such mailbox", "rights": "read"}]
+        status, _ = world.try_api(
+            "PATCH /profiles/{email}", person.cell, email=person.address, shares=mistake, **fields
+        )
+        expect(status == 404, f"a right in a mailbox that does not exist is answered with {status}")
+        expect_refusal(world, person.address, password)
+        return
+    world.call_api("PATCH /profiles/{email}", person.cell, email=person.address, **fields)
+    world.model.take_address(address)
+    person.addresses[0], person.password = address, password
+    world.end_sign_ins(person)
+    if changed:
+        (changed.targets.remove if is_member else changed.targets.append)(person.name)
+
+
 @step(1)
 def change_own_forward(world: World) -> None:
     person = world.pick_user(is_local)

@@ -38,8 +38,8 @@ def trace(invocation: Invocation, /, *, as_json: bool, **sought: Any) -> None:
 
     The last delivery first; with --json one object a line. Exit code 1 if there is none.
     """
-    if not (sought["queue_id"] or sought["message_id"] or sought["recipient"]):
-        raise click.UsageError("name --queue-id, --message-id or --recipient")
+    if not (sought["queue_id"] or sought["message_id"] or sought["recipient"] or sought["sender"]):
+        raise click.UsageError("name --queue-id, --message-id, --recipient or --sender")
     result = invocation.call(trace_message, **sought)
     for message in result.messages:
         if as_json:

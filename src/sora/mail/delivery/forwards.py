@@ -119,11 +119,17 @@ class ForwardEditor:
         return None if stored is None else (await update_addresses(self._accounts, stored))[0]
 
     async def check_targets(
-        self, address: str, account: AccountId | None, texts: Sequence[str], *, groups: Mapping[str, PermittedGroup]
+        self,
+        address: str,
+        account: AccountId | None,
+        texts: Sequence[str],
+        *,
+        groups: Mapping[str, PermittedGroup],
+        seeks_loops: bool = True,
     ) -> tuple[ForwardTarget, ...]:
         """Return the targets for the forward of `address`; `account` is None if its list does not exist yet.
 
-        Raises `Impossible`, `LimitReached` and `NotPermitted`.
+        Without `seeks_loops`, call `refuse_loops` later. Raises `Impossible`, `LimitReached` and `NotPermitted`.
         """
         texts = list(dict.fromkeys(texts))
         if len(texts) > self._rules.max_forward_targets:
@@ -141,11 +147,11 @@ class ForwardEditor:
                 target = named if named in before or text not in known else known[text]
                 if group is None and text not in known:
                     raise Impossible(f"{address} can forward only to existing groups of its domain, and {text} is none")
-                if group is not None and target == named:
+                if group is not None and target == named and seeks_loops:
                     await search.check_target(text, [ForwardTarget(member) for member in group.members])
             else:
                 target = await self._identify_target(text, known.get(text))
-                await search.check_target(text, [target] if self._may_see(text) else [])
+                await search.check_target(text, [target] if seeks_loops and self._may_see(text) else [])
                 if text not in known and not target.is_account and self._may_see(text):
                     await self._refuse_own_address(text)
             targets.append(target)
@@ -153,6 +159,13 @@ class ForwardEditor:
         wanted = set(texts)
         targets += [target for target in before if target.is_account and target.address in wanted]
         return tuple(dict.fromkeys(targets))
+
+    async def refuse_loops(self, address: str, account: AccountId) -> None:
+        """Raise `Impossible` if a stored forward leads back to its account, and `LimitReached` if it leads too far."""
+        if (stored := await self._accounts.find_forward(account)) is not None:
+            targets = [one for one in await self._accounts.expand_targets(stored.targets) if self._may_see(one.address)]
+            search = _LoopSearch(self._find_rows, address, account, self._rules.max_forward_depth)
+            await search.check_target(f"the forward of {address}", targets)
 
     async def set_own_forward(self, address: str, account: AccountId, texts: Sequence[str], *, keep_copy: bool) -> None:
         """Set the forward that a user has chosen; without targets, remove it. Raises as `check_targets`."""

@@ -16,8 +16,14 @@ from sora.core.address import make_released_name
 from sora.core.errors import Impossible, NotPermitted
 from sora.mail.address_directory import reload_account
 from sora.servers.admin_api.caller import ADDRESS, DOMAIN, NEW_ADDRESS, AdministrationCaller, OneAccount, page_size
-from sora.servers.admin_api.cell_routing import assign_in_cells, list_all_accounts, list_all_domains
+from sora.servers.admin_api.cell_routing import (
+    assign_in_cells,
+    list_all_accounts,
+    list_all_domains,
+    list_domain_services,
+)
 from sora.servers.admin_api.domains import NEW_DOMAIN_HELP, refuse_new_domains
+from sora.servers.http.json_values import make_answer
 from sora.servers.http.operation import OperationList, RequiredMembers, body, path, query
 from sora.servers.http.problem import InvalidValue, make_value_problem
 from sora.servers.http.value_kinds import BOOLEAN, choice, list_of, text
@@ -114,6 +120,53 @@ async def list_accounts(caller: AdministrationCaller, command: ListAccounts) -> 
 
 
 @attrs.frozen
+class AccountSummary:
+    """An account with the name of its person."""
+
+    email: str
+    name: str
+    aliases: tuple[str, ...]
+    status: AccountStatus
+    is_list: bool
+    messages: int
+    size: int
+    permanent_id: str
+
+
+@attrs.frozen
+class AccountSummaries:
+    """A page of accounts with their names."""
+
+    accounts: tuple[AccountSummary, ...]
+    next_after: str | None
+
+
+@attrs.frozen
+class ListAccountSummaries(ListAccounts):
+    search: str | None = query(text(1, 255), "Only accounts with this text in their name or an address.", None)
+
+
+@OPERATIONS.add("GET", "/account-summaries", shows_summary=True)
+async def list_account_summaries(caller: AdministrationCaller, command: ListAccountSummaries) -> AccountSummaries:
+    """List accounts by address, with the names of their people."""
+    domain, part = command.domain or caller.key.domain, command.search and command.search.lower()
+    found = []
+    for services in await list_domain_services(caller, domain):
+        accounts = services.store.accounts
+        rows = await accounts.list_accounts(
+            after=command.after, limit=command.limit + 1, domain=domain, address_part=part, searches_names=True
+        )
+        labels = await accounts.read_labels([row.id for row in rows])
+        found += [
+            make_answer(AccountSummary, row, email=row.address, name=label.name, is_list=label.is_list)
+            for row in rows
+            if (label := labels.get(row.id)) is not None
+        ]
+    page = sorted(found, key=lambda summary: summary.email)[: command.limit]
+    return AccountSummaries(tuple(page), page[-1].email if len(found) > len(page) else None)
+
+
+@attrs.frozen
 class CreateAccount:
     email: str = body(NEW_ADDRESS, "The address. `*@DOMAIN` receives mail for all unknown addresses of the domain.")
     password: str | None = body(PASSWORD, "The main password. Without one, only app passwords open the account.", None)
@@ -155,7 +208,7 @@ async def choose_password(
     return await caller.services.run_in_thread(caller.services.hashing.generate_new_password)
 
 
-async def _check_aliases(caller: AdministrationCaller, address: str, aliases: Sequence[str]) -> None:
+async def check_aliases(caller: AdministrationCaller, address: str, aliases: Sequence[str]) -> None:
     """Raise `AccountExists` if an alias belongs to a person in the user directory, even one without an account."""
     if (directory := caller.services.storage.user_directory) is not None:
         await directory.check_aliases(address, aliases)
@@ -175,7 +228,7 @@ async def create_account(caller: AdministrationCaller, command: CreateAccount) -
     hash, scram = (None, None) if hashed_password is None else (hashed_password.hash, hashed_password.scram)
     accounts = caller.services.store.accounts
     aliases = command.aliases
-    await _check_aliases(caller, command.email, aliases)
+    await check_aliases(caller, command.email, aliases)
     create = partial(accounts.create, command.email, hash, DEFAULT_MAILBOXES, aliases=aliases, scram=scram)
     freed = await assign_in_cells(caller, (command.email, *aliases), create)
     return make_account_answer(caller, await accounts.read_account(command.email), freed)
@@ -221,7 +274,7 @@ def _check_backend(caller: AdministrationCaller, name: str) -> None:
         raise make_value_problem(HTTPStatus.UNPROCESSABLE_ENTITY, InvalidValue("backend", text))
 
 
-async def _refuse_leaver(caller: AdministrationCaller, row: AccountRow) -> None:
+async def refuse_leaver(caller: AdministrationCaller, row: AccountRow) -> None:
     """Raise `Impossible` if the next sync of the user directory would suspend an account again."""
     directory = caller.services.storage.user_directory
     if directory is not None and await directory.find_leaver(row.id) is not None:
@@ -231,6 +284,18 @@ async def _refuse_leaver(caller: AdministrationCaller, row: AccountRow) -> None:
         )
 
 
+def check_primary_address(row: AccountRow, address: str) -> None:
+    """Raise `Impossible` if an address cannot become the primary one of an account."""
+    if row.address.rpartition("@")[2] != address.rpartition("@")[2]:
+        raise Impossible(f"{address} is in another domain, which has its own rights and quota")
+
+
+async def find_present_scram(caller: AdministrationCaller, row: AccountRow) -> str | None:
+    """Return the SCRAM keys of an account's main password."""
+    login = await caller.services.store.accounts.find_login_account(row.address)
+    return None if login is None or login.main_credential is None else login.main_credential.scram
+
+
 @OPERATIONS.add("PATCH", "/accounts/{email}")
 async def update_account(caller: AdministrationCaller, command: UpdateAccount) -> Account:
     """Change an account. Other fields stay unchanged."""
@@ -238,18 +303,17 @@ async def update_account(caller: AdministrationCaller, command: UpdateAccount) -
     if command.backend is not None:
         _check_backend(caller, command.backend)
     if command.status is not None and command.status.value == AccountStatus.ACTIVE.value != row.status.value:
-        await _refuse_leaver(caller, row)
+        await refuse_leaver(caller, row)
+    if command.make_primary:
+        check_primary_address(row, command.email)
     accounts = caller.services.store.accounts
-    login = await accounts.find_login_account(row.address) if command.password is not None else None
-    former = None if login is None or login.main_credential is None else login.main_credential.scram
+    former = None if command.password is None else await find_present_scram(caller, row)
     hashed_password = await hash_chosen_password(caller, command.password, command.password_hash, former)
     if hashed_password is not None:
         await accounts.set_password(row.id, hashed_password.hash, scram=hashed_password.scram)
     elif command.no_password:
         await accounts.set_password(row.id, None)
     if command.make_primary and row.address != command.email:
-        if row.address.rpartition("@")[2] != command.email.rpartition("@")[2]:
-            raise Impossible(f"{command.email} is in another domain, which has its own rights and quota")
         await accounts.make_primary(row.id, command.email)
     if command.status is not None:
         await accounts.set_status(row.id, AccountStatus(command.status.value))
@@ -331,7 +395,7 @@ async def add_alias(caller: AdministrationCaller, command: AddAlias) -> Account:
     if command.alias not in (row.address, *row.aliases):
         if not command.new_domain:
             await refuse_new_domains(caller, [command.alias])
-        await _check_aliases(caller, row.address, [command.alias])
+        await check_aliases(caller, row.address, [command.alias])
         freed = await assign_in_cells(caller, [command.alias], partial(accounts.add_alias, row.id, command.alias))
     return make_account_answer(caller, await reload_account(accounts, row, [command.alias]), freed)
 

@@ -13,12 +13,12 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.auth.api_key import hash_key
 from sora.core.errors import AuthenticationFailed, SoraError
-from sora.servers.admin_api.administrators import SetAdministrator
+from sora.servers.admin_api.audit_details import describe_parameters
 from sora.servers.admin_api.caller import AdministrationCaller, ApiServices
 from sora.servers.admin_api.cell_routing import route_caller
 from sora.servers.admin_api.domain_limits import admit_call
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
-from sora.servers.http.idempotency import RECORDED_PATH_MAX, find_repeatable, make_call_record, run_recorded
+from sora.servers.http.idempotency import find_repeatable, make_call_record, run_recorded
 from sora.servers.http.operation import Operation
 from sora.servers.http.operation_runner import make_error_answer, parse_call, run_operation
 from sora.servers.http.problem import RequestProblem
@@ -218,13 +218,6 @@ def _check_permission(key: ApiKey, operation: Operation[Any]) -> None:
         raise RequestProblem(HTTPStatus.FORBIDDEN, f"the key is for {key.domain} only")
 
 
-def _describe_rights(command: Any) -> str:
-    """Return the rights that a command gives to an administrator, for the audit trail; empty for other commands."""
-    if not isinstance(command, SetAdministrator):
-        return ""
-    return f": {', '.join(command.domains) or 'everything'}"[:RECORDED_PATH_MAX]
-
-
 def _make_audit_event(
     caller: AdministrationCaller,
     call: ApiCall,
@@ -242,6 +235,6 @@ def _make_audit_event(
         peer=call.peer,
         email=getattr(command, account_fields[0]) if account_fields else "",
         mailbox=str(getattr(command, "mailbox", None) or ""),
-        detail=f"{call.method} {call.path}{_describe_rights(command)}",
+        detail=f"{call.method} {call.path}{describe_parameters(command)}",
         status=int(answer.status),
     )

@@ -26,6 +26,7 @@ _UNROUTED_MODULES: Final = frozenset({"masters", "proxies", "throttle"})
 """Their operations concern the asked node or its own cell, whichever names they are given."""
 _LISTS_OVER_CELLS: Final = frozenset(
     {"list_accounts", "list_domain_accounts", "list_forwards", "review_forwards", "list_groups"}
+    | {"list_account_summaries", "list_group_names", "list_waiting_messages"}
 )
 
 
@@ -41,7 +42,9 @@ async def route_caller(caller: AdministrationCaller, operation: Operation[Any], 
     name = next((name for name in names if isinstance(name, str)), caller.key.domain)
     if name is None:
         return caller
-    is_new = operation.name in ("create_account", "set_forward") or (operation.changes and "@" not in name)
+    is_new = operation.name in ("create_account", "create_profile", "set_forward") or (
+        operation.changes and "@" not in name
+    )
     return attrs.evolve(caller, services=await cells.find_services(name, is_new=is_new))
 
 
@@ -138,11 +141,13 @@ async def list_all_accounts(
 
 
 async def list_all_forwards(
-    caller: AdministrationCaller, *, after: str, limit: int, domain: str | None
+    caller: AdministrationCaller, *, after: str, limit: int, domain: str | None, address_part: str = ""
 ) -> "list[tuple[str, ForwardRow]]":
     """Do as `AccountStore.list_forwards`, over all cells."""
     pages = await _ask_cells(
-        caller, domain, lambda accounts: accounts.list_forwards(after=after, limit=limit, domain=domain)
+        caller,
+        domain,
+        lambda accounts: accounts.list_forwards(after=after, limit=limit, domain=domain, address_part=address_part),
     )
     return sorted((row for page in pages for row in page), key=lambda row: row[0])[:limit]
 

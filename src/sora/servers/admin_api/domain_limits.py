@@ -17,12 +17,22 @@ from sora.servers.http.operation import Operation
 
 ACCOUNT_PARAMETERS: Final = ("email", "user_email", "owner", "recipient")
 """These name an account, by any of its addresses."""
-DOMAIN_PARAMETERS: Final = ("domain", "alias", "aliases")
+OTHER_ACCOUNT_PARAMETERS: Final = ("joined_lists", "left_lists", "successor", "owners")
+"""These name further accounts that an operation on one account changes or uses."""
+DOMAIN_PARAMETERS: Final = ("domain", "alias", "aliases", "removed_aliases", "primary")
 """These name a domain, or addresses that must be in the caller's domain."""
-_ABOUT_THE_ADDRESS: Final = frozenset({"create_account", "set_forward", "delete_address", "has_account"})
+GROUP_PARAMETERS: Final = ("group", "joined_groups", "left_groups")
+_ABOUT_THE_ADDRESS: Final = frozenset(
+    {"create_account", "create_profile", "set_forward", "delete_address", "has_account"}
+)
 """Operations that give, take or test the address in `email` itself."""
 _DELETION: Final = "delete_account"
-_ASSIGNED_PARAMETERS: Final = {"create_account": ("email", "aliases"), "add_alias": ("alias",)}
+_ASSIGNED_PARAMETERS: Final = {
+    "create_account": ("email", "aliases"),
+    "create_profile": ("email", "aliases"),
+    "update_profile": ("aliases",),
+    "add_alias": ("alias",),
+}
 """The parameters with the addresses that an operation gives to an account."""
 
 
@@ -37,7 +47,7 @@ async def admit_call(caller: AdministrationCaller, operation: Operation[Any], co
     for name in _list_values(command, *DOMAIN_PARAMETERS, *own_address):
         if not caller.may_see(name):
             raise NotPermitted(f"the key is for {caller.key.domain} only, and {name} is in another domain")
-    if not all(map(caller.may_see, _list_values(command, "group"))):
+    if not all(map(caller.may_see, _list_values(command, *GROUP_PARAMETERS))):
         raise NoSuchAccount("no group has this name")
     named = list(_list_values(command, *ACCOUNT_PARAMETERS))
     closed = {} if operation.shows_summary else await _find_superiors(caller, in_all_cells=not named)
@@ -52,6 +62,8 @@ async def admit_call(caller: AdministrationCaller, operation: Operation[Any], co
                 # It may be an account of the domain's former owner.
                 if account.is_purged and not (operation.shows_summary or operation.name == _DELETION):
                     raise NoSuchAccount("the account is deleted for good")
+    for address in _list_values(command, *OTHER_ACCOUNT_PARAMETERS):
+        await caller.find_account(address)
     return caller
 
 

@@ -78,7 +78,9 @@ class ReviewedForwards:
     next_after: str | None
 
 
-async def _review_forward(caller: AdministrationCaller, address: str, row: ForwardRow) -> ReviewedForward:
+async def review_forward(caller: AdministrationCaller, address: str, row: ForwardRow) -> ReviewedForward:
+    """Return a forward as the API shows it to the caller."""
+
     async def list_stores(domain: str) -> "list[AccountStore]":
         return [services.store.accounts for services in await list_domain_services(caller, domain)]
 
@@ -95,7 +97,9 @@ async def _review_forward(caller: AdministrationCaller, address: str, row: Forwa
     )
 
 
-def _make_editor(caller: AdministrationCaller) -> ForwardEditor:
+def make_forward_editor(caller: AdministrationCaller) -> ForwardEditor:
+    """Return the checks of forwards within the caller's view."""
+
     async def find_cell_accounts(address: str) -> "AccountStore":
         return (await find_recipient_services(caller, address)).store.accounts
 
@@ -108,7 +112,9 @@ def _make_editor(caller: AdministrationCaller) -> ForwardEditor:
     )
 
 
-async def _read_groups(caller: AdministrationCaller, address: str, texts: Sequence[str]) -> dict[str, PermittedGroup]:
+async def read_target_groups(
+    caller: AdministrationCaller, address: str, texts: Sequence[str]
+) -> dict[str, PermittedGroup]:
     """Return those groups of an address's domain that are among some targets."""
     if not any(text.startswith("$") for text in texts):
         return {}
@@ -132,6 +138,7 @@ class ListForwards:
     after: str = query(text(0, 600), "The next_after of the previous page.", "")
     limit: int = page_size()
     domain: str | None = query(DOMAIN, "Only forwards of this domain.", None)
+    search: str = query(text(0, 255), "Only forwards with this text in their own address.", "")
 
 
 @OPERATIONS.add("GET", "/forwards")
@@ -145,10 +152,12 @@ async def list_forwards(caller: AdministrationCaller, command: ListForwards) -> 
 async def review_forwards(caller: AdministrationCaller, command: ListForwards) -> ReviewedForwards:
     """List forwards and lists by address, with the targets that get no mail."""
     domain = command.domain or caller.key.domain
-    rows = await list_all_forwards(caller, after=command.after, limit=command.limit + 1, domain=domain)
+    rows = await list_all_forwards(
+        caller, after=command.after, limit=command.limit + 1, domain=domain, address_part=command.search.lower()
+    )
     page = rows[: command.limit]
     closed = set(caller.closed_accounts.values())
-    forwards = tuple([await _review_forward(caller, address, row) for address, row in page if address not in closed])
+    forwards = tuple([await review_forward(caller, address, row) for address, row in page if address not in closed])
     return ReviewedForwards(forwards, page[-1][0] if len(rows) > len(page) else None)
 
 
@@ -156,7 +165,7 @@ async def review_forwards(caller: AdministrationCaller, command: ListForwards) -
 async def get_forward(caller: AdministrationCaller, command: OneAccount) -> CheckedForward:
     """Show a forward or a list."""
     account, stored = await _read_forward(caller, command.email)
-    forward = await _review_forward(caller, account.address, stored)
+    forward = await review_forward(caller, account.address, stored)
     return CheckedForward(**attrs.asdict(forward, recurse=False), messages=account.messages)
 
 
@@ -200,11 +209,11 @@ async def set_forward(caller: AdministrationCaller, command: SetForward) -> Chec
 
     accounts, email = caller.services.store.accounts, command.email
     account = await _find_forwarding_account(caller, email)
-    targets = await _make_editor(caller).check_targets(
+    targets = await make_forward_editor(caller).check_targets(
         email,
         None if account is None else account.id,
         command.targets,
-        groups=await _read_groups(caller, email, command.targets),
+        groups=await read_target_groups(caller, email, command.targets),
     )
     if account is None:
         if email.startswith("*@") and (free := [one for one in targets if _is_unowned_in(email, one)]):

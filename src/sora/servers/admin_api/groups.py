@@ -12,8 +12,9 @@ from sora.core.errors import AccountExists, Impossible
 from sora.core.rights import ALL_RIGHTS, Rights
 from sora.mail.mailbox_rules import validate_mailbox_name
 from sora.servers.admin_api.caller import ADDRESS, ADDRESS_PATTERN, DOMAIN, AdministrationCaller, make_address_parser
-from sora.servers.admin_api.cell_routing import list_all_groups, list_group_parts
+from sora.servers.admin_api.cell_routing import list_all_groups, list_domain_services, list_group_parts
 from sora.servers.admin_api.mailboxes import NAME, RIGHTS, Mailbox, make_mailbox_answer
+from sora.servers.admin_api.quotas import OneDomain
 from sora.servers.http.operation import OperationList, body, path, query
 from sora.servers.http.value_kinds import text, without_length
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME, GROUP_PREFIX
@@ -62,6 +63,22 @@ async def list_groups(caller: AdministrationCaller, command: ListGroups) -> Memb
     domain = command.domain or caller.key.domain
     groups = await list_all_groups(caller, domain)
     return MemberGroups(tuple(MemberGroup(*group) for group in groups.items()))
+
+
+@attrs.frozen
+class GroupNames:
+    """The groups of a domain, without their members."""
+
+    groups: tuple[str, ...]
+
+
+@OPERATIONS.add("GET", "/domains/{domain}/groups")
+async def list_group_names(caller: AdministrationCaller, command: OneDomain) -> GroupNames:
+    """List the names of a domain's groups."""
+    names: set[str] = set()
+    for services in await list_domain_services(caller, command.domain):
+        names.update(await services.store.grants.list_group_names(command.domain))
+    return GroupNames(tuple(sorted(names)))
 
 
 @attrs.frozen

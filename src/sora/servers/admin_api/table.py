@@ -24,6 +24,8 @@ from sora.servers.admin_api import (
     health,
     mailboxes,
     masters,
+    profile_changes,
+    profiles,
     providers,
     proxies,
     quotas,
@@ -46,6 +48,8 @@ from sora.servers.http.routes import BASE
 OPERATIONS: Final = OperationList(
     (
         *accounts.OPERATIONS,
+        *profiles.OPERATIONS,
+        *profile_changes.OPERATIONS,
         *usage.OPERATIONS,
         *credentials.OPERATIONS,
         *second_factors.OPERATIONS,

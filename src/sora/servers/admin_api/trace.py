@@ -1,7 +1,8 @@
-"""The operation that answers "where is my message?"."""
+"""The operations that answer "where is my message?"."""
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
+from contextlib import suppress
 from datetime import datetime
 from http import HTTPStatus
 
@@ -9,6 +10,8 @@ import attrs
 
 from sora.core.errors import NoSuchAccount
 from sora.servers.admin_api.caller import ADDRESS, AdministrationCaller, page_size
+from sora.servers.admin_api.cell_routing import list_domain_services
+from sora.servers.admin_api.relay import WaitingMessage
 from sora.servers.http.json_values import make_answer
 from sora.servers.http.operation import OperationList, query
 from sora.servers.http.problem import RequestProblem
@@ -20,6 +23,7 @@ from sora.storage.interfaces.deliveries import (
     MessageRemoval,
     TracedDelivery,
 )
+from sora.storage.interfaces.outbox import OutgoingQuery
 
 OPERATIONS = OperationList()
 
@@ -107,8 +111,8 @@ async def trace_message(caller: AdministrationCaller, command: TraceMessage) -> 
 
     Deliveries are known for `cleanup.delivery_retention`.
     """
-    if not (command.queue_id or command.message_id or command.recipient):
-        raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, "name queue_id, message_id or recipient")
+    if not (command.queue_id or command.message_id or command.recipient or command.sender):
+        raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, "name queue_id, message_id, recipient or sender")
     address, account = command.recipient, None
     if address is not None:
         try:
@@ -134,3 +138,38 @@ async def trace_message(caller: AdministrationCaller, command: TraceMessage) -> 
     page = rows[: command.limit]
     shown = [row for row in page if caller.may_open(row.delivery.account, row.delivery.address)]
     return TracedMessages(tuple(map(make_traced_answer, shown)), page[-1].id if len(rows) > len(page) else None)
+
+
+@attrs.frozen
+class WaitingMessages:
+    """Messages in the outgoing queue, the latest first."""
+
+    messages: tuple[WaitingMessage, ...]
+    more: bool
+
+
+@attrs.frozen
+class FindWaiting:
+    """The queued messages to list: those that meet all these conditions."""
+
+    sender: str | None = query(text(1, 1_000), "The envelope sender.", None)
+    to: str | None = query(text(1, 1_000), "The recipient. For an account, also the copies that it forwards.", None)
+    limit: int = page_size()
+
+
+@OPERATIONS.add("GET", "/messages/waiting")
+async def list_waiting_messages(caller: AdministrationCaller, command: FindWaiting) -> WaitingMessages:
+    """Search the outgoing queue. A key for a domain finds only what accounts of that domain send or forward."""
+    if not (command.sender or command.to):
+        raise RequestProblem(HTTPStatus.UNPROCESSABLE_ENTITY, "name sender or to")
+    rows = []
+    for services in await list_domain_services(caller, caller.key.domain):
+        sought = OutgoingQuery(sender=command.sender, recipient=command.to, domain=caller.key.domain)
+        if command.to is not None:
+            with suppress(NoSuchAccount):
+                holder = await services.store.accounts.read_account(command.to.lower())
+                sought = attrs.evolve(sought, forwarder=holder.id)
+        rows += await services.store.outbox.search_messages(sought, limit=command.limit + 1)
+    rows.sort(key=lambda row: row.created_at, reverse=True)
+    shown = [row for row in rows[: command.limit] if row.account not in caller.closed_accounts]
+    return WaitingMessages(tuple(make_answer(WaitingMessage, row) for row in shown), len(rows) > command.limit)

@@ -254,6 +254,27 @@ def parse_request(command: type, request: OperationRequest) -> Any:
     return command(**{_find_attribute(command, name): value for name, value in arguments.items()})
 
 
+def object_of(fields: type) -> RequestValueKind:
+    """Return the kind of JSON objects with the members that a class declares with `body`."""
+    values = find_values(fields)
+
+    def parse_value(value: Any) -> Any:
+        if not isinstance(value, dict):
+            raise ValueError("must be an object")
+        try:
+            return parse_request(fields, OperationRequest({}, "", b"", members=value))
+        except RequestProblem as problem:
+            raise ValueError(problem.detail) from None
+
+    schema = {
+        "type": "object",
+        "properties": {name: {**value.kind.schema, "description": value.help} for name, (value, _) in values.items()},
+        "required": [name for name, (_, default) in values.items() if default is attrs.NOTHING],
+        "additionalProperties": False,
+    }
+    return RequestValueKind(schema, parse_value)
+
+
 def _is_required_member(value: RequestValue, default: Any) -> bool:
     return value.place is ValuePlace.BODY and default is attrs.NOTHING
 

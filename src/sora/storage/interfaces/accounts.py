@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
     from sora.core.quota import QuotaRoom
-    from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
+    from sora.storage.interfaces.forwards import ForwardRow, ForwardSummary, ForwardTarget
     from sora.storage.interfaces.model import NewMailbox
     from sora.storage.interfaces.scripts import ActiveScript
     from sora.storage.interfaces.single_sign_on import ProviderLink
@@ -163,6 +163,15 @@ class AccountRow:
 
 
 @value
+class AccountLabel:
+    """What tells people which account an address is."""
+
+    name: str
+    """The sender's name of the primary address."""
+    is_list: bool
+
+
+@value
 class StoreTotals:
     """Estimated numbers of accounts and mailboxes."""
 
@@ -182,6 +191,19 @@ class AccountLocation:
     is_deleted: bool = False
     is_lost: bool = False
     """Whether its cell lacks the account although nobody has deleted it, as after a restore. It may return."""
+
+
+@attrs.frozen(kw_only=True)
+class AccountChangeScope:
+    """What a transaction of `MailStore.change_accounts` is going to change."""
+
+    account: AccountId | None = None
+    """The account whose addresses, password or status may change. None: it is created, with the first new address."""
+    addresses: Sequence[str] = ()
+    """The addresses that it has."""
+    new_addresses: Sequence[str] = ()
+    lists: Collection[AccountId] = ()
+    """Other accounts, whose forwards change."""
 
 
 class AddressLookup(Protocol):
@@ -289,12 +311,22 @@ class AccountStore(AddressLookup, SignInStore, Protocol):
         """
 
     def list_accounts(
-        self, *, after: str = "", limit: int = 1000, domain: str | None = None, address_part: str | None = None
+        self,
+        *,
+        after: str = "",
+        limit: int = 1000,
+        domain: str | None = None,
+        address_part: str | None = None,
+        searches_names: bool = False,
     ) -> "Deferred[list[AccountRow]]":
         """Return accounts with addresses above `after`, ascending by address, deleted ones included.
 
-        `address_part`: only accounts with this text, in lower case, in one of their addresses.
+        `address_part`: only accounts with this text, in lower case, in one of their addresses. With `searches_names`
+        it may be in `AccountLabel.name` instead.
         """
+
+    def read_labels(self, accounts: Collection[AccountId]) -> "Deferred[dict[AccountId, AccountLabel]]":
+        """Return the labels of accounts. Unknown accounts are absent."""
 
     def list_domains(self, *, after: str = "", limit: int = 1000) -> "Deferred[list[tuple[str, int]]]":
         """Return domains with their numbers of accounts, ascending by name, deleted accounts included."""
@@ -334,9 +366,15 @@ class AccountStore(AddressLookup, SignInStore, Protocol):
         """Set the forward of an account, or with None remove it. Raises `NoSuchAccount`."""
 
     def list_forwards(
-        self, *, after: str = "", limit: int = 1000, domain: str | None = None
+        self, *, after: str = "", limit: int = 1000, domain: str | None = None, address_part: str = ""
     ) -> "Deferred[list[tuple[str, ForwardRow]]]":
-        """Return the forwards of accounts that are not deleted, ascending by their primary address above `after`."""
+        """Return the forwards of accounts that are not deleted, ascending by their primary address above `after`.
+
+        `address_part`: only those with this text in that address.
+        """
+
+    def list_forwards_to(self, member: PermanentId) -> "Deferred[list[ForwardSummary]]":
+        """Return the forwards of accounts that are not deleted which name an account, ascending by address."""
 
     def add_alias(self, account: AccountId, address: str) -> "Deferred[None]":
         """Add an address to an account. Raises `AccountExists`, `NoSuchAccount`."""

@@ -46,6 +46,16 @@ class ForwardRow:
     """Whether the account was created for the forward, and is deleted with it."""
 
 
+@attrs.frozen
+class ForwardSummary:
+    """A forward without its targets, of which there may be thousands."""
+
+    account: AccountId
+    address: str
+    is_list: bool
+    targets: int
+
+
 @attrs.frozen(kw_only=True)
 class MemberCopy:
     """What travels with a message for members that cannot have it at once, in the outgoing queue and between cells."""

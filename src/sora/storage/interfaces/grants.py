@@ -107,6 +107,16 @@ class MailboxShare:
 
 
 @attrs.frozen
+class ReceivedShare:
+    """An entry that names an account in the access control list of another owner's mailbox."""
+
+    owner: AccountId
+    owner_address: str
+    mailbox: str
+    grant: RightsGrant
+
+
+@attrs.frozen
 class ShareNotification:
     """The news that a user's rights in a mailbox of another owner changed (RFC 9670 3)."""
 
@@ -145,6 +155,9 @@ class GrantStore(Protocol):
 
     def list_shares(self, owner: AccountId) -> "Deferred[Mapping[MailboxId, Sequence[MailboxShare]]]":
         """Return the access control lists of all shared mailboxes of an account."""
+
+    def list_received_shares(self, reader: AccountId) -> "Deferred[list[ReceivedShare]]":
+        """Return the entries that name an account itself, ascending by owner and mailbox, without deleted owners."""
 
     def read_directory(self, account: AccountId) -> "Deferred[DomainDirectory]":
         """Return the accounts and groups of an account's domain, ascending by identifier."""
@@ -199,6 +212,9 @@ class GrantStore(Protocol):
 
     def set_group_membership(self, group: str, address: str, *, member: bool) -> "Deferred[None]":
         """Add an account of the group's domain to a group, or remove it. Raises `NoSuchAccount`."""
+
+    def list_group_names(self, domain: str, *, member: AccountId | None = None) -> "Deferred[list[str]]":
+        """Return the groups of a domain, or only those with a member, ascending."""
 
     def list_groups(self, domain: str | None = None) -> "Deferred[list[tuple[str, tuple[str, ...]]]]":
         """Return groups with their members' addresses, both ascending."""

@@ -17,7 +17,7 @@ from sora.core.criteria import SearchCriteria
 from sora.core.events import FeedLost, FeedUrgency, MailboxChanged
 from sora.core.ids import AccountId, BodyId, MailboxId, ModSeq, Uid
 from sora.core.ordering import Order
-from sora.storage.interfaces.accounts import AccountStore
+from sora.storage.interfaces.accounts import AccountChangeScope, AccountStore
 from sora.storage.interfaces.administrators import AdministratorStore
 from sora.storage.interfaces.annotations import AnnotationStore
 from sora.storage.interfaces.api_keys import ApiKeyStore
@@ -455,6 +455,20 @@ class TransactionalStore(Protocol):
         """
 
 
+class AccountTransaction(Protocol):
+    """The storage interfaces whose changes of accounts can be joined in one transaction.
+
+    Their lookups know only this database: neither other cells nor the user directory.
+    """
+
+    accounts: AccountStore
+    grants: GrantStore
+    identities: IdentityStore
+    mailboxes: MailboxStore
+    quotas: QuotaStore
+    vacations: VacationStore
+
+
 class MailStore(TransactionalStore, Protocol):
     """All storage interfaces of one database."""
 
@@ -497,6 +511,14 @@ class MailStore(TransactionalStore, Protocol):
     leases: LeaseStore
     stuck_items: StuckItemStore
     certificates: CertificateStore
+
+    def change_accounts(
+        self, body: Callable[[AccountTransaction], Awaitable[T]], scope: AccountChangeScope
+    ) -> "Deferred[T]":
+        """Run `body` in one transaction, by the rules of `transact`. It must neither delete nor restore an account.
+
+        Raises `AccountExists` if another cell has a new address, and `Impossible` if the new account belongs there.
+        """
 
 
 class BodyReader(Protocol):

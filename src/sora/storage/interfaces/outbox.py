@@ -97,6 +97,18 @@ class NewOutgoing:
     """Set if the message is for members of a forward. `recipient` is then only shown, and the relay never gets it."""
 
 
+@attrs.frozen(kw_only=True)
+class OutgoingQuery:
+    """Conditions for queued messages, all of which must hold. The case of addresses does not matter."""
+
+    sender: str | None = None
+    recipient: str | None = None
+    forwarder: AccountId | None = None
+    """The account of `recipient`. The copies that it forwards count as messages to that recipient."""
+    domain: str | None = None
+    """The domain of the account on whose behalf the message is sent."""
+
+
 @attrs.define(kw_only=True)
 class OutgoingMessage:
     """A message in the queue."""
@@ -222,6 +234,9 @@ class OutgoingQueue(Protocol):
         self, *, state: OutboxState | None = None, after: int = 0, limit: int = 100
     ) -> "Deferred[list[OutgoingMessage]]":
         """Return messages with ids above `after`, ascending by id."""
+
+    def search_messages(self, sought: OutgoingQuery, *, limit: int) -> "Deferred[list[OutgoingMessage]]":
+        """Return messages, the latest first."""
 
     def find_message(self, id: int) -> "Deferred[OutgoingMessage | None]":
         """Return one message, or None."""

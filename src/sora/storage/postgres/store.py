@@ -5,8 +5,9 @@ from typing import TYPE_CHECKING, Any, TypeVar
 
 from sora.aio import returns_deferred
 from sora.core.ids import MailboxId
+from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.audit_trail import AuditEvent
-from sora.storage.interfaces.mail_store import MailStore, TransactionalStore
+from sora.storage.interfaces.mail_store import AccountTransaction, MailStore, TransactionalStore
 from sora.storage.postgres.accounts.administration import PostgresAccounts
 from sora.storage.postgres.accounts.administrators import PostgresAdministrators
 from sora.storage.postgres.accounts.api_keys import PostgresApiKeys
@@ -58,7 +59,7 @@ from sora.storage.postgres.maintenance.leases import PostgresLeases
 from sora.storage.postgres.maintenance.replication import PostgresReplication
 from sora.storage.postgres.maintenance.stuck_items import PostgresStuckItems
 from sora.storage.postgres.sql_store import StoragePolicy
-from sora.storage.postgres.transaction import StoreInTransaction
+from sora.storage.postgres.transaction import AccountsInTransaction, StoreInTransaction
 from sora.storage.postgres.warm_up import warm_up_connections
 
 if TYPE_CHECKING:
@@ -106,7 +107,7 @@ class PostgresStore(MailStore):
             self.messages = ReplicatedMessages(*parts, standby=DatabaseClient(self.standby))
         self.cell = cell
         if cell is None:
-            self.accounts = PostgresAccounts(*parts)
+            self.accounts: PostgresAccounts = PostgresAccounts(*parts)
             self.quotas = PostgresQuotas(*parts)
             self.second_factors = PostgresSecondFactors(*parts)
             self.single_sign_on = PostgresSingleSignOn(*parts)
@@ -178,6 +179,15 @@ class PostgresStore(MailStore):
         for event in audit_events:
             self.audit_trail.record_event(event)
         return result
+
+    @returns_deferred
+    async def change_accounts(self, body: Callable[[AccountTransaction], Awaitable[T]], scope: AccountChangeScope) -> T:
+        async def run_body(transaction: DatabaseTransaction) -> T:
+            store = AccountsInTransaction(self.database, transaction, self.policy, self.audit_trail)
+            await store.lock_accounts(scope)
+            return await body(store)
+
+        return await self.accounts.run_change(scope, lambda: self.database.transact(run_body))
 
     async def start(self) -> None:
         """Connect. Raises `DatabaseUnavailable` if no writable server answers."""

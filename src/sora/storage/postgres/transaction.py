@@ -1,16 +1,22 @@
-"""Runs several operations on mailboxes, messages and rights in one PostgreSQL transaction."""
+"""Runs several operations in one PostgreSQL transaction: on mailboxes, messages and rights, or on accounts."""
 
-from collections.abc import Awaitable, Callable, Collection, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable, Sequence
 from typing import Final, TypeVar
 
 import attrs
 
 from sora.aio import returns_deferred
+from sora.core.errors import AccountExists
 from sora.core.ids import MailboxId
+from sora.storage.interfaces.accounts import AccountChangeScope
 from sora.storage.interfaces.audit_trail import AuditEvent
-from sora.storage.interfaces.mail_store import TransactionalStore
+from sora.storage.interfaces.mail_store import AccountTransaction, TransactionalStore
+from sora.storage.postgres.accounts.administration import JUST_TAKEN_TEXT, PostgresAccounts
 from sora.storage.postgres.accounts.grants import PostgresGrants
+from sora.storage.postgres.accounts.identities import PostgresIdentities
 from sora.storage.postgres.accounts.lookup import DatabaseLookup
+from sora.storage.postgres.accounts.quota import PostgresQuotas
+from sora.storage.postgres.accounts.vacations import PostgresVacations
 from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.connection.adapter import Rows
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
@@ -24,6 +30,11 @@ T = TypeVar("T")
 _LOCK_MAILBOXES: Final = SqlStatement(
     "SELECT FROM mailboxes WHERE id = ANY (%(mailboxes)s::bigint[]) ORDER BY id FOR NO KEY UPDATE"
 )
+_LOCK_ACCOUNTS: Final = SqlStatement("""
+SELECT ARRAY(SELECT id FROM accounts WHERE id = ANY (%(accounts)s::bigint[]) ORDER BY id FOR NO KEY UPDATE),
+       ARRAY(SELECT account_id FROM forwards WHERE account_id = ANY (%(accounts)s::bigint[])
+              ORDER BY account_id FOR NO KEY UPDATE)
+""")
 
 
 class _TransactionClient(DatabaseClient):
@@ -87,3 +98,36 @@ class StoreInTransaction(TransactionalStore):
         if locking:
             await self._transaction.fetch(_LOCK_MAILBOXES, {"mailboxes": format_integers(locking)})
         return await body(self)
+
+
+class _UncommittedAccounts(PostgresAccounts):
+    """The accounts of a running transaction."""
+
+    async def _make_taken_error(self, addresses: Sequence[str]) -> AccountExists:
+        """Return the error without the holder: a transaction answers no question after a failed statement."""
+        return AccountExists(JUST_TAKEN_TEXT)
+
+
+class AccountsInTransaction(AccountTransaction):
+    """The accounts and their settings as one running transaction sees and changes them."""
+
+    def __init__(
+        self,
+        database: DatabaseClient,
+        transaction: DatabaseTransaction,
+        policy: StoragePolicy,
+        trail: PostgresAuditTrail,
+    ) -> None:
+        self._transaction = transaction
+        parts = _TransactionClient(database, transaction), policy, trail
+        self.accounts = _UncommittedAccounts(*parts)
+        self.grants = PostgresGrants(*parts, self.accounts)
+        self.identities = PostgresIdentities(*parts)
+        self.mailboxes = PostgresMailboxes(*parts)
+        self.quotas = PostgresQuotas(*parts)
+        self.vacations = PostgresVacations(*parts)
+
+    async def lock_accounts(self, scope: AccountChangeScope) -> None:
+        """Let other changes of the accounts and of their forwards wait for this transaction."""
+        accounts = [*scope.lists, *([] if scope.account is None else [scope.account])]
+        await self._transaction.fetch(_LOCK_ACCOUNTS, {"accounts": format_integers(accounts)})

@@ -4,10 +4,16 @@ import json
 from datetime import UTC, datetime
 from typing import Any
 
-from sora.servers.admin_api.domain_limits import ACCOUNT_PARAMETERS, DOMAIN_PARAMETERS
+from sora.servers.admin_api.domain_limits import (
+    ACCOUNT_PARAMETERS,
+    DOMAIN_PARAMETERS,
+    GROUP_PARAMETERS,
+    OTHER_ACCOUNT_PARAMETERS,
+)
 from sora.servers.admin_api.table import OPERATIONS
 from sora.servers.http.operation import Operation, ValuePlace, find_member_rules, find_values
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
+from tests.contract.outbox import outgoing
 from tests.unit.servers.admin_api.api_case import ApiTestCase
 
 VALUES: dict[str, Any] = {
@@ -21,10 +27,14 @@ VALUES: dict[str, Any] = {
     "name": "main",
     "group": "$sales@one.example",
     "hash": "0" * 64,
+    "primary": "alias@one.example",
+    "successor": "victim@one.example",
 }
 """Values that refer to the other tenant; all other values are generated from their schema."""
+CREATIONS = ("create_account", "create_profile")
 UNSCOPED_OPERATIONS = frozenset(
     {"get_description", "check_script", "has_account", "list_usage", "get_connection_stats", "show_current_key"}
+    | {"list_waiting_messages"}
 )
 """Operations that name no account or only test existence; they answer for the key's own domain."""
 
@@ -62,7 +72,7 @@ def make_call(operation: Operation[Any], named: dict[str, Any]) -> tuple[str, An
     for rule in find_member_rules(operation.command):
         for name in rule.names[1:] if rule.at_most_one else ():
             del body[name]
-    if operation.name == "create_account":
+    if operation.name in CREATIONS:
         body = {"email": "new@one.example"}
     elif operation.name == "deliver_mail":
         body = {"recipients": [named["email"]], "message": "x", "mailbox": "INBOX"}
@@ -155,8 +165,9 @@ class TenantTests(ApiTestCase):
             self.assertEqual(self.refused(409, method, path, body, key="tenant")["detail"], "v@two.example is taken")
 
     def test_every_parameter_with_an_address_or_a_domain_is_checked_before_its_operation(self) -> None:
-        # The store and the list editor keep the last two within the domain of the account.
-        known = {*ACCOUNT_PARAMETERS, *DOMAIN_PARAMETERS, "group", "identifier", "targets"}
+        known = {*ACCOUNT_PARAMETERS, *OTHER_ACCOUNT_PARAMETERS, *DOMAIN_PARAMETERS, *GROUP_PARAMETERS}
+        # The store and the list editor keep these within the domain of the account. `owners` stands for the last one.
+        known |= {"identifier", "targets", "shares", "received_shares"}
         for operation in OPERATIONS:
             for name, (value, _) in find_values(operation.command).items():
                 if operation.in_domain and "example.org" in json.dumps(value.kind.schema):
@@ -178,7 +189,7 @@ class SuperiorTests(ApiTestCase):
 
     def test_every_operation_that_names_the_superior_is_refused_unless_it_shows_a_summary(self) -> None:
         for operation in OPERATIONS:
-            if find_values(operation.command).keys() & set(ACCOUNT_PARAMETERS) and operation.name != "create_account":
+            if find_values(operation.command).keys() & set(ACCOUNT_PARAMETERS) and operation.name not in CREATIONS:
                 named = {**VALUES, "targets": ["ann@one.example"], "until": "2100-01-01T00:00:00Z"}
                 path, body = make_call(operation, named | dict.fromkeys(ACCOUNT_PARAMETERS, "boss@one.example"))
                 answer = self.call(operation.method, path, body, key="tenant")
@@ -197,6 +208,16 @@ class SuperiorTests(ApiTestCase):
         body = {"recipients": ["alias@one.example", "ann@one.example"], "message": "x", "mailbox": "Sent"}
         answer = self.call_ok("POST", "/mail/deliver", body, key="tenant")
         self.assertEqual([recipient["accepted"] for recipient in answer["recipients"]], [False, True])
+
+    def test_search_in_the_queue_finds_neither_the_superior_nor_other_domains(self) -> None:
+        self.call_ok("POST", "/accounts", {"email": "zoe@two.example"})
+        for email in ("boss@one.example", "ann@one.example", "zoe@two.example"):
+            account = self.call_ok("GET", f"/accounts/{email}")["account_id"]
+            self.store.outbox.add([outgoing(f"for-{email}", account=account)])
+        for query, found in (("sender=a@example.org", 1), ("to=Ann@one.example", 1), ("to=zoe@two.example", 0)):
+            waiting = self.call_ok("GET", f"/messages/waiting?{query}", key="tenant")["messages"]
+            self.assertEqual([message["recipient"] for message in waiting], ["for-ann@one.example"] * found)
+        self.assertTrue(self.call_ok("GET", "/messages/waiting?sender=a@example.org&limit=2")["more"])
 
     def test_trace_leaves_out_the_superior_also_under_a_former_address(self) -> None:
         accounts = [self.call_ok("GET", f"/accounts/{name}@one.example")["account_id"] for name in ("boss", "ann")]

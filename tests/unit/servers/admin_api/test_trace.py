@@ -32,9 +32,16 @@ class TracingApiTests(ApiTestCase):
         rest = self.call_ok("GET", f"/messages/trace?queue_id=4VfX&before={page['next_before']}")
         self.assertEqual(rest["messages"], [ann])
 
-    def test_admin_api_refuses_to_search_the_delivery_log_without_an_id_or_a_recipient(self) -> None:
+    def test_admin_api_refuses_to_search_the_delivery_log_without_an_id_or_an_address(self) -> None:
         self.refused(422, "GET", "/messages/trace")
-        self.refused(422, "GET", "/messages/trace?sender=x@example.org")
+        self.refused(422, "GET", "/messages/waiting")
+
+    def test_deliveries_are_found_by_their_sender_alone(self) -> None:
+        self.call_ok("POST", "/mail/deliver", {"recipients": [ANN], "from": "zoe@example.net", "message": "x"})
+        self.clock.advance(1)
+        found = self.call_ok("GET", "/messages/trace?sender=zoe@example.net")["messages"]
+        self.assertEqual([(one["sender"], one["email"]) for one in found], [("zoe@example.net", ANN)])
+        self.assertEqual(self.call_ok("GET", "/messages/trace?sender=nobody@example.net")["messages"], [])
 
     def test_api_key_limited_to_a_domain_finds_only_deliveries_to_that_domain(self) -> None:
         tenant = self.key("tenant", domain="example.com")

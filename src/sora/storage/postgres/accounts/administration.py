@@ -2,10 +2,11 @@
 
 # ruff: noqa: S608  the pieces are constants of this folder
 
-from collections.abc import Collection, Sequence
+import json
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from datetime import datetime
 from ipaddress import IPv4Network, IPv6Network
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 import psycopg2
 
@@ -17,12 +18,14 @@ from sora.storage.interfaces.accounts import (
     FORMER_PASSWORDS_MAX,
     PURGE_REFUSED_TEXT,
     UID_GAP,
+    AccountChangeScope,
+    AccountLabel,
     AccountRow,
     AccountStatus,
     StoreTotals,
     describe_taken_address,
 )
-from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
+from sora.storage.interfaces.forwards import ForwardRow, ForwardSummary, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.accounts.forward_columns import make_target_parameters, parse_forward, parse_targets
 from sora.storage.postgres.accounts.lookup import ACCOUNT_ROWS, PostgresSignIns
@@ -30,8 +33,19 @@ from sora.storage.postgres.connection.statement import SqlStatement, format_inte
 from sora.storage.postgres.feed.database_feed import CHANNEL
 from sora.storage.postgres.rows import make_value
 
+T = TypeVar("T")
+JUST_TAKEN_TEXT: Final = "an address was taken a moment ago; try again"
 _MATCHING: Final = """
 WITH matching AS MATERIALIZED (SELECT account_id FROM addresses WHERE strpos(address, %(part)s) > 0)
+"""
+# The settings of an identity are JSON in ASCII, and begin with the name. They are searched as text, because PostgreSQL
+# refuses to parse some of them, such as those with an escaped NUL.
+_WRITTEN_NAME: Final = """lower(substr(split_part(identity, '", "reply_to"', 1), 11))"""
+_MATCHING_WITH_NAMES: Final = f"""
+WITH matching AS MATERIALIZED (
+    SELECT account_id FROM addresses
+     WHERE strpos(address, %(part)s) > 0
+        OR (is_primary AND (strpos({_WRITTEN_NAME}, %(name)s) > 0 OR strpos({_WRITTEN_NAME}, %(capitalized)s) > 0)))
 """
 _IS_HERE: Final = "NOT EXISTS (SELECT FROM absent_accounts AS k WHERE k.account_id = addresses.account_id)"
 # The subquery limits the page first, so that mailboxes are counted only for its accounts.
@@ -42,15 +56,22 @@ _IN_DOMAIN: Final = " AND split_part(address, '@', 2) = %(domain)s"
 _HAS_PART: Final = " AND account_id IN (SELECT account_id FROM matching)"
 
 
-def _make_listing_statement(in_domain: bool, has_part: bool) -> SqlStatement:
-    page = _PAGE.format(among=_IN_DOMAIN * in_domain + _HAS_PART * has_part)
-    return SqlStatement(f"{_MATCHING * has_part}{ACCOUNT_ROWS.format(primary=page)} ORDER BY p.address")
+def _make_listing_statement(in_domain: bool, matching: str) -> SqlStatement:
+    page = _PAGE.format(among=_IN_DOMAIN * in_domain + _HAS_PART * bool(matching))
+    return SqlStatement(f"{matching}{ACCOUNT_ROWS.format(primary=page)} ORDER BY p.address")
 
 
 # One statement for each combination of filters, because a common statement would have one plan for all.
 _LISTED: Final = {
-    (domain, part): _make_listing_statement(domain, part) for domain in (False, True) for part in (False, True)
+    (in_domain, matching): _make_listing_statement(in_domain, matching)
+    for in_domain in (False, True)
+    for matching in ("", _MATCHING, _MATCHING_WITH_NAMES)
 }
+_LABELS: Final = SqlStatement("""
+SELECT a.account_id, a.identity, coalesce(f.is_list, false)
+  FROM addresses AS a LEFT JOIN forwards AS f ON f.account_id = a.account_id
+ WHERE a.is_primary AND a.account_id = ANY (%(accounts)s::bigint[])
+""")
 # Jumps from one domain to the next in the index, however many accounts each has.
 _NEXT_DOMAIN: Final = f"""
 (SELECT split_part(address, '@', 2) FROM addresses
@@ -149,7 +170,19 @@ SELECT address, read_forward(f.account_id, false)
   FROM forwards AS f JOIN addresses ON addresses.account_id = f.account_id AND is_primary
   JOIN accounts AS x ON x.id = f.account_id AND x.status <> 'deleted'
  WHERE address > %(after)s AND coalesce(split_part(address, '@', 2) = %(domain)s::text, true) AND {_IS_HERE}
+   AND strpos(address, %(part)s) > 0
  ORDER BY address LIMIT %(limit)s
+""")
+# Forwards of earlier releases have only the number of a member's row.
+_FORWARDS_TO: Final = SqlStatement(f"""
+SELECT f.account_id, address, f.is_list, cardinality(f.addresses)
+  FROM forwards AS f JOIN addresses ON addresses.account_id = f.account_id AND is_primary
+  JOIN accounts AS x ON x.id = f.account_id AND x.status <> 'deleted'
+ WHERE {_IS_HERE} AND CASE
+       WHEN strpos(f.member_ids::text, %(member)s::text) > 0 THEN true
+       WHEN (SELECT id FROM accounts WHERE permanent_id = %(member)s::text::uuid) = ANY (f.members)
+       THEN strpos(read_forward(f.account_id, false), %(member)s::text) > 0 END
+ ORDER BY address
 """)
 _SET_FORWARD: Final = SqlStatement("""
 INSERT INTO forwards (account_id, addresses, members, member_ids, keep_copy, members_may_send, is_list)
@@ -255,15 +288,31 @@ class PostgresAccounts(PostgresSignIns):
 
     @returns_deferred
     async def list_accounts(
-        self, *, after: str = "", limit: int = 1000, domain: str | None = None, address_part: str | None = None
+        self,
+        *,
+        after: str = "",
+        limit: int = 1000,
+        domain: str | None = None,
+        address_part: str | None = None,
+        searches_names: bool = False,
     ) -> list[AccountRow]:
         values: dict[str, Any] = {"after": after, "limit": limit}
         if domain is not None:
             values["domain"] = domain
+        matching = ""
         if address_part is not None:
-            values["part"] = address_part
-        rows = await self._database.fetch(_LISTED[domain is not None, address_part is not None], values)
+            matching, values["part"] = _MATCHING, address_part
+            if searches_names:
+                matching = _MATCHING_WITH_NAMES
+                values["name"] = json.dumps(address_part)[1:-1].lower()
+                values["capitalized"] = json.dumps(address_part.title())[1:-1].lower()
+        rows = await self._database.fetch(_LISTED[domain is not None, matching], values)
         return [make_value(AccountRow, row) for row in rows]
+
+    @returns_deferred
+    async def read_labels(self, accounts: Collection[AccountId]) -> dict[AccountId, AccountLabel]:
+        rows = await self._database.fetch(_LABELS, {"accounts": format_integers(accounts)})
+        return {id: AccountLabel(json.loads(text)["name"] if text else "", is_list) for id, text, is_list in rows}
 
     @returns_deferred
     async def list_domains(self, *, after: str = "", limit: int = 1000) -> list[tuple[str, int]]:
@@ -328,10 +377,14 @@ class PostgresAccounts(PostgresSignIns):
 
     @returns_deferred
     async def list_forwards(
-        self, *, after: str = "", limit: int = 1000, domain: str | None = None
+        self, *, after: str = "", limit: int = 1000, domain: str | None = None, address_part: str = ""
     ) -> list[tuple[str, ForwardRow]]:
-        rows = await self._database.fetch(_LIST_FORWARDS, {"after": after, "limit": limit, "domain": domain})
-        return [(row[0], parse_forward(row[1])) for row in rows]
+        values = {"after": after, "limit": limit, "domain": domain, "part": address_part}
+        return [(row[0], parse_forward(row[1])) for row in await self._database.fetch(_LIST_FORWARDS, values)]
+
+    @returns_deferred
+    async def list_forwards_to(self, member: PermanentId) -> list[ForwardSummary]:
+        return [ForwardSummary(*row) for row in await self._database.fetch(_FORWARDS_TO, {"member": member})]
 
     @returns_deferred
     async def add_alias(self, account: AccountId, address: str) -> None:
@@ -404,11 +457,15 @@ class PostgresAccounts(PostgresSignIns):
         rows = await self._database.call("release_addresses", {"names": list(addresses)})
         return [row[0] for row in rows]
 
+    async def run_change(self, scope: AccountChangeScope, commit: Callable[[], Awaitable[T]]) -> T:
+        """Run a transaction that changes accounts. A cell reserves addresses before it, and reports after it."""
+        return await commit()
+
     async def _make_taken_error(self, addresses: Sequence[str]) -> AccountExists:
         """Return the error that one of the addresses belongs to another account."""
         rows = await self._database.fetch(_TAKEN, {"addresses": list(addresses)})
         if not rows:
-            return AccountExists("an address was taken a moment ago; try again")
+            return AccountExists(JUST_TAKEN_TEXT)
         address, owner, status = rows[0]
         return AccountExists(describe_taken_address(address, owner, AccountStatus(status)))
 

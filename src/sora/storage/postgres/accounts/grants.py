@@ -23,6 +23,7 @@ from sora.storage.interfaces.grants import (
     DomainPrincipal,
     ForeignMailbox,
     MailboxShare,
+    ReceivedShare,
     ShareNotification,
     VisibleMailbox,
 )
@@ -74,6 +75,13 @@ SELECT g.mailbox_id, coalesce(a.address, '$' || o.name || '@' || o.domain, 'anyo
  WHERE b.account_id = %(owner)s AND x.status IS DISTINCT FROM 'deleted'
  ORDER BY g.mailbox_id, g.account_id, g.group_id, g.negative
 """)
+_RECEIVED_SHARES: Final = SqlStatement("""
+SELECT b.account_id, a.address, b.name, g.rights, g.negative
+  FROM grants AS g JOIN mailboxes AS b ON b.id = g.mailbox_id AND b.account_id <> g.account_id
+  JOIN accounts AS x ON x.id = b.account_id AND x.status <> 'deleted'
+  JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
+ WHERE g.account_id = %(reader)s ORDER BY a.address, b.name, g.negative
+""")
 _DIRECTORY: Final = SqlStatement("""
 SELECT account_id FROM addresses WHERE address = make_domain_owner_address(domain_of(%(account)s))
 """)
@@ -103,6 +111,12 @@ RETURNING announce_names(account_id)::text
 _LEAVE_GROUP: Final = SqlStatement("""
 DELETE FROM group_members WHERE group_id = %(group)s AND account_id = %(account)s
 RETURNING announce_names(account_id)::text
+""")
+_GROUP_NAMES: Final = SqlStatement("""
+SELECT '$' || name || '@' || domain FROM groups AS g
+ WHERE domain = %(domain)s AND (%(member)s::bigint IS NULL
+       OR EXISTS (SELECT FROM group_members WHERE group_id = g.id AND account_id = %(member)s::bigint))
+ ORDER BY name
 """)
 _GROUPS: Final = SqlStatement("""
 SELECT '$' || g.name || '@' || g.domain,
@@ -175,6 +189,14 @@ class PostgresGrants(SqlStore):
             shares.setdefault(share.mailbox, []).append(share)
         self._cached_shares.store(owner, ((get_account_feed_id(owner), 0),), before, shares)
         return shares
+
+    @returns_deferred
+    async def list_received_shares(self, reader: AccountId) -> list[ReceivedShare]:
+        rows = await self._database.fetch(_RECEIVED_SHARES, {"reader": reader})
+        return [
+            ReceivedShare(owner, address, name, RightsGrant(parse_rights(rights), negative=negative))
+            for owner, address, name, rights, negative in rows
+        ]
 
     @returns_deferred
     async def read_directory(self, account: AccountId) -> DomainDirectory:
@@ -305,6 +327,10 @@ class PostgresGrants(SqlStore):
             await transaction.fetch(_JOIN_GROUP if member else _LEAVE_GROUP, parameters)
 
         await self._database.transact(change)
+
+    @returns_deferred
+    async def list_group_names(self, domain: str, *, member: AccountId | None = None) -> list[str]:
+        return [row[0] for row in await self._database.fetch(_GROUP_NAMES, {"domain": domain, "member": member})]
 
     @returns_deferred
     async def list_groups(self, domain: str | None = None) -> list[tuple[str, tuple[str, ...]]]:

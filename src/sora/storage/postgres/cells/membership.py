@@ -15,7 +15,7 @@ from sora.core.address import find_released_address
 from sora.core.errors import AccountExists, Impossible, SoraError, Temporary
 from sora.core.ids import AccountId, PermanentId
 from sora.core.quota import QuotaLimits, QuotaUsage
-from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.accounts import AccountChangeScope, AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.accounts.administration import PostgresAccounts
 from sora.storage.postgres.accounts.administrators import PostgresAdministrators
@@ -102,6 +102,29 @@ class CellAccounts(PostgresAccounts):
         found = {} if account is None else await self._directory.locate_accounts([account])
         return any(location.cell == self._cell for location in found.values())
 
+    async def _check_placement(self, address: str, permanent_id: PermanentId | None) -> None:
+        """Raise `Impossible` if a new account would spread its domain without the operator's decision."""
+        placement = await self._directory.find_placement(address.rpartition("@")[2])
+        is_foreign = placement is not None and self._cell not in (placement.home, *placement.cells)
+        if placement is not None and is_foreign and not await self._has_lost(permanent_id):
+            raise Impossible(
+                f"new accounts of {placement.domain} belong in the cell {placement.home}, not {self._cell}"
+            )
+
+    async def run_change(self, scope: AccountChangeScope, commit: Callable[[], Awaitable[T]]) -> T:
+        new = scope.new_addresses
+        if scope.account is None:
+            await self._check_placement(new[0], None)
+        # A deleted account that gives up one of the addresses gets a new name, which needs a route.
+        holders = await self._own_cell.find_accounts(new) if new else []
+        result = await (self._assign(new, commit) if new else commit())
+        with suppress(Temporary):
+            renamed = [await self.find_account(holder.permanent_id) for holder in holders]
+            if scope.account is not None:
+                await _report_access(self._database, self._membership, scope.account)
+            await self._report([*scope.addresses, *(row.address for row in renamed if row is not None)])
+        return result
+
     @returns_deferred
     async def create(
         self,
@@ -119,12 +142,7 @@ class CellAccounts(PostgresAccounts):
         if permanent_id is not None and await self._own_cell.has_left_rows(permanent_id):
             advice = "restore it in the cell that has it now; if it is lost, run `sora-admin cells sync` first"
             raise AccountExists(f"{address} has moved away from the cell {self._cell}: {advice}")
-        placement = await self._directory.find_placement(address.rpartition("@")[2])
-        is_foreign = placement is not None and self._cell not in (placement.home, *placement.cells)
-        if placement is not None and is_foreign and not await self._has_lost(permanent_id):
-            raise Impossible(
-                f"new accounts of {placement.domain} belong in the cell {placement.home}, not {self._cell}"
-            )
+        await self._check_placement(address, permanent_id)
         if permanent_id is not None:
             await self._directory.claim_account(self._cell, permanent_id, address)
         create = super().create

@@ -20,6 +20,7 @@ from sora.storage.interfaces.outbox import (
     NewOutgoing,
     OutboxState,
     OutgoingMessage,
+    OutgoingQuery,
     QueueBacklog,
     RememberedKey,
 )
@@ -57,6 +58,14 @@ SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
                                  WHEN 'pending' THEN o.failed_at IS NULL AND coalesce(o.leased_until <= now(), true)
                                  ELSE true END
  ORDER BY o.id LIMIT %(limit)s
+""")
+_SEARCH: Final = SqlStatement(f"""
+SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
+ WHERE coalesce(lower(o.sender) = lower(%(sender)s::text), true)
+   AND (coalesce(lower(o.recipient) = lower(%(recipient)s::text), true)
+        OR (o.reason = 'redirect' AND o.account_id = %(forwarder)s::bigint))
+   AND (%(domain)s::text IS NULL OR domain_of(o.account_id) = %(domain)s::text)
+ ORDER BY o.id DESC LIMIT %(limit)s
 """)
 _ROW: Final = SqlStatement(
     f"SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id WHERE o.id = %(id)s"
@@ -300,6 +309,11 @@ class PostgresOutbox:
     ) -> list[OutgoingMessage]:
         parameters = {"after": after, "limit": limit, "state": None if state is None else state.value}
         return [_make_outgoing(row) for row in await self._database.fetch(_LISTING, parameters)]
+
+    @returns_deferred
+    async def search_messages(self, sought: OutgoingQuery, *, limit: int) -> list[OutgoingMessage]:
+        rows = await self._database.fetch(_SEARCH, {**attrs.asdict(sought), "limit": limit})
+        return [_make_outgoing(row) for row in rows]
 
     @returns_deferred
     async def find_message(self, id: int) -> OutgoingMessage | None:

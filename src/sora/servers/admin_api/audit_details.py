@@ -1,0 +1,54 @@
+"""Describes what a call changes, for the audit trail: `: status=suspended password`."""
+
+from enum import Enum
+from typing import Any, Final
+
+import attrs
+
+from sora.core.rights import format_rights
+from sora.servers.admin_api.administrators import SetAdministrator
+from sora.servers.http.idempotency import RECORDED_PATH_MAX
+from sora.servers.http.operation import ValuePlace, find_values
+
+_WITH_VALUES: Final = frozenset(
+    {
+        *("status", "make_primary", "primary", "aliases", "removed_aliases", "storage", "default_storage"),
+        *("storage_quota", "targets", "keep_copy", "members_may_send", "required", "identifier", "rights", "purge"),
+        *("joined_lists", "left_lists", "successor", "joined_groups", "left_groups", "shares", "received_shares"),
+        "vacation_enabled",
+    }
+)
+"""Parameters that are recorded. None of them contains a secret."""
+_WITHOUT_VALUES: Final = frozenset({"password", "password_hash", "no_password", "name", "vacation_text"})
+"""Parameters of which only the name is recorded."""
+_LISTED_MAX: Final = 20
+"""Members of a list that are recorded. The number of the others follows, as `+7`."""
+
+
+def describe_parameters(command: Any) -> str:
+    """Return the end of an event's detail, with the parameters that are neither in the path nor at their default."""
+    if isinstance(command, SetAdministrator):
+        return f": {', '.join(command.domains) or 'everything'}"[:RECORDED_PATH_MAX]
+    words = [
+        name if name in _WITHOUT_VALUES else f"{name}={_format_value(getattr(command, name))}"
+        for name, (value, default) in find_values(type(command)).items()
+        if (name in _WITH_VALUES or name in _WITHOUT_VALUES)
+        and value.place is not ValuePlace.PATH
+        and getattr(command, name) != default
+    ]
+    return f": {' '.join(words)}" if words else ""
+
+
+def _format_value(value: Any) -> str:
+    """Return a value without spaces. Commas separate the members of a list, and colons the fields of an object."""
+    if isinstance(value, tuple):
+        others = [f"+{len(value) - _LISTED_MAX}"] if len(value) > _LISTED_MAX else []
+        return ",".join([*map(_format_value, value[:_LISTED_MAX]), *others])
+    if attrs.has(type(value)):
+        return ":".join(map(_format_value, attrs.asdict(value, recurse=False).values()))
+    if isinstance(value, frozenset):
+        return format_rights(value)
+    if isinstance(value, bool):
+        return str(value).lower()
+    text = "" if value is None else str(value.value if isinstance(value, Enum) else value)
+    return "".join(f"%{ord(one):02X}" if one in " ,:=%" else one for one in text)
