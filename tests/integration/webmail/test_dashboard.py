@@ -1,46 +1,34 @@
-"""Tests of the operators' dashboard in a real browser: its content, keyboard use, and absence of errors."""
+"""Tests of the admin page in a real browser: the daily tasks, mistakes, keyboard use, and who may sign in."""
 
-import json
-import re
-from http.client import HTTPConnection
-from pathlib import Path
+import imaplib
 from typing import Any
 
 from sora.core.listening import TcpAddress
-from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread
-from tests.integration.webmail.browser import Browser, program
+from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, in_thread, message
+from tests.integration.webmail.admin_page_user import KEY, TABLE, AdminPageTests, AdminPageUser, send
 
-KEY = "a-key-of-operators"
-TABLE = f"""
-[servers.http_api]
-addr = "{HOST}:0"
-api_key = "{KEY}"
-
+WEBMAIL = f"""
 [servers.http_user_api]
 addr = "{HOST}:0"
 webmail = true
 """
-FOCUS = (
-    "(() => { const at = document.activeElement; return at.getAttribute('aria-label') ?? at.id ?? at.textContent; })()"
-)
+BEN, EVE, SALES, BOSS, ZOE = *(f"{name}@example.org" for name in ("ben", "eve", "sales", "boss")), "zoe@example.com"
+RULE = b'require "fileinto";\nif header :contains "subject" "Invoice" {\n  fileinto "Archive";\n}\n'
 
 
-def send(port: int, method: str, path: str, body: Any = None, **headers: str) -> tuple[int, str, Any]:
-    """Send a request as a page of the same origin does, and return the status, the new cookie and the content."""
-    fields = {"Sec-Fetch-Site": "same-origin", "Sora-Domain": "*", "Content-Type": "application/json"}
-    connection = HTTPConnection(HOST, port, timeout=60)
+def open_imap(user: AdminPageUser, address: str, password: str) -> imaplib.IMAP4:
+    client = imaplib.IMAP4(HOST, user.server.ports["imap"])
     try:
-        fields |= {name.replace("_", "-"): value for name, value in headers.items()}
-        connection.request(method, path, None if body is None else json.dumps(body), fields)
-        answer = connection.getresponse()
-        return answer.status, answer.getheader("set-cookie", "").partition(";")[0], json.loads(answer.read() or "0")
-    finally:
-        connection.close()
+        client.login(address, password)
+    except imaplib.IMAP4.error:
+        client.shutdown()
+        raise
+    return client
 
 
-class DashboardTests(ServiceTests):
+class SessionTests(ServiceTests):
     async def test_admin_page_needs_the_main_password_of_an_active_administrator(self) -> None:
-        sora, running = await self.serve(TABLE)
+        sora, running = await self.serve(TABLE, WEBMAIL)
         assert sora.roles.apis is not None
         bound = sora.roles.apis.listeners["http_api"].bound_address
         assert isinstance(bound, TcpAddress)
@@ -78,112 +66,211 @@ class DashboardTests(ServiceTests):
         manage("PATCH", f"/accounts/{ANNA}", {"status": "suspended"})
         self.assertEqual(list_accounts(cookie), 401)
 
-    async def test_administrator_can_use_the_keyboard_to_suspend_an_account_on_the_admin_page(self) -> None:
-        if program() is None:
-            self.skipTest("there is no Chromium")
-        sora, _ = await self.serve(TABLE)
-        assert sora.roles.apis is not None
-        bound = sora.roles.apis.listeners["http_api"].bound_address
-        assert isinstance(bound, TcpAddress)
-        await in_thread(self.browse, f"http://{HOST}:{bound.port}/dashboard")
 
-    def browse(self, url: str) -> None:
-        """Log in to the dashboard, check its content and suspend an account."""
-        browser = Browser(Path(self.mktemp()).absolute())
-        try:
-            browser.set_screen(1_280, 900)
-            browser.go(url)
-            browser.wait("document.activeElement.id === 'address'")
-            browser.run("document.getElementById('key').focus()")
-            browser.write("wrong")
-            browser.press("Enter")
-            browser.wait("document.getElementById('key-message').textContent.includes('key')")
-            browser.wait("document.activeElement.id === 'key'")
-            browser.errors.clear()
-            browser.write(KEY)
-            browser.press("Enter")
-            browser.wait("document.querySelectorAll('#health li').length > 2 && document.querySelector('#accounts tr')")
-            self.assertIn(ANNA, browser.run("document.getElementById('accounts').textContent"))
-            self.suspend(browser)
-            self.make_list_twice(browser)
-            self.save_outdated_list(browser)
-            self.mistype_domain(browser)
-            self.save_outdated_account(browser)
-            browser.run("location.hash = '/health'")
-            browser.wait("document.querySelectorAll('#charts svg[aria-label]').length === 6")
-            browser.set_screen(360, 740, dark=True)
-            self.assertLessEqual(browser.run("document.documentElement.scrollWidth"), 360)
-            # The page learns from a refusal that nobody has signed in, that an address has no forward,
-            # and that a domain is new.
-            self.assertEqual(
-                [error for error in browser.errors if not re.search("401|404.*/forwards/|409.*/accounts$", error)], []
-            )
-        finally:
-            browser.close()
+class DailyTaskTests(AdminPageTests):
+    async def test_administrator_of_a_domain_does_the_daily_tasks_on_the_page_alone(self) -> None:
+        def work(user: AdminPageUser) -> None:
+            for email in (BEN, BOSS, ZOE):
+                user.manage("POST", "/accounts", {"email": email})
+            user.manage("PUT", f"/forwards/{SALES}", {"targets": [BEN]})
+            user.manage("PUT", f"/administrators/{ANNA}", {"domains": ["example.org"]})
+            user.manage("PUT", f"/administrators/{BOSS}", {"everything": True})
+            user.sign_in(ANNA)
+            self.assertNotIn(ZOE, user.read("#accounts"))
+            self.assertNotIn("Audit", user.read("nav"))
+            user.click(f"Change: {BOSS}")
+            user.see("rights that you do not have", "#message")
+            self.let_join(user)
+            self.change_account(user)
+            self.trace_and_restore(user)
+            self.let_leave(user)
 
-    def make_list_twice(self, browser: Browser) -> None:
-        """Make a list, and decline to replace it with another one of the same address."""
-        browser.run("window.confirm = (text) => void (window.question = text); location.hash = '/addresses'")
-        browser.wait("document.getElementById('forward-form')?.parentNode.parentNode.checkVisibility()")
-        saved = "document.getElementById('message').textContent.startsWith('Mail for')"
-        for member, condition in ((ANNA, saved), ("zoe@example.net", "window.question")):
-            browser.wait("!document.querySelector('#forward-form [aria-disabled]')")
-            browser.run("document.querySelector('#forwards .head button').click()")
-            browser.write("info@example.org")
-            browser.press("Tab")
-            browser.write(member)
-            browser.run("document.getElementById('forward-form').requestSubmit()")
-            browser.wait(condition)
-        self.assertIn(f"goes to {ANNA} already", browser.run("window.question"))
-        browser.press("Escape")
+        await self.visit(work)
 
-    def change_elsewhere(self, browser: Browser, method: str, path: str, body: Any = None) -> None:
-        port = int(browser.run("location.port"))
-        self.assertLess(send(port, method, f"/api/v1{path}", body, Authorization=f"Bearer {KEY}")[0], 300)
+    def let_join(self, user: AdminPageUser) -> None:
+        user.click("New account")
+        user.fill(name="Eve Novak", email="eve", colleague="ben")
+        user.click("Continue")
+        user.see(SALES, "#step")
+        user.click("Continue")
+        user.see(f"it also gets the mail for {SALES}")
+        user.click("Create the account")
+        open_imap(user, EVE, user.read(".secret code")).logout()
+        self.assertEqual(user.manage("GET", f"/forwards/{SALES}")["targets"], [BEN, EVE])
+        user.click("Open the account")
 
-    def save_outdated_list(self, browser: Browser) -> None:
-        """Save a list from which somebody else has removed the member."""
-        self.change_elsewhere(browser, "PUT", "/forwards/info@example.org", {"targets": []})
-        browser.run("document.querySelector('#forward-rows button').click()")
-        browser.run("document.getElementById('forward-form').requestSubmit()")
-        browser.wait("document.getElementById('forward-failure').textContent.includes('changed meanwhile')")
-        self.assertEqual(browser.run("document.getElementById('forward-form').elements.targets.value"), "")
-        browser.press("Escape")
+    def change_account(self, user: AdminPageUser) -> None:
+        user.fill(password="a new secret", aliases="e.novak", targets="eve@example.net", reader=BEN)
+        user.choose("#shared-folder", "Archive")
+        user.choose("#limit", "own")
+        user.tick("#away")
+        user.fill(quota="20", away_text="Back in May.")
+        user.choose("#last-day", "2099-04-30")
+        user.click("Save")
+        user.see("Saved.", "#account-message")
+        user.see("of 20 MB used")
+        profile = user.manage("GET", f"/profiles/{EVE}")
+        self.assertEqual(profile["account"]["aliases"], ["e.novak@example.org"])
+        self.assertEqual([(one["mailbox"], one["identifier"]) for one in profile["shares"]], [("Archive", BEN)])
+        self.assertEqual((profile["vacation"]["enabled"], profile["vacation"]["text"]), (True, "Back in May."))
+        self.assertEqual(user.browser.run("document.getElementById('last-day').value"), "2099-04-30")
 
-    def save_outdated_account(self, browser: Browser) -> None:
-        """Save an account whose address has passed to another one."""
-        self.change_elsewhere(browser, "DELETE", "/accounts/eve@exmaple.org")
-        self.change_elsewhere(browser, "POST", "/accounts", {"email": "eve@exmaple.org"})
-        browser.run("document.querySelector('#accounts button').click()")
-        browser.wait("document.getElementById('account').open")
-        browser.run("document.getElementById('account-form').requestSubmit()")
-        browser.wait("document.getElementById('account-message').textContent.includes('passed to another account')")
-        browser.press("Escape")
+    def trace_and_restore(self, user: AdminPageUser) -> None:
+        user.manage("PUT", f"/accounts/{EVE}/scripts/main?activate=true", RULE)
+        for subject in ("Lunch", "Invoice"):
+            user.server.deliver(message(subject), EVE)
+        with open_imap(user, EVE, "a new secret") as client:
+            client.select("INBOX")
+            client.store("1", "+FLAGS", "\\Deleted")
+            client.expunge()
+        user.click("Trace mail")
+        user.search_until("A rule filed it in Archive.")
+        for words in (f"{EVE} deleted it permanently", "It was forwarded.", "It waits to be sent."):
+            user.see(words, "#stories")
+        self.assertNotIn("Lunch", user.read("main"))
+        user.click("Show the rule (“main”, line 3)")
+        user.see('if header :contains "subject" "Invoice"')
+        user.click("Open the account to restore it", "Show deleted mail")
+        user.see("Lunch", "#deleted")
+        user.click("Select all", "Restore")
+        user.see("1 message is restored.")
+        user.click("Sign out everywhere")
+        user.see("Signed out.")
 
-    def mistype_domain(self, browser: Browser) -> None:
-        """Create an account in a new domain: decline the question first, and then confirm it."""
-        browser.run("location.hash = '/accounts'; document.getElementById('create').click()")
-        browser.run("document.getElementById('email').value = 'eve@exmaple.org'")
-        browser.run("document.getElementById('account-form').requestSubmit()")
-        browser.wait("document.getElementById('account-message').textContent.includes('not a domain of this server')")
-        self.assertIn("spelled right?", browser.run("window.question"))
-        browser.wait("!document.querySelector('#account-form [aria-disabled]')")
-        browser.run("window.confirm = () => true; document.getElementById('account-form').requestSubmit()")
-        browser.wait("document.getElementById('message').textContent === 'Created: eve@exmaple.org.'")
+    def let_leave(self, user: AdminPageUser) -> None:
+        user.click("This person leaves")
+        user.fill(successor="nobody")
+        user.click("Continue")
+        user.see("is not another account", "#step-message")
+        user.fill(successor="anna")
+        user.click("Continue")
+        user.tick("#passes-lists")
+        user.tick("#opens-folders")
+        user.click("Continue")
+        for words in (f"New mail goes to {ANNA}", "The forward to eve@example.net ends", f"stay open to {BEN}"):
+            user.see(words, "#step")
+        user.click("Do this now")
+        user.see("Suspended", "#accounts")
+        self.assertRaises(imaplib.IMAP4.error, open_imap, user, EVE, "a new secret")
+        self.assertEqual(user.manage("GET", f"/forwards/{SALES}")["targets"], [BEN, ANNA])
+        user.server.deliver(message("Question"), EVE)
+        self.assertEqual(len(user.server.inbox()), 1)
+        self.assertIn("INBOX", [one["mailbox"] for one in user.manage("GET", f"/profiles/{ANNA}")["received_shares"]])
 
-    def suspend(self, browser: Browser) -> None:
-        """Find an account and suspend it, using only the keyboard."""
-        for _ in range(40):
-            if browser.run(FOCUS) == f"Change: {ANNA}":
-                break
-            browser.press("Tab")
-        else:
-            self.fail("no key leads to the account")
+
+class MistakeTests(AdminPageTests):
+    async def test_page_with_an_api_key_saves_nothing_that_is_refused_outdated_or_mistyped(self) -> None:
+        def work(user: AdminPageUser) -> None:
+            user.open_page()
+            user.fill(key="wrong")
+            user.browser.press("Enter")
+            user.see("the key is unknown", "#key-message")
+            user.browser.wait("document.activeElement.id === 'key'")
+            user.browser.write(KEY)
+            user.browser.press("Enter")
+            user.see(ANNA, "#accounts")
+            self.save_refused_account(user)
+            self.suspend_by_keyboard(user)
+            self.mistype_domain(user)
+            self.save_outdated_account(user)
+            self.save_lists(user)
+            self.read_records(user)
+            self.page_and_search(user)
+            self.change_language(user)
+
+        await self.visit(work)
+
+    def save_refused_account(self, user: AdminPageUser) -> None:
+        user.manage("POST", "/accounts", {"email": BEN})
+        user.click(f"Change: {ANNA}")
+        user.fill(password="short")
+        self.assertFalse(user.browser.run("document.getElementById('account-form').checkValidity()"))
+        user.fill(password="a new secret", aliases=BEN)
+        user.click("Save")
+        user.see(f"Nothing was changed: {BEN} is taken", "#account-message")
+        open_imap(user, ANNA, PASSWORD).logout()
+        user.click("Cancel", "Discard")
+
+    def suspend_by_keyboard(self, user: AdminPageUser) -> None:
+        browser = user.browser
+        browser.wait(f"document.activeElement.ariaLabel === 'Change: {ANNA}'")
         browser.press("Enter")
-        browser.wait("document.getElementById('account').open")
-        browser.run("document.getElementById('status').focus()")
-        browser.press("ArrowDown")
-        browser.press("Tab")
-        browser.press("Enter")
-        browser.wait("document.getElementById('message').textContent.startsWith('Changed')")
-        self.assertIn("suspended", browser.run("document.getElementById('accounts').textContent"))
+        browser.wait("document.activeElement.id === 'account-title'")
+        for key in (*["Tab"] * 5, "ArrowDown", "Tab", "Enter"):
+            browser.press(key)
+        user.see("Saved.", "#account-message")
+        browser.press("Escape")
+        user.see("Suspended", "#accounts")
+
+    def mistype_domain(self, user: AdminPageUser) -> None:
+        user.click("New account")
+        user.fill(email="eve@exmaple.org")
+        user.click("Continue", "Continue", "Create the account")
+        user.see("Is exmaple.org your domain, and spelled right?")
+        user.click("Cancel")
+        user.see("not a domain of this server", "#step-message")
+        user.click("Create the account", "Add the domain", "Open the account")
+
+    def save_outdated_account(self, user: AdminPageUser) -> None:
+        user.fill(password="a new secret")
+        user.manage("DELETE", "/accounts/eve@exmaple.org")
+        user.manage("POST", "/accounts", {"email": "eve@exmaple.org"})
+        user.click("Delete the account", "Delete")
+        user.see("passed to another account", "#account-message")
+        user.click("Save")
+        user.see("changed this meanwhile", "#account-message")
+        user.click("This person leaves")
+        user.tick("[value=refuse]")
+        user.click("Continue", "Continue", "Do this now")
+        user.see("eve@exmaple.org is deleted.", "#message")
+
+    def save_lists(self, user: AdminPageUser) -> None:
+        """Decline to replace a list with another one, and save a list whose member somebody else has removed."""
+        user.click("Forwards and lists")
+        for member, words in ((ANNA, "is saved."), ("zoe@example.net", f"goes to {ANNA} already")):
+            user.click("New forward or list")
+            user.fill(forward_address=SALES, forward_targets=member)
+            user.click("Save")
+            user.see(words)
+        user.click("Cancel", "Cancel")
+        user.manage("PUT", f"/forwards/{SALES}", {"targets": []})
+        user.click(f"Change: {SALES}", "Save")
+        user.see("changed this meanwhile", "#forward-failure")
+        self.assertEqual(user.browser.run("document.getElementById('forward-targets').value"), "")
+        user.click("Cancel")
+
+    def read_records(self, user: AdminPageUser) -> None:
+        user.click("Audit trail")
+        user.search_until(f"turned off forwarding for {SALES}.")
+        trail = user.read("#audit")
+        self.assertIn(f"The configured API key suspended {ANNA}.", trail)
+        self.assertRegex(trail, f"Refused: this did not happen\\s+The configured API key set the password of {ANNA}")
+        self.assertNotIn("/api/", trail)
+        user.browser.run("location.hash = '/health'")
+        user.see("Nothing is waiting.")
+        user.browser.wait("document.querySelectorAll('#health li').length > 2")
+        user.browser.wait("document.querySelectorAll('#charts svg[aria-label]').length === 6")
+        user.browser.set_screen(360, 740, dark=True)
+        self.assertLessEqual(user.browser.run("document.documentElement.scrollWidth"), 360)
+
+    def page_and_search(self, user: AdminPageUser) -> None:
+        for number in range(50):
+            user.manage("POST", "/accounts", {"email": f"user{number:02}@example.org"})
+        user.manage("PATCH", "/profiles/user49@example.org", {"name": "Özlem Yilmaz"})
+        user.click("Sections", "Accounts")
+        user.fill(wanted="example.org")
+        user.see("user00", "#accounts")
+        self.assertNotIn("user49", user.read("#accounts"))
+        user.click("Show more")
+        user.see("Özlem Yilmaz", "#accounts")
+        user.fill(wanted="özl")
+        user.browser.wait("document.querySelectorAll('#accounts tr').length === 1")
+
+    def change_language(self, user: AdminPageUser) -> None:
+        user.click("Language and display")
+        user.choose("#language", "de")
+        user.see("Konten", "h1")
+        user.browser.wait("localStorage.getItem('language') === 'de'")
+        user.browser.ask("Page.reload")
+        user.see("user00", "#accounts")
+        user.see("Neues Konto")

@@ -1,45 +1,75 @@
 // The accounts that may sign in to this page.
 
 import { call } from "./calls.js";
-import { fillTable, find, makeButtons, run, write } from "./page.js";
+import { AddressPicker, field, rowButton, select, suggestAccounts, table } from "./controls.js";
+import { askToConfirm, changed, doing, focusSoon, mayChange, splitAddresses, when } from "./page.js";
+import { html } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
 
-export async function showAdministrators() {
-  const { administrators } = await call("administrators");
-  fillTable("administrators", administrators.map(makeRow));
-  write("administrators-message", administrators.length ? "" : "None: only API keys open this page.");
+const picker = new AddressPicker("administrator", { suggest: (search) => suggestAccounts(search) });
+const form = { scope: "domains", domains: "" };
+let administrators = null;
+
+async function load() {
+  ({ administrators } = await call("administrators"));
+  changed();
 }
 
-function makeRow({ email, domains }) {
+function fillForm({ email, domains }) {
+  picker.text = email;
+  Object.assign(form, { scope: domains ? "domains" : "everything", domains: domains?.join(", ") ?? "" });
+}
+
+async function save() {
+  const body = form.scope === "everything" ? { everything: true } : { domains: splitAddresses(form.domains) };
+  await call("setAdministrator", {}, { ids: [picker.text.trim()], body });
+  fillForm({ email: "", domains: [] });
+  await load();
+  return t("account.saved");
+}
+
+function makeRow(administrator) {
+  const { email, domains } = administrator;
   const change = () => {
-    find("administrator").value = email;
-    find("scope").value = domains ? "domains" : "everything";
-    find("scope-domains").value = domains?.join(", ") ?? "";
-    showScope();
-    find("scope").focus();
+    fillForm(administrator);
+    focusSoon("#scope");
   };
   const remove = async () => {
-    if (!confirm(`End the rights of ${email}? The account stays.`)) return "";
+    if (!(await askToConfirm(t("administrators.remove-ask", { email }), t("remove")))) return "";
     await call("removeAdministrator", {}, { ids: [email] });
-    await showAdministrators();
-    return `No longer an administrator: ${email}.`;
+    await load();
+    return t("done");
   };
-  return [email, domains?.join(", ") ?? "everything", makeButtons(email, { Change: change, Remove: remove })];
+  return [
+    email,
+    domains?.join(", ") ?? t("administrators.everything"),
+    [rowButton(t("change"), email, change), rowButton(t("remove"), email, doing(remove))],
+  ];
 }
 
-function showScope() {
-  find("scope-domains").disabled = find("scope").value === "everything";
-}
+export const administratorSection = {
+  name: "administrators",
+  icon: "key",
+  isForEverything: true,
+  open: load,
 
-find("scope").addEventListener("change", showScope);
-find("administrator-form").addEventListener("submit", (event) => {
-  event.preventDefault();
-  run(event.target.querySelector("button"), async () => {
-    const domains = find("scope-domains").value.split(/[\s,]+/).filter(Boolean);
-    const body = find("scope").value === "everything" ? { everything: true } : { domains };
-    const { email } = await call("setAdministrator", {}, { ids: [find("administrator").value.trim()], body });
-    event.target.reset();
-    showScope();
-    await showAdministrators();
-    return `Saved: the rights of ${email}.`;
-  });
-});
+  view() {
+    const scopes = [
+      ["domains", t("section.domains")],
+      ["everything", t("administrators.everything")],
+    ];
+    return html`<div class="head"><h1>${t("section.administrators")}</h1></div>
+      ${when(
+        mayChange(),
+        () => html`<form id="administrator-form" class="card filters" @submit=${doing(save)}>
+        ${picker.field(t("account"), { required: true })}${select(t("administrators.scope"), form, "scope", scopes, "scope")}
+        ${when(form.scope === "domains", () => field(t("section.domains"), form, "domains",
+          { id: "scope-domains", required: true, hint: "example.org, example.net" }))}
+        <button class="primary">${t("save")}</button>
+      </form>`,
+      )}
+      <div class="card rows">${table("administrators", [t("account"),
+        t("administrators.scope"), ""], (administrators ?? []).map(makeRow))}
+        ${when(administrators?.length === 0, () => html`<p class="empty">${t("administrators.none")}</p>`)}</div>`;
+  },
+};

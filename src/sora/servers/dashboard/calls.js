@@ -1,5 +1,7 @@
 // Calls the HTTP API with an API key, or as the person who has signed in.
 
+import { t } from "./webmail/texts/texts.js";
+
 const API = "api/v1";
 const KEY = "sora-api-key";
 const PATIENCE = 30_000; // milliseconds that an answer may take
@@ -10,6 +12,7 @@ const CALLS = {
   history: ["GET", "/stats/history"],
   trouble: ["GET", "/log/trouble"],
   connections: ["GET", "/connections"],
+  connectionCounts: ["GET", "/connections/stats"],
   throttle: ["GET", "/throttle"],
   clearThrottle: ["DELETE", "/throttle"],
   backlog: ["GET", "/relay/stats"],
@@ -17,20 +20,31 @@ const CALLS = {
   retry: ["POST", "/relay/queue/{id}/retry"],
   drop: ["DELETE", "/relay/queue/{id}"],
   retryAll: ["POST", "/relay/retry"],
-  accounts: ["GET", "/accounts"],
+  accounts: ["GET", "/account-summaries"],
   account: ["GET", "/accounts/{email}"],
-  create: ["POST", "/accounts"],
-  change: ["PATCH", "/accounts/{email}"],
+  exists: ["GET", "/accounts/{email}/exists"],
+  profile: ["GET", "/profiles/{email}"],
+  create: ["POST", "/profiles"],
+  change: ["PATCH", "/profiles/{email}"],
   remove: ["DELETE", "/accounts/{email}"],
   restore: ["POST", "/accounts/{email}/restore"],
-  addAlias: ["PUT", "/accounts/{email}/aliases/{alias}"],
-  removeAlias: ["DELETE", "/accounts/{email}/aliases/{alias}"],
   passwords: ["GET", "/accounts/{email}/credentials"],
-  quota: ["GET", "/accounts/{email}/quota"],
-  limit: ["PATCH", "/accounts/{email}/quota"],
+  revoke: ["DELETE", "/accounts/{email}/credentials/{id}"],
   disconnect: ["POST", "/connections/kick"],
   factors: ["GET", "/accounts/{email}/second-factors"],
   resetFactors: ["DELETE", "/accounts/{email}/second-factors"],
+  deletedMessages: ["GET", "/accounts/{email}/messages/deleted"],
+  restoreMessages: ["POST", "/accounts/{email}/messages/restore"],
+  deletedMailboxes: ["GET", "/accounts/{email}/deleted-mailboxes"],
+  restoreMailbox: ["POST", "/accounts/{email}/deleted-mailboxes/restore"],
+  script: ["GET", "/accounts/{email}/scripts/{name}"],
+  trace: ["GET", "/messages/trace"],
+  waiting: ["GET", "/messages/waiting"],
+  forwards: ["GET", "/forward-reviews"],
+  forward: ["GET", "/forwards/{email}"],
+  setForward: ["PUT", "/forwards/{email}"],
+  removeForward: ["DELETE", "/forwards/{email}"],
+  groups: ["GET", "/domains/{domain}/groups"],
   domains: ["GET", "/domains"],
   dns: ["GET", "/domains/{domain}/dns"],
   factorRule: ["GET", "/domains/{domain}/second-factor"],
@@ -40,11 +54,6 @@ const CALLS = {
   removeAdministrator: ["DELETE", "/administrators/{email}"],
   audit: ["GET", "/audit"],
 };
-
-/** Declare the calls of a module. */
-export function addCalls(calls) {
-  Object.assign(CALLS, calls);
-}
 
 /** The API has refused a call, or has not answered (status 0). */
 export class Refusal extends Error {
@@ -71,6 +80,11 @@ export function chooseDomain(name) {
   domain = name;
 }
 
+/** Return the domain that calls are about; null for an administrator of everything. */
+export function getDomain() {
+  return domain === "*" ? null : domain;
+}
+
 /** From now on, a refused sign-in leaves the page. */
 export function markInside() {
   isInside = true;
@@ -93,7 +107,7 @@ export function readReason() {
 /**
  * Call an operation and return its answer; throws `Refusal`.
  * @param {string} name one of `CALLS`
- * @param {Record<string, string>} [query]
+ * @param {Record<string, unknown>} [query] empty values are left out
  * @param {{ids?: string[], body?: object | null}} [options] `ids`: the values within the path
  */
 export async function call(name, query = {}, { ids = [], body = null } = {}) {
@@ -101,7 +115,7 @@ export async function call(name, query = {}, { ids = [], body = null } = {}) {
   const key = sessionStorage.getItem(KEY);
   const values = [...ids];
   const path = template.replace(/\{\w+\}/g, () => encodeURIComponent(values.shift()));
-  const search = new URLSearchParams(query).toString();
+  const search = new URLSearchParams(Object.entries(query).filter(([, value]) => (value ?? "") !== "")).toString();
   let answer;
   let data = null;
   try {
@@ -112,24 +126,21 @@ export async function call(name, query = {}, { ids = [], body = null } = {}) {
       credentials: key ? "omit" : "same-origin",
       signal: AbortSignal.timeout(PATIENCE),
     });
-    if (answer.status !== 204) data = await answer.json();
+    const isText = answer.ok && !answer.headers.get("content-type")?.includes("json");
+    if (answer.status !== 204) data = await (isText ? answer.text() : answer.json());
   } catch {
-    if (!answer || answer.ok) throw new Refusal(0, "The server does not answer.");
+    if (!answer || answer.ok) throw new Refusal(0, t("error.unreachable"));
   }
   if (answer.ok) return data;
   const mistakes = (data?.errors ?? []).map((one) => `${one.field}: ${one.detail}`).join("; ");
-  const refusal = new Refusal(answer.status, mistakes || (data?.detail ?? `The server answers ${answer.status}.`), data?.code);
+  const refusal = new Refusal(answer.status, mistakes || (data?.detail ?? `HTTP ${answer.status}`), data?.code);
   // Another key may have been entered meanwhile.
   if (answer.status === 401 && (key || isInside) && key === sessionStorage.getItem(KEY)) leave(refusal.message);
   throw refusal;
 }
 
-/** Make a call that assigns addresses, and ask before one becomes the first of its domain. `send` gets the permission. */
-export async function confirmNewDomain(send) {
-  try {
-    return await send(false);
-  } catch (error) {
-    if (error.code !== "NewDomain" || !confirm(`${error.message}.\n\nIs it your domain, and spelled right?`)) throw error;
-    return send(true);
-  }
+/** Return null instead of the refusal that something does not exist. */
+export function ignoreMissing(error) {
+  if (error instanceof Refusal && error.status === 404) return null;
+  throw error;
 }

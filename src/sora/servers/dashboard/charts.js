@@ -1,104 +1,78 @@
 // Draws values over time: a figure with one or two lines, the present values, and those under the pointer.
+
+import { changed } from "./page.js";
+import { html, svg } from "./webmail/templates.js";
+import { locale, t } from "./webmail/texts/texts.js";
+
 const WIDTH = 240;
 const HEIGHT = 60;
-const SVG = "http://www.w3.org/2000/svg";
-const amount = new Intl.NumberFormat("en", { maximumSignificantDigits: 3 });
+
+const formatAmount = (value) => value?.toLocaleString(locale, { maximumSignificantDigits: 3 }) ?? "–";
 
 function formatAge(seconds) {
-  if (seconds < 90) return seconds < 20 ? "now" : `${Math.round(seconds)} s ago`;
-  if (seconds < 5400) return `${Math.round(seconds / 60)} min ago`;
-  return `${Math.round(seconds / 3600)} h ago`;
+  const [unit, size] = seconds < 90 ? ["second", 1] : seconds < 5400 ? ["minute", 60] : ["hour", 3600];
+  return new Intl.RelativeTimeFormat(locale, { numeric: "auto", style: "short" }).format(
+    seconds < 20 ? 0 : -Math.round(seconds / size),
+    unit,
+  );
 }
 
-// A round number that is not smaller.
-function above(value) {
+/** Return a round number that is not smaller. */
+function roundUp(value) {
   const power = 10 ** Math.floor(Math.log10(value));
   return [1, 2, 5, 10].find((one) => one * power >= value * 0.999) * power;
 }
 
+function drawLine(places, values, most) {
+  return values
+    .map((value, at) => {
+      if (value === null) return "";
+      const [isFirst, isLast] = [at - 1, at + 1].map((beside) => (values[beside] ?? null) === null);
+      return `${isFirst ? "M" : "L"}${places[at].toFixed(1)} ${(HEIGHT - 2 - (value / most) * (HEIGHT - 4)).toFixed(1)}${isFirst && isLast ? "h.1" : ""}`;
+    })
+    .join("");
+}
+
 export class Chart {
-  constructor(title, lines) {
-    this.title = title;
-    this.lines = lines.map(([name, label]) => ({ name, label, values: [], now: document.createElement("b"), path: document.createElementNS(SVG, "path") }));
-    this.ages = [];
-    this.figure = document.createElement("figure");
-    const caption = document.createElement("figcaption");
-    const heading = document.createElement("h3");
-    heading.textContent = title;
-    const legend = document.createElement("ul");
-    for (const line of this.lines) {
-      const item = document.createElement("li");
-      item.append(line.now, ` ${line.label}`);
-      legend.append(item);
-    }
-    caption.append(heading, legend);
-    this.svg = document.createElementNS(SVG, "svg");
-    this.svg.setAttribute("viewBox", `0 0 ${WIDTH} ${HEIGHT}`);
-    this.svg.setAttribute("preserveAspectRatio", "none");
-    this.svg.setAttribute("role", "img");
-    this.mark = document.createElementNS(SVG, "path");
-    this.mark.setAttribute("class", "mark");
-    this.svg.append(...this.lines.map((line) => line.path), this.mark);
-    this.since = document.createElement("span");
-    this.scale = document.createElement("span");
-    const now = document.createElement("span");
-    now.textContent = "now";
-    const under = document.createElement("p");
-    under.append(this.since, this.scale, now);
-    this.figure.append(caption, this.svg, under);
-    this.svg.addEventListener("pointermove", (event) => this.point(event));
-    this.svg.addEventListener("pointerleave", () => this.tell(this.ages.length - 1));
+  /** The index of the moment under the pointer. */
+  marked = null;
+
+  /** `name` and the names of the `figures` are also keys of texts. */
+  constructor(name, figures) {
+    Object.assign(this, { name, figures });
   }
 
-  show(ages, figures) {
-    this.ages = ages;
-    for (const line of this.lines) line.values = figures.get(line.name) ?? [];
-    const all = this.lines.flatMap((line) => line.values).filter((value) => value !== null);
-    const most = above(Math.max(...all, 1));
-    this.most = `scale: 0 to ${amount.format(most)}`;
-    for (const line of this.lines) line.path.setAttribute("d", this.draw(line.values, most));
-    this.since.textContent = ages.length ? formatAge(ages[0]) : "";
-    this.tell(ages.length - 1);
-    const told = this.lines.map(({ label, values }) => {
+  mark(index) {
+    this.marked = index;
+    changed();
+  }
+
+  view({ ages, figures }) {
+    const lines = this.figures.map((name) => ({
+      label: t(`figure.${name}`),
+      values: figures.find((one) => one.name === name)?.values ?? [],
+    }));
+    const most = roundUp(Math.max(...lines.flatMap((line) => line.values), 1));
+    const places = ages.map((age) => WIDTH * (1 - age / (ages[0] || 1)));
+    const marked = this.marked !== null && this.marked < ages.length ? this.marked : null;
+    const point = (event) => {
+      const box = event.currentTarget.getBoundingClientRect();
+      const distances = places.map((place) => Math.abs(place - ((event.clientX - box.left) / box.width) * WIDTH));
+      if (ages.length) this.mark(distances.indexOf(Math.min(...distances)));
+    };
+    const title = t(`chart.${this.name}`);
+    const ranges = lines.map(({ label, values }) => {
       const known = values.filter((value) => value !== null);
-      return known.length ? `${label} ${amount.format(known.at(-1))}, between ${amount.format(Math.min(...known))} and ${amount.format(Math.max(...known))}` : `${label}: nothing yet`;
+      return `${label} ${known.length ? `${formatAmount(Math.min(...known))}–${formatAmount(Math.max(...known))}` : "–"}`;
     });
-    this.svg.setAttribute("aria-label", `${this.title} since ${formatAge(ages[0] ?? 0)}: ${told.join("; ")}`);
-  }
-
-  place(index) {
-    const longest = this.ages[0] || 1;
-    return WIDTH * (1 - this.ages[index] / longest);
-  }
-
-  draw(values, most) {
-    let drawn = "";
-    let pen = false;
-    values.forEach((value, index) => {
-      if (value !== null) drawn += `${pen ? "L" : "M"}${this.place(index).toFixed(1)} ${(HEIGHT - 2 - (value / most) * (HEIGHT - 4)).toFixed(1)}`;
-      if (value !== null && !pen && (values[index + 1] ?? null) === null) drawn += "h.1";
-      pen = value !== null;
-    });
-    return drawn;
-  }
-
-  point(event) {
-    const box = this.svg.getBoundingClientRect();
-    const at = ((event.clientX - box.left) / box.width) * WIDTH;
-    let nearest = 0;
-    for (let index = 1; index < this.ages.length; index += 1) {
-      if (Math.abs(this.place(index) - at) < Math.abs(this.place(nearest) - at)) nearest = index;
-    }
-    if (this.ages.length) this.tell(nearest, true);
-  }
-
-  tell(index, marked = false) {
-    for (const { now, values } of this.lines) {
-      const value = values[index] ?? null;
-      now.textContent = value === null ? "–" : amount.format(value);
-    }
-    // The values above belong to the moment under the pointer, or else to the last one.
-    this.scale.textContent = marked ? formatAge(this.ages[index]) : this.most;
-    this.mark.setAttribute("d", marked ? `M${this.place(index)} 0V${HEIGHT}` : "");
+    return html`<figure>
+      <figcaption><h3>${title}</h3><ul>${lines.map(({ label, values }) => html`<li><b>${formatAmount(values.at(marked ?? -1))}</b> ${label}</li>`)}</ul></figcaption>
+      <svg viewBox="0 0 ${WIDTH} ${HEIGHT}" preserveAspectRatio="none" role="img" aria-label="${title}: ${ranges.join("; ")}"
+        @pointermove=${point} @pointerleave=${() => this.mark(null)}>
+        ${lines.map((line) => svg`<path d=${drawLine(places, line.values, most)}></path>`)}
+        <path class="pointer" d=${marked === null ? "" : `M${places[marked]} 0V${HEIGHT}`}></path>
+      </svg>
+      <p><span>${formatAge(ages[0] ?? 0)}</span><span>${marked === null ? `0–${formatAmount(most)}` : formatAge(ages[marked])}</span><span>${formatAge(0)}</span></p>
+    </figure>`;
   }
 }

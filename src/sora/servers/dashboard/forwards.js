@@ -1,148 +1,148 @@
 // Forwards and lists: their table, and the form that makes or changes one.
 
-import { addCalls, call, confirmNewDomain, Refusal } from "./calls.js";
-import { fillTable, find, make, makeButtons, run, write } from "./page.js";
+import { call, ignoreMissing, Refusal } from "./calls.js";
+import { checkbox, field, PAGE, PagedList, rowButton, select, table, tag, textArea } from "./controls.js";
+import {
+  askToConfirm,
+  closeDialog,
+  confirmNewDomain,
+  dialog,
+  DialogNews,
+  doing,
+  focusSoon,
+  makeAccountLink,
+  mayChange,
+  notify,
+  openDialog,
+  splitAddresses,
+  when,
+} from "./page.js";
+import { html } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
+import { icon } from "./webmail/views/icons.js";
 
-addCalls({
-  forwards: ["GET", "/forward-reviews"],
-  forward: ["GET", "/forwards/{email}"],
-  setForward: ["PUT", "/forwards/{email}"],
-  removeForward: ["DELETE", "/forwards/{email}"],
+const TARGETS_SHOWN = 4;
+
+const list = new PagedList(async (search, after) => {
+  const answer = await call("forwards", { search, after, limit: PAGE });
+  return [answer.forwards, answer.next_after];
 });
 
-/** Where the next page begins; null: there is none. */
-let nextAfter = null;
-/** The targets as the form showed them first. */
-let shownTargets = "";
+class ForwardForm {
+  news = new DialogNews();
 
-function wrap(tag, attributes, ...children) {
-  const element = make(tag, "", attributes);
-  element.append(...children);
-  return element;
-}
+  /** Without a `forward`, the form makes one. */
+  constructor(forward) {
+    this.show(forward);
+  }
 
-function makeButton(text, act, attributes = {}) {
-  const button = make("button", text, { type: "button", ...attributes });
-  button.addEventListener("click", () => act(button));
-  return button;
+  show(forward) {
+    this.forward = forward;
+    this.email = forward?.email ?? "";
+    this.targets = forward?.targets.join("\n") ?? "";
+    this.keepCopy = forward ? String(forward.keep_copy) : "";
+    this.maySend = forward?.members_may_send ?? false;
+  }
+
+  /** Ask before a new forward replaces one that the address has. */
+  async mayReplace(address) {
+    const present = await call("forward", {}, { ids: [address] }).catch(ignoreMissing);
+    return (
+      !present || askToConfirm(t("forward.replace-ask", { email: present.email, targets: present.targets.join(", ") }), t("save"))
+    );
+  }
+
+  /** Refuse outdated targets: they would bring a removed member back, or give mail to an address's next holder. */
+  async refuseOutdated(address) {
+    const present = await call("forward", {}, { ids: [address] });
+    if (String(present.targets) === String(this.forward.targets)) return;
+    this.show(present);
+    await list.load();
+    throw new Refusal(409, t("outdated"));
+  }
+
+  async save() {
+    const ids = [this.email.trim()];
+    if (this.forward) await this.refuseOutdated(ids[0]);
+    else if (!(await this.mayReplace(ids[0]))) return;
+    const body = {
+      targets: splitAddresses(this.targets),
+      keep_copy: this.keepCopy ? this.keepCopy === "true" : null,
+      members_may_send: this.maySend,
+    };
+    const { email, missing } = await confirmNewDomain((new_domain) =>
+      call("setForward", {}, { ids, body: { ...body, new_domain } }),
+    );
+    closeDialog();
+    await list.load();
+    notify(
+      missing.length ? t("forward.saved-missing", { targets: missing.join(", ") }) : t("forward.saved", { email }),
+      missing.length > 0,
+    );
+  }
+
+  view = () => {
+    const copies = [...(this.forward ? [] : [["", t("forward.keep-default")]]), ["true", t("yes")], ["false", t("no")]];
+    return dialog(
+      this.forward?.email ?? t("forward.new"),
+      html`<form id="forward-form" class="lines" @submit=${doing(() => this.save(), this.news.tell)}>
+      ${when(!this.forward, () => field(t("forward.address"), this, "email", { id: "forward-address", required: true }))}
+      ${textArea(t("forward.targets"), this, "targets", { id: "forward-targets", required: !this.forward })}
+      ${select(t("forward.keep"), this, "keepCopy", copies)}
+      ${checkbox(t("forward.may-send"), this, "maySend")}
+      ${this.news.view("forward-failure")}
+      <div class="buttons"><button type="button" class="named" @click=${closeDialog}>${t("cancel")}</button><button
+        class="primary">${t("save")}</button></div>
+    </form>`,
+    );
+  };
 }
 
 function openForm(forward = null) {
-  const { email, targets, keep_copy, members_may_send } = find("forward-form").elements;
-  email.value = forward?.email ?? "";
-  email.readOnly = forward !== null;
-  targets.value = shownTargets = forward?.targets.join("\n") ?? "";
-  targets.required = forward === null;
-  keep_copy.value = forward === null ? "" : String(forward.keep_copy);
-  members_may_send.checked = forward?.members_may_send ?? false;
-  write("forward-failure", "");
-  find("forward-dialog").showModal();
-}
-
-/** Ask before a new forward replaces one that the address has. */
-async function mayReplace(address) {
-  try {
-    const { email, targets } = await call("forward", {}, { ids: [address] });
-    return confirm(`${email} goes to ${targets.join(", ")} already. Replace that?`);
-  } catch (error) {
-    if (error instanceof Refusal && error.status === 404) return true;
-    throw error;
-  }
-}
-
-/** Refuse a form with outdated targets: it would bring a removed member back, or give mail to an address's next holder. */
-async function refuseOutdatedForm(address) {
-  const present = await call("forward", {}, { ids: [address] });
-  if (present.targets.join("\n") === shownTargets) return;
-  openForm(present);
-  await load();
-  throw new Refusal(409, "the targets have changed meanwhile. The form now shows them: make your change again");
-}
-
-async function save() {
-  const { email, targets, keep_copy, members_may_send } = find("forward-form").elements;
-  if (email.readOnly) await refuseOutdatedForm(email.value);
-  else if (!(await mayReplace(email.value.trim()))) return "";
-  const body = {
-    targets: targets.value.split(/[\s,;]+/).filter(Boolean),
-    keep_copy: keep_copy.value ? keep_copy.value === "true" : null,
-    members_may_send: members_may_send.checked,
-  };
-  const ids = [email.value.trim()];
-  const saved = await confirmNewDomain((new_domain) => call("setForward", {}, { ids, body: { ...body, new_domain } }));
-  find("forward-dialog").close();
-  await load();
-  if (saved.missing.length) {
-    const step = "If a name has passed to a new account or group, save once without it, and add it again.";
-    return `Saved, but no mail goes to ${saved.missing.join(", ")}. ${step}`;
-  }
-  return `Mail for ${saved.email} is ${saved.targets.length ? "forwarded" : "forwarded to nobody"}.`;
+  openDialog(new ForwardForm(forward).view);
+  focusSoon("#forward-form :is(input, textarea)");
 }
 
 async function remove({ email, is_list }) {
-  if (!confirm(is_list ? `Delete the list ${email}?` : `End the forward of ${email}?`)) return "";
+  if (!(await askToConfirm(t(is_list ? "account.delete-ask" : "forward.end-ask", { email }), t("delete")))) return "";
   await call("removeForward", {}, { ids: [email] });
-  await load();
-  return `Mail for ${email} is no longer forwarded.`;
-}
-
-function makeForm() {
-  const label = (text, field) => wrap("label", {}, text, field);
-  const copies = { "": "Accounts do, lists do not", true: "Yes", false: "No" };
-  const options = Object.entries(copies).map(([value, text]) => make("option", text, { value }));
-  const submit = make("button", "Save", { class: "primary" });
-  const form = wrap(
-    "form",
-    { id: "forward-form" },
-    make("h2", "Forward or list", { id: "forward-dialog-title" }),
-    label("Address of an account, or of a new list ", make("input", "", { name: "email", required: "", autocomplete: "off" })),
-    label("Addresses and $groups, one on each line ", make("textarea", "", { name: "targets", rows: "6" })),
-    label("Keep a copy ", wrap("select", { name: "keep_copy" }, ...options)),
-    wrap("label", {}, make("input", "", { type: "checkbox", name: "members_may_send" }), " Members may send as this address"),
-    make("p", "", { id: "forward-failure", role: "alert" }),
-    wrap("p", { class: "acts" }, submit, makeButton("Cancel", () => find("forward-dialog").close())),
-  );
-  form.addEventListener("submit", (event) => {
-    event.preventDefault();
-    run(submit, save, "forward-failure");
-  });
-  return form;
-}
-
-function build() {
-  const heads = ["Address", "Goes to", "Kind"].map((text) => make("th", text, { scope: "col" }));
-  heads.push(wrap("th", { scope: "col" }, make("span", "Actions", { class: "spoken" })));
-  const table = wrap("table", {}, wrap("thead", {}, wrap("tr", {}, ...heads)), make("tbody", "", { id: "forward-rows" }));
-  const title = make("h2", "Forwards and lists", { id: "forward-rows-title", tabindex: "-1" });
-  find("forwards").append(
-    wrap("div", { class: "head" }, title, ...makeButtons("forward or list", { New: () => openForm() })),
-    wrap("div", { class: "wide" }, table),
-    makeButton("Show more", (button) => run(button, () => load(true)), { id: "more-forwards", hidden: "" }),
-    wrap("dialog", { id: "forward-dialog", "aria-labelledby": "forward-dialog-title" }, makeForm()),
-  );
+  await list.load();
+  return t("done");
 }
 
 function makeRow(forward) {
-  const kind = [
-    forward.is_list ? "list" : "account",
-    forward.keep_copy && "keeps a copy",
-    forward.members_may_send && "members may send",
-    forward.reaches_nobody && "reaches nobody",
+  const { email, targets, missing } = forward;
+  const others = targets.filter((one) => !missing.includes(one));
+  return [
+    html`<a href=${makeAccountLink(email)}>${email}</a>`,
+    html`${others.slice(0, TARGETS_SHOWN).join(", ")}${others.length > TARGETS_SHOWN ? ` +${others.length - TARGETS_SHOWN}` : ""}
+      ${when(missing.length, () => html`<p class="complaint">${missing.join(", ")}: ${t("forward.missing")}</p>`)}`,
+    html`${tag(t(forward.is_list ? "kind.list" : "kind.forward"))}${when(forward.keep_copy, () => tag(t("forward.keeps")))}
+      ${when(forward.reaches_nobody, () => tag(t("forward.nobody"), "deleted"))}`,
+    [
+      rowButton(t("change"), email, () => openForm(forward)),
+      rowButton(
+        t("delete"),
+        email,
+        doing(() => remove(forward)),
+      ),
+    ],
   ];
-  const buttons = makeButtons(forward.email, { Change: () => openForm(forward), Delete: () => remove(forward) });
-  const targets = forward.targets.map((one) => (forward.missing.includes(one) ? `${one} (gets no mail)` : one));
-  return [forward.email, targets.join(", "), kind.filter(Boolean).join(", "), buttons];
 }
 
-async function load(isMore = false) {
-  const page = await call("forwards", isMore ? { after: nextAfter } : {});
-  nextAfter = page.next_after;
-  fillTable("forward-rows", page.forwards.map(makeRow), isMore);
-  find("more-forwards").hidden = nextAfter === null;
-}
+export const forwardSection = {
+  name: "addresses",
+  icon: "forward",
+  forget: () => list.clear(),
+  open: () => list.load(),
 
-/** Fill the section of forwards. */
-export async function showForwards() {
-  if (!find("forward-rows")) build();
-  await load();
-}
+  view() {
+    const columns = [t("address"), t("forward.goes-to"), [t("kind"), "bare"], ""];
+    return html`<div class="head"><h1>${t("section.addresses")}</h1>
+        ${when(mayChange(), () => html`<button type="button" id="new-forward" class="primary" @click=${() =>
+          openForm()}>${icon("plus")}${t("forward.new")}</button>`)}
+      </div>
+      ${list.searchField(t("search"))}
+      <div class="card rows">${table("forward-rows", columns, list.rows.map(makeRow))}${list.footer(t("nothing-found"))}</div>`;
+  },
+};

@@ -2,193 +2,228 @@
 
 import { call, Refusal } from "./calls.js";
 import { Chart } from "./charts.js";
-import { fillTable, find, formatDuration, make, makeButtons, moment, number, run, write } from "./page.js";
+import { rowButton, select, table } from "./controls.js";
+import { askToConfirm, changed, doing, mayChange, when } from "./page.js";
+import { html } from "./webmail/templates.js";
+import { locale, t } from "./webmail/texts/texts.js";
+import { mediumDate } from "./webmail/times.js";
 
 const PAUSE = 30_000; // milliseconds between two looks: the API records each call
 const LISTED_MAX = 1000; // the most that the API lists
-const QUEUE_FIRST = 10; // outgoing messages that are shown at first
-const TROUBLE_FIRST = 5; // kinds of trouble that are shown at first
 
-const charts = [
-  ["Messages per minute", [["delivered", "delivered"], ["undelivered", "refused or deferred"]]],
-  ["Sign-ins per minute", [["signed_in", "accepted"], ["refused", "refused"]]],
-  ["Connections", [["connections", "open"]]],
-  ["Response time in milliseconds", [["commands", "commands"], ["statements", "database"]]],
-  ["Queues", [["uploads", "uploads"], ["outgoing", "outgoing mail"]]],
-  ["Blocked networks", [["blocked", "blocked"]]],
-].map((one) => new Chart(...one));
-find("charts").append(...charts.map((one) => one.figure));
+const CHARTS = [
+  new Chart("messages", ["delivered", "undelivered"]),
+  new Chart("sign-ins", ["signed_in", "refused"]),
+  new Chart("connections", ["connections"]),
+  new Chart("times", ["commands", "statements"]),
+  new Chart("queues", ["uploads", "outgoing"]),
+  new Chart("blocked", ["blocked"]),
+];
+/** The period of the charts, and the numbers of outgoing messages and of kinds of trouble that are shown. */
+const shown = { seconds: "3600", queue: 10, trouble: 5 };
 
-// ---------------------------------------------------------------- what is shown
+const count = (number) => number.toLocaleString(locale);
 
-async function showHealth() {
-  const answer = await call("health");
-  const troubled = answer.parts.filter((part) => part.status !== "healthy").map((part) => part.name);
-  write("version", `${answer.hostname}, version ${answer.version}`);
-  document.title = `${troubled.length ? "⚠ " : ""}${answer.hostname} – sora`;
-  // The server may be saved by other means, so this is no fault; but the page must not suggest that it is saved.
-  const isUnsaved = (part) => part.name === "backups" && part.detail.startsWith("none was made");
-  const calm = answer.parts.some(isUnsaved) ? "The server works, but sora knows of no backup." : "Everything works.";
-  const summary = troubled.length ? `Needs attention: ${troubled.join(", ")}.` : calm;
-  write("health-mark", troubled.length ? " ⚠" : "", true);
-  write("health-message", summary, troubled.length > 0);
-  find("health").replaceChildren(
-    ...answer.parts.map((part) => {
-      const tile = make("li", "", { class: isUnsaved(part) ? "unknown" : part.status });
-      const state = { healthy: "", degraded: ": needs attention", unreachable: ": does not work" }[part.status];
-      tile.append(make("strong", part.name + state), part.detail);
-      return tile;
-    }),
-  );
+function formatDuration(seconds) {
+  const [unit, size] =
+    seconds < 90 ? ["second", 1] : seconds < 5400 ? ["minute", 60] : seconds < 172_800 ? ["hour", 3600] : ["day", 86_400];
+  return Math.ceil(seconds / size).toLocaleString(locale, { style: "unit", unit, unitDisplay: "long" });
 }
 
-async function showHistory() {
-  const seconds = document.querySelector("[name=range]:checked").value;
-  const answer = await call("history", { seconds });
-  const figures = new Map(answer.figures.map(({ name, values }) => [name, values]));
-  for (const chart of charts) chart.show(answer.ages, figures);
-  write("history-message", answer.ages.length < 3 ? "The server has just started: lines appear within a minute." : "");
-}
+/** One part of the section, with its last answer. `rounds`: it is read at every so many looks. */
+class HealthPart {
+  answer = null;
+  failure = "";
 
-let troubleShown = TROUBLE_FIRST;
-
-async function showTrouble() {
-  const { entries } = await call("trouble");
-  // The latest of each kind, with their number.
-  const kinds = new Map();
-  for (const one of entries) {
-    const kind = `${one.event || one.message} ${one.account}`;
-    const known = kinds.get(kind);
-    if (known) known.times += 1;
-    else kinds.set(kind, { ...one, times: 1 });
+  constructor(rounds, fetchAnswer, draw) {
+    Object.assign(this, { rounds, fetchAnswer, draw });
   }
-  write("trouble-message", entries.length ? "" : "None since the server started.");
-  fillTable(
-    "trouble",
-    [...kinds.values()].slice(0, troubleShown).map((one) => {
-      const { account, peer, protocol, session, slot } = one;
-      const where = [account, peer, protocol, session && `session ${session}`, slot && `process ${slot}`].filter(Boolean);
-      return [moment.format(new Date(one.at)), `${one.level}: ${one.message}`, number.format(one.times), where.join(", ")];
-    }),
+
+  /** Returns whether the server has answered. */
+  async update() {
+    try {
+      Object.assign(this, { answer: await this.fetchAnswer(), failure: "" });
+      return true;
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error;
+      if (error.status) this.failure = error.message;
+      return error.status > 0;
+    } finally {
+      changed();
+    }
+  }
+
+  view() {
+    return html`${when(this.failure, () => html`<p class="complaint">${this.failure}</p>`)}${when(this.answer, () =>
+      this.draw(this.answer))}`;
+  }
+}
+
+const listTroubled = (answer) => answer.parts.filter((part) => part.status !== "healthy").map((part) => part.name);
+
+const overview = new HealthPart(
+  1,
+  () => call("health"),
+  (answer) => {
+    const troubled = listTroubled(answer);
+    // The server may be saved by other means, so this is no fault; but the page must not suggest that it is saved.
+    const isUnsaved = (part) => part.name === "backups" && part.detail.startsWith("none was made");
+    const calm = t(answer.parts.some(isUnsaved) ? "health.no-backup" : "health.fine");
+    const tile = (part) => html`<li class=${isUnsaved(part) ? "unknown" : part.status}>
+    <b>${part.name}${part.status === "healthy" ? "" : `: ${t(`health.${part.status}`)}`}</b><span
+      class="about">${part.detail}</span></li>`;
+    return html`<div class="top"><h2 id="health-message"
+      class=${troubled.length ? "complaint" : ""}>${troubled.length ? `${t("health.degraded")}: ${troubled.join(", ")}` : calm}</h2>
+    <span class="about">${answer.hostname} · ${answer.version}</span></div><ul id="health">${answer.parts.map(tile)}</ul>`;
+  },
+);
+
+const history = new HealthPart(
+  1,
+  () => call("history", { seconds: shown.seconds }),
+  (answer) => html`
+  ${when(answer.ages.length < 3, () => html`<p class="about">${t("health.started")}</p>`)}
+  <div id="charts">${CHARTS.map((chart) => chart.view(answer))}</div>`,
+);
+
+const connections = new HealthPart(
+  2,
+  () => call("connectionCounts"),
+  (answer) => {
+    const each = Object.entries(answer.connections_by_protocol).filter(([, number]) => number);
+    const detail = each.map(([protocol, number]) => `${protocol.toUpperCase()}: ${count(number)}`).join(", ");
+    return html`<p id="connections-message" class="about">${t("health.connections",
+      { count: answer.total_connections })}${detail && ` (${detail})`}</p>`;
+  },
+);
+
+function moreButton(part, name) {
+  const showMore = async () => {
+    shown[name] = Math.min(shown[name] * 4, LISTED_MAX);
+    await part.update();
+  };
+  return when(
+    shown[name] < LISTED_MAX,
+    () => html`<button type="button" class="named more" @click=${doing(showMore)}>${t("more")}</button>`,
   );
-  find("trouble-more").hidden = kinds.size <= troubleShown;
 }
 
-async function showConnections() {
-  const answer = await call("connections", { limit: LISTED_MAX });
-  const counts = new Map();
-  for (const { protocol } of answer.connections) counts.set(protocol, (counts.get(protocol) ?? 0) + 1);
-  const each = [...counts].map(([protocol, count]) => `${number.format(count)} ${protocol}`).join(", ");
-  const isPart = answer.connections.length < answer.total;
-  const detail = isPart ? `; of the first ${number.format(LISTED_MAX)}: ${each}` : each && `: ${each}`;
-  write("connections-message", `Signed-in connections now: ${number.format(answer.total)}${detail}.`);
-}
+const trouble = new HealthPart(
+  2,
+  () => call("trouble"),
+  ({ entries }) => {
+    const kinds = [...Map.groupBy(entries, (one) => `${one.event || one.message} ${one.account}`).values()];
+    const row = ([{ at, level, message, account, peer, protocol, session, slot }, ...earlier]) => [
+      html`<span class=${level === "warn" ? "" : "complaint"}>${message}</span><p
+        class="about">${[account, peer, protocol, session, slot].filter(Boolean).join(" · ")}</p>`,
+      mediumDate(at),
+      count(earlier.length + 1),
+    ];
+    if (!entries.length) return html`<p class="about">${t("none")}</p>`;
+    return html`${table("trouble", [t("text"), [t("health.last"), "short"], [t("health.times"), "number"]], kinds.slice(0, shown.trouble).map(row))}
+    ${when(kinds.length > shown.trouble, () => moreButton(trouble, "trouble"))}`;
+  },
+);
 
-/** Clear what was counted against an address. Returns what was cleared. */
-async function clearThrottle(entry, description) {
+async function clearThrottle(email, network) {
   try {
-    await call("clearThrottle", entry);
-    return description;
+    await call("clearThrottle", { email, network });
   } catch (error) {
     // Attackers also try names that are no addresses, and the API accepts only addresses.
-    if (error.status !== 422 || !entry.network) throw error;
-    const all = `all names from ${entry.network}`;
-    if (!confirm(`${entry.email} is not an address, so it cannot be cleared alone. Clear ${all}?`)) return "";
-    await call("clearThrottle", { network: entry.network });
-    return all;
+    if (error.status !== 422 || !network) throw error;
+    if (!(await askToConfirm(t("throttle.clear-ask", { network }), t("throttle.clear")))) return "";
+    await call("clearThrottle", { network });
   }
+  await throttle.update();
+  return t("done");
 }
 
-async function showThrottle() {
-  const { entries } = await call("throttle");
-  write("throttle-message", entries.length ? "" : "None.");
-  fillTable(
-    "throttle",
-    entries.slice(0, LISTED_MAX).map(({ name, network, failures, blocked, delay }) => {
-      const description = `${name || "all names"} from ${network || "everywhere"}`;
-      const entry = { ...(name && { email: name }), ...(network && { network }) };
-      const clear = async () => {
-        const cleared = await clearThrottle(entry, description);
-        await showThrottle();
-        return cleared && `Cleared: ${cleared}.`;
-      };
-      const state = blocked ? `blocked for ${formatDuration(blocked)}` : `answers are delayed by ${formatDuration(delay)}`;
-      const buttons = Object.keys(entry).length ? makeButtons(description, { Clear: clear }) : [];
-      return [network || "everywhere", name || "all names", number.format(failures), state, buttons];
-    }),
-  );
-}
+const throttle = new HealthPart(
+  2,
+  () => call("throttle"),
+  ({ entries }) => {
+    const row = ({ name, network, failures, blocked, delay }) => [
+      network || t("all"),
+      name || t("all"),
+      count(failures),
+      t(blocked ? "throttle.blocked" : "throttle.delayed", { time: formatDuration(blocked || delay) }),
+      when(name || network, () =>
+        rowButton(
+          t("throttle.clear"),
+          `${name ?? ""} ${network ?? ""}`,
+          doing(() => clearThrottle(name, network)),
+        ),
+      ),
+    ];
+    const columns = [t("throttle.network"), t("name"), [t("health.times"), "number"], t("status"), ""];
+    return entries.length
+      ? table("throttle", columns, entries.slice(0, LISTED_MAX).map(row))
+      : html`<p class="about">${t("none")}</p>`;
+  },
+);
 
-async function showBacklog() {
-  const answer = await call("backlog");
-  const waiting = answer.pending + answer.processing;
-  const oldest = waiting ? ` (the oldest for ${formatDuration(answer.oldest)})` : "";
-  const summary = `Waiting: ${number.format(waiting)}${oldest}. Given up: ${number.format(answer.failed)}.`;
-  write("queue-message", waiting + answer.failed ? summary : "The queue is empty.", answer.failed > 0);
-  find("retry-all").hidden = !answer.failed;
-  if (waiting + answer.failed || find("queue").children.length) await showQueue();
-}
-
-let queueShown = QUEUE_FIRST;
-
-async function showQueue() {
-  const answer = await call("queue", { limit: queueShown });
-  fillTable("queue", answer.messages.map(makeQueueRow));
-  find("queue-more").hidden = answer.next_after === null || queueShown >= LISTED_MAX;
-}
-
-function makeQueueRow(one) {
-  const subject = `message ${one.id} to ${one.recipient}`;
-  const change = (name, done) => async () => {
-    if (name === "drop" && !confirm(`Delete ${subject}? The sender is not told.`)) return "";
-    await call(name, {}, { ids: [one.id] });
-    await showBacklog();
-    return `${done}: ${subject}.`;
+async function readQueue() {
+  const { pending, processing, failed } = await call("backlog");
+  const waiting = pending + processing;
+  return {
+    waiting,
+    failed,
+    ...(waiting + failed ? await call("queue", { limit: shown.queue }) : { messages: [], next_after: null }),
   };
-  const states = { failed: "given up", processing: "being sent" };
+}
+
+const changingQueue = (change) =>
+  doing(async () => {
+    if ((await change()) === false) return "";
+    await queue.update();
+    return t("done");
+  });
+
+function makeQueueRow({ id, recipient, sender, reason, state, next_at, created_at, attempts, error }) {
+  const drop = async () =>
+    (await askToConfirm(t("queue.delete-ask", { recipient }), t("delete"))) && call("drop", {}, { ids: [id] });
   return [
-    one.recipient,
-    one.sender || "–",
-    one.reason,
-    states[one.state] ?? `next try ${moment.format(new Date(one.next_at))}`,
-    number.format(one.attempts),
-    moment.format(new Date(one.created_at)),
-    one.error ?? "",
-    makeButtons(subject, { Retry: change("retry", "Trying again"), Delete: change("drop", "Deleted") }),
+    html`${recipient}<p class="about">${t(`queue.${{ redirect: "forward", submission: "submission" }[reason] ?? "automatic"}`)}</p>`,
+    sender || "–",
+    html`${state === "failed" ? t("state.given-up") : t("trace.waiting", { date: mediumDate(next_at) })}<p
+      class="about">${error}</p>`,
+    count(attempts),
+    mediumDate(created_at),
+    [
+      rowButton(
+        t("queue.retry"),
+        recipient,
+        changingQueue(() => call("retry", {}, { ids: [id] })),
+      ),
+      rowButton(t("delete"), recipient, changingQueue(drop)),
+    ],
   ];
 }
 
+const queue = new HealthPart(
+  2,
+  readQueue,
+  ({ waiting, failed, messages, next_after }) => html`
+  <div class="top"><p id="queue-message" class=${failed ? "complaint" : "about"}>${waiting + failed ? t("queue.counts",
+    { waiting, failed }) : t("queue.empty")}</p>
+    ${when(failed && mayChange(), () => html`<button type="button" class="outlined" @click=${changingQueue(() =>
+      call("retryAll"))}>${t("queue.retry-all")}</button>`)}</div>
+  ${table("queue", [t("recipient"), t("sender"),
+    t("status"), [t("queue.attempts"), "number"], [t("queue.since"), "short"], ""], messages.map(makeQueueRow))}
+  ${when(next_after !== null, () => moreButton(queue, "queue"))}`,
+);
+
 // ---------------------------------------------------------------- looking again and again
 
-const views = [
-  { show: showHealth, message: "health-message", rounds: 1 },
-  { show: showHistory, message: "history-message", rounds: 1 },
-  { show: showBacklog, message: "queue-message", rounds: 2 },
-  { show: showTrouble, message: "trouble-message", rounds: 2 },
-  { show: showThrottle, message: "throttle-message", rounds: 2 },
-  { show: showConnections, message: "connections-message", rounds: 2 },
-];
+const PARTS = [overview, history, queue, trouble, throttle, connections];
 let rounds = 0;
 let timer = 0;
 let isWatching = false;
 let isLooking = false;
 /** Whether another look was asked for during the present one. */
 let isStale = false;
-let seenAt = "";
-
-/** Update a part of the page. Returns whether the server has answered; undefined if it was not asked. */
-async function update(view) {
-  if (view.isForbidden || rounds % view.rounds) return undefined;
-  try {
-    await view.show();
-    return true;
-  } catch (error) {
-    if (!(error instanceof Refusal)) throw error;
-    view.isForbidden = error.status === 403;
-    if (error.status) write(view.message, error.message, true);
-    return error.status > 0;
-  }
-}
+let isGone = false;
+let seenAt = null;
 
 async function updateAll() {
   clearTimeout(timer);
@@ -196,20 +231,17 @@ async function updateAll() {
   if (isLooking || document.hidden || !isWatching) return;
   isLooking = true;
   try {
-    const answers = await Promise.all((find("health-page").hidden ? views.slice(0, 1) : views).map(update));
-    const isGone = answers.includes(false) && !answers.includes(true);
-    // Old figures must not look like the present ones.
-    document.body.classList.toggle("gone", isGone);
-    if (isGone) {
-      write("seen", `The server does not answer. ${seenAt ? `This is its state at ${seenAt}.` : ""}`, true);
-    } else {
-      if (answers.length > 1) rounds += 1;
-      seenAt = new Date().toLocaleTimeString("en-GB");
-      write("seen", `Updated at ${seenAt}`);
+    const isOpen = location.hash.startsWith("#/health");
+    const due = isOpen ? PARTS.filter((part) => rounds % part.rounds === 0) : [overview];
+    isGone = !(await Promise.all(due.map((part) => part.update()))).includes(true);
+    if (!isGone) {
+      if (isOpen && !isStale) rounds += 1;
+      seenAt = new Date();
     }
   } finally {
     isLooking = false;
     timer = setTimeout(updateAll, isStale ? 0 : PAUSE);
+    changed();
   }
 }
 
@@ -220,20 +252,34 @@ export function watchHealth() {
   return updateAll();
 }
 
-find("range").addEventListener("change", () => update(views[1]));
-find("trouble-more").addEventListener("click", (event) => {
-  troubleShown = LISTED_MAX;
-  run(event.target, showTrouble);
-});
-find("queue-more").addEventListener("click", (event) => {
-  queueShown = Math.min(queueShown * 2, LISTED_MAX);
-  run(event.target, showQueue);
-});
-find("retry-all").addEventListener("click", (event) =>
-  run(event.target, async () => {
-    const answer = await call("retryAll");
-    await showBacklog();
-    return `Trying again: ${number.format(answer.messages)} ${answer.messages === 1 ? "message" : "messages"}.`;
-  }),
-);
+export function needsAttention() {
+  return overview.answer !== null && listTroubled(overview.answer).length > 0;
+}
+
 document.addEventListener("visibilitychange", updateAll);
+
+export const healthSection = {
+  name: "health",
+  icon: "check",
+  isForEverything: true,
+  open: watchHealth,
+
+  view() {
+    const periods = [3600, 21_600, 86_400].map((seconds) => [
+      String(seconds),
+      (seconds / 3600).toLocaleString(locale, { style: "unit", unit: "hour", unitDisplay: "long" }),
+    ]);
+    const seen = seenAt ? t("health.updated", { time: seenAt.toLocaleTimeString(locale) }) : "";
+    // Old figures must not look like the present ones.
+    return html`<div class="head"><h1>${t("section.health")}</h1><p id="seen" class=${isGone ? "complaint" : "about"}
+      role="status">${isGone ? t("error.unreachable") : ""} ${seen}</p></div>
+      <div class="lines ${isGone ? "gone" : ""}">
+        <section class="card">${overview.view()}</section>
+        <section class="card"><h2>${t("queue.title")}</h2>${queue.view()}</section>
+        <section class="card"><div class="top" @change=${() => history.update()}><h2>${t("health.activity")}</h2>
+          ${select(html`<span class="spoken">${t("period")}</span>`, shown, "seconds", periods, "range")}</div>${history.view()}${connections.view()}</section>
+        <section class="card"><h2>${t("health.trouble")}</h2>${trouble.view()}</section>
+        <section class="card"><h2>${t("throttle.title")}</h2>${throttle.view()}</section>
+      </div>`;
+  },
+};

@@ -1,103 +1,168 @@
-// Fills the page: texts, tables and buttons. What the API returns is only ever written as text.
+// What all sections share: drawing, notices, questions, dialogs, and running what a button is for.
 
 import { Refusal } from "./calls.js";
+import { html, nothing, ref } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
+import { icon } from "./webmail/views/icons.js";
 
-export const find = (id) => document.getElementById(id);
-export const number = new Intl.NumberFormat("en");
-export const moment = new Intl.DateTimeFormat("en-GB", { day: "numeric", month: "short", hour: "2-digit", minute: "2-digit" });
+const NOTICE_TIME = 10_000; // milliseconds for which good news is shown
+const MARK = "\uE000"; // surrounds the names of values in a sentence
 
-/** Whether changes are permitted. */
-let mayChange = true;
+export const state = {
+  /** The key or the person: `name`, `access`, `domains`; null: nobody has signed in. */
+  rights: null,
+  notice: { text: "", isWrong: false },
+  /** The view of the open dialog, and that of a question above it. */
+  dialog: null,
+  question: null,
+};
 
-export function setMayChange(isPermitted) {
-  mayChange = isPermitted;
-  document.body.classList.toggle("read-only", !isPermitted);
+let draw = () => {};
+let isPlanned = false;
+let noticeTimer = 0;
+
+export function onChange(listener) {
+  draw = listener;
 }
 
-export function make(tag, text = "", attributes = {}) {
-  const element = document.createElement(tag);
-  element.textContent = text;
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  return element;
-}
-
-/** Write a text. One that stays the same is not written again, because screen readers would repeat it. */
-export function write(id, text, isWrong = false) {
-  const element = find(id);
-  if (element.textContent !== text) element.textContent = text;
-  if (id !== "message") element.classList.toggle("wrong", isWrong);
-}
-
-export function formatSize(size) {
-  const units = ["B", "kB", "MB", "GB", "TB", "PB"];
-  let unit = 0;
-  while (size >= 999.5 && unit < units.length - 1) {
-    size /= 1000;
-    unit += 1;
-  }
-  return `${unit && size < 9.95 ? size.toFixed(1) : Math.round(size)} ${units[unit]}`;
-}
-
-export function formatDuration(seconds) {
-  if (seconds < 90) return `${Math.ceil(seconds)} s`;
-  if (seconds < 5400) return `${Math.round(seconds / 60)} min`;
-  return seconds < 172_800 ? `${Math.round(seconds / 3600)} h` : `${Math.round(seconds / 86_400)} days`;
-}
-
-/** Return buttons for a row of a table; none if the key is read-only. */
-export function makeButtons(subject, actions) {
-  return mayChange ? makeReadButtons(subject, actions) : [];
-}
-
-/** Return buttons that change nothing on the server. */
-export function makeReadButtons(subject, actions) {
-  return Object.entries(actions).map(([text, act]) => {
-    const button = make("button", text, { type: "button", "aria-label": `${text}: ${subject}` });
-    button.addEventListener("click", () => run(button, act));
-    return button;
+/** Tell that the state has changed. */
+export function changed() {
+  if (isPlanned) return;
+  isPlanned = true;
+  queueMicrotask(() => {
+    isPlanned = false;
+    draw();
   });
 }
 
-/** Fill a table. Rows are lists of texts, with buttons last. The focus stays on the same button, or goes to the title. */
-export function fillTable(id, rows, isMore = false) {
-  const body = find(id);
-  const frame = body.closest(".wide");
-  const titles = [...frame.querySelectorAll("th")];
-  const focused = body.contains(document.activeElement) ? document.activeElement.getAttribute("aria-label") : null;
-  const made = rows.map((cells) => {
-    const row = make("tr");
-    cells.forEach((cell, column) => {
-      const title = titles[column];
-      const numeric = title.classList.contains("number") ? { class: "number" } : {};
-      if (Array.isArray(cell)) {
-        const buttons = make("td", "", { class: "acts" });
-        buttons.append(...cell);
-        row.append(buttons);
-      } else row.append(make("td", cell, { "data-of": title.textContent, ...numeric }));
-    });
-    return row;
-  });
-  if (isMore) body.append(...made);
-  else body.replaceChildren(...made);
-  frame.hidden = !body.children.length;
-  if (focused !== null && !body.contains(document.activeElement)) {
-    const same = [...body.querySelectorAll("button")].find((one) => one.getAttribute("aria-label") === focused);
-    (same ?? find(`${id}-title`)).focus();
+/** Move the focus once the page is drawn. */
+export function focusSoon(selector) {
+  changed();
+  queueMicrotask(() => queueMicrotask(() => document.querySelector(selector)?.focus()));
+}
+
+export const mayChange = () => state.rights?.access === "write";
+/** Return a view only if its condition holds. */
+export const when = (condition, view) => (condition ? view() : nothing);
+export const splitAddresses = (text) => text.split(/[\s,;]+/).filter(Boolean);
+export const findDomain = (address) => address.slice(address.lastIndexOf("@") + 1);
+export const makeAccountLink = (email) => `#/accounts/${encodeURIComponent(email).replaceAll("%40", "@")}`;
+
+export function notify(text, isWrong = false) {
+  state.notice = { text, isWrong };
+  clearTimeout(noticeTimer);
+  if (text && !isWrong) noticeTimer = setTimeout(() => notify(""), NOTICE_TIME);
+  changed();
+}
+
+/** Return a text in which the values, except for `count`, stand out. */
+export function sentence(key, values = {}) {
+  const marks = Object.entries(values).map(([name, value]) => [name, name === "count" ? value : MARK + name + MARK]);
+  const pieces = t(key, Object.fromEntries(marks)).split(MARK);
+  return pieces.map((piece, at) => (at % 2 ? html`<bdi class="value">${values[piece]}</bdi>` : piece));
+}
+
+/** Say why a change was not made. Without an answer, or after a failure of the server, that is not known. */
+export function describeRefusal(error) {
+  return t(error.status === 0 || error.status >= 500 ? "error.unknown" : "error.refused", { reason: error.message });
+}
+
+/**
+ * Return a listener that does something once at a time, and says how it went.
+ * @param {() => Promise<string | void>} act returns the good news
+ * @param {(text: string, isWrong: boolean) => void} [tell]
+ */
+export function doing(act, tell = notify) {
+  return async (event) => {
+    event?.preventDefault();
+    const control = event?.submitter ?? event?.currentTarget;
+    if (control?.ariaDisabled === "true") return;
+    if (control) control.ariaDisabled = "true";
+    tell("", false);
+    try {
+      tell((await act()) ?? "", false);
+    } catch (error) {
+      if (!(error instanceof Refusal)) throw error;
+      if (error.status !== 401) tell(describeRefusal(error), true);
+    } finally {
+      if (control) control.ariaDisabled = null;
+      changed();
+    }
+  };
+}
+
+/** The news within a dialog, which covers the notices of the page. */
+export class DialogNews {
+  text = "";
+  isWrong = false;
+
+  tell = (text, isWrong) => {
+    Object.assign(this, { text, isWrong });
+    changed();
+  };
+
+  view(id) {
+    return html`<p id=${id} class="news ${this.isWrong ? "complaint" : ""}" role="status">${this.text}</p>`;
   }
 }
 
-/** Do what a button is for, once at a time, and say how it went. `place` is the element for the message. */
-export async function run(button, act, place = "message") {
-  if (button.getAttribute("aria-disabled") === "true") return;
-  button.setAttribute("aria-disabled", "true");
-  write(place, "");
+export function openDialog(view) {
+  state.dialog = view;
+  changed();
+}
+
+export const closeDialog = () => openDialog(null);
+
+const showModal = (element) => element && queueMicrotask(() => element.isConnected && !element.open && element.showModal());
+
+/** Return a modal dialog. The Escape key calls `onClose`, which may keep it open. */
+export function modal({ kind = "", titleId, onClose }, content) {
+  const cancel = (event) => {
+    event.preventDefault();
+    onClose();
+  };
+  // Browsers close a dialog at the second Escape, whatever the page says.
+  return html`<dialog class=${kind} aria-labelledby=${titleId} ${ref(showModal)} @cancel=${cancel}
+    @close=${(event) => showModal(event.target)}>${content}</dialog>`;
+}
+
+export function iconButton(name, label, act) {
+  return html`<button type="button" class="quiet" title=${label} aria-label=${label} @click=${act}>${icon(name)}</button>`;
+}
+
+/** Return a dialog with a title. */
+export function dialog(title, content, { id = "dialog-title", onClose = closeDialog, kind } = {}) {
+  const header = html`<div class="top"><h2 id=${id}>${title}</h2>${iconButton("close", t("close"), onClose)}</div>`;
+  return modal({ kind, titleId: id, onClose }, html`<div class="dialog">${header}${content}</div>`);
+}
+
+/** Ask, and return whether the user agreed; `label` is the text of the button that does it. */
+export function askToConfirm(question, label, explanation = "") {
+  return new Promise((resolve) => {
+    const answer = (isConfirmed) => () => {
+      state.question = null;
+      changed();
+      resolve(isConfirmed);
+    };
+    const content = html`${when(explanation, () => html`<p>${explanation}</p>`)}
+      <div class="buttons">
+        <button type="button" class="named" autofocus @click=${answer(false)}>${t("cancel")}</button>
+        <button type="button" class="primary" id="agree" @click=${answer(true)}>${label}</button>
+      </div>`;
+    state.question = () => dialog(question, content, { id: "question", onClose: answer(false) });
+    changed();
+  });
+}
+
+/** Make a call that assigns addresses, and ask before one becomes the first of its domain. `send` gets the permission. */
+export async function confirmNewDomain(send) {
   try {
-    write("message", (await act()) ?? "");
+    return await send(false);
   } catch (error) {
-    if (!(error instanceof Refusal)) throw error;
-    if (error.status !== 401) write(place, `Not done: ${error.message}`, true);
-  } finally {
-    button.removeAttribute("aria-disabled");
-    if (button.hidden) button.closest("section")?.querySelector("h2").focus();
+    if (error.code !== "NewDomain") throw error;
+    const [domain] = error.message.split(" ");
+    if (!(await askToConfirm(t("new-domain.ask", { domain }), t("new-domain.do"), t("new-domain.about", { domain }))))
+      throw error;
+    return send(true);
   }
 }

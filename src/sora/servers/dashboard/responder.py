@@ -1,8 +1,12 @@
 """Serves the admin page beside the API, which its script calls with a key or with the cookie of an administrator."""
 
+import gzip
 import html
+import re
+from functools import lru_cache
 from http import HTTPStatus
 from importlib.resources import files
+from posixpath import dirname, join, normpath
 from typing import Final
 
 import attrs
@@ -15,21 +19,14 @@ from sora.servers.http.appearance import PICTURE_POLICY, PageAppearance
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation_runner import make_error_answer
 from sora.servers.http.server import RequestHandler
+from sora.servers.webmail.files import accepts_gzip
 
 PAGE_PATH: Final = "/dashboard"
 SIGN_IN_PATH: Final = f"{PAGE_PATH}/session"
-_SCRIPTS: Final = (
-    *("accounts.js", "administrators.js", "audit.js", "calls.js", "charts.js", "dashboard.js", "domains.js"),
-    *("forwards.js", "health.js", "page.js", "requests.js", "sign-in.js"),
-)
-_WEBMAIL_FILES: Final = {"requests.js": "webmail/sign-in/requests.js"}
-"""Files that the page shares with the webmail."""
-FILES_BY_PATH: Final = {
-    PAGE_PATH: ("dashboard.html", b"text/html; charset=utf-8"),
-    f"{PAGE_PATH}/dashboard.css": ("dashboard.css", b"text/css; charset=utf-8"),
-    **{f"{PAGE_PATH}/{name}": (name, b"text/javascript; charset=utf-8") for name in _SCRIPTS},
-}
-"""By their paths: the file, and its media type."""
+_MEDIA_TYPES: Final = {"css": b"text/css; charset=utf-8", "js": b"text/javascript; charset=utf-8"}
+_SHARED_FOLDER: Final = "webmail/"
+"""The page finds the webmail's files in this folder beside its own."""
+_STATIC_IMPORT: Final = re.compile(rb'(?m)^(?:import|export) [^;"]*from "(\.[^"]+)";')
 CONTENT_SECURITY_POLICY: Final = "; ".join(
     (
         "default-src 'none'",
@@ -56,7 +53,36 @@ _REDIRECTS: Final = {"/": b"dashboard", f"{PAGE_PATH}/": b"../dashboard"}
 
 
 def _read_file(name: str) -> bytes:
-    return files("sora").joinpath(_WEBMAIL_FILES.get(name, f"servers/dashboard/{name}")).read_bytes()
+    return files("sora").joinpath(name if name.startswith(_SHARED_FOLDER) else f"servers/dashboard/{name}").read_bytes()
+
+
+def list_languages() -> list[str]:
+    """Return the languages in which the page has texts."""
+    names = (path.name for path in files("sora").joinpath("servers/dashboard/texts").iterdir())
+    return sorted(name.removesuffix(".js") for name in names if name.endswith(".js"))
+
+
+def read_page_files() -> dict[str, bytes]:
+    """Return the style sheets, texts and modules of the page, with those of the webmail that it imports."""
+    contents: dict[str, bytes] = {}
+    waiting = ["dashboard.js", "dashboard.css", "webmail/styles/base.css", *map("texts/{}.js".format, list_languages())]
+    while waiting:
+        if (name := waiting.pop()) not in contents:
+            contents[name] = _read_file(name)
+            waiting += [normpath(join(dirname(name), one.decode())) for one in _STATIC_IMPORT.findall(contents[name])]
+    return contents
+
+
+@lru_cache(maxsize=64)
+def _compress(content: bytes) -> bytes:
+    return gzip.compress(content, mtime=0)
+
+
+def _compress_answer(answer: HttpAnswer) -> HttpAnswer:
+    if answer.status != HTTPStatus.OK or not answer.media_type.startswith(b"text/"):
+        return answer
+    headers = [*answer.headers, (b"content-encoding", b"gzip"), (b"vary", b"accept-encoding")]
+    return attrs.evolve(answer, body=_compress(answer.body), headers=headers)
 
 
 class DashboardResponder:
@@ -68,12 +94,12 @@ class DashboardResponder:
         self._api = api
         self._people = people
         self._answers = {
-            path: HttpAnswer(HTTPStatus.OK, _read_file(name), media_type, _HEADERS)
-            for path, (name, media_type) in FILES_BY_PATH.items()
+            f"{PAGE_PATH}/{name}": HttpAnswer(HTTPStatus.OK, content, _MEDIA_TYPES[name.rpartition(".")[2]], _HEADERS)
+            for name, content in read_page_files().items()
         }
-        page = self._answers[PAGE_PATH]
-        name = html.escape(appearance.name or "sora").encode()
-        self._answers[PAGE_PATH] = attrs.evolve(page, body=page.body.replace(b"$name", name))
+        page = _read_file("dashboard.html").replace(b"$languages", " ".join(list_languages()).encode())
+        page = page.replace(b"$name", html.escape(appearance.name or "sora").encode())
+        self._answers[PAGE_PATH] = HttpAnswer(HTTPStatus.OK, page, b"text/html; charset=utf-8", _HEADERS)
         self._answers[f"{PAGE_PATH}/theme.css"] = HttpAnswer(
             HTTPStatus.OK, appearance.make_theme(), b"text/css; charset=utf-8", _HEADERS
         )
@@ -96,7 +122,7 @@ class DashboardResponder:
     async def answer(self, request: HttpRequestData) -> HttpAnswer:
         path = request.uri.partition("?")[0]
         if path in self._answers and request.method in ("GET", "HEAD"):
-            return self._answers[path]
+            return _compress_answer(self._answers[path]) if accepts_gzip(request) else self._answers[path]
         try:
             if path == SIGN_IN_PATH:
                 return await self._people.answer_sign_in(request)

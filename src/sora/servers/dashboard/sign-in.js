@@ -1,110 +1,159 @@
 // The sign-in: with an account (password and second factor, or an identity provider), or with an API key.
 
 import { readReason, Refusal, useKey } from "./calls.js";
-import { find, make, write } from "./page.js";
-import { listPasskeys, SignInRequests } from "./requests.js";
+import { changed, focusSoon, when } from "./page.js";
+import { listPasskeys, SignInRequests } from "./webmail/sign-in/requests.js";
+import { html } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
 
 const PATH = "dashboard/session";
 const requests = new SignInRequests(PATH);
-const FORMS = ["password-form", "prove-form", "enrol-form", "codes-form"];
 
-/** The step that the server has asked for after the password, and its offer of a new factor. */
+let form = passwordForm;
+/** The server's last answer, and its offer of a new factor. */
 let step = null;
 let offer = null;
+let provider = null;
+let failure = "";
+let keyFailure = "";
 let enter = () => {};
 let isBusy = false;
 
 function showForm(shown) {
-  for (const id of FORMS) find(id).hidden = id !== shown;
-  find("key-form").hidden = shown !== "password-form";
-  find(shown).querySelector("input, button").focus();
+  form = shown;
+  focusSoon("#sign-in form :is(input, button)");
 }
 
 /** Go on with what the server has answered: a further step, or a signed-in person. */
 async function proceed(answer) {
-  if (answer.step === "prove") {
-    step = answer;
-    find("prove-passkey").hidden = !listPasskeys(answer).length;
-    showForm("prove-form");
-  } else if (answer.step === "enrol") {
-    step = answer;
+  step = answer;
+  if (answer.step === "prove") showForm(proofForm);
+  else if (answer.step === "enrol") {
     offer = await requests.offerFactor(step);
-    find("enrol-picture").src = offer.picture;
-    write("enrol-secret", offer.secret);
-    showForm("enrol-form");
-  } else if (answer.recoveryCodes?.length) {
-    find("codes").replaceChildren(...answer.recoveryCodes.map((code) => make("li", code)));
-    showForm("codes-form");
-  } else await enter();
+    showForm(enrolmentForm);
+  } else if (answer.recoveryCodes?.length) showForm(codesForm);
+  else await enter();
 }
 
 async function attempt(ask) {
   if (isBusy) return;
   isBusy = true;
-  write("sign-in-message", "");
+  failure = "";
+  changed();
   try {
     const answer = await ask();
     if (answer) await proceed(answer);
   } catch (error) {
-    write("sign-in-message", `Not signed in: ${error.code === "Unreachable" ? "the server does not answer" : error.message}`, true);
+    failure = t("sign-in.failed", { reason: error.code === "Unreachable" ? t("error.unreachable") : error.message });
   } finally {
     isBusy = false;
+    changed();
   }
 }
 
 /** Return the text of a field, and empty the field. */
 function take(id) {
-  const { value } = find(id);
-  find(id).value = "";
+  const input = document.getElementById(id);
+  const { value } = input;
+  input.value = "";
   return value;
 }
 
-function onSubmit(id, ask) {
-  find(id).addEventListener("submit", (event) => {
-    event.preventDefault();
-    attempt(ask);
-  });
-}
+const submitting = (ask) => (event) => {
+  event.preventDefault();
+  attempt(ask);
+};
 
-onSubmit("password-form", () => requests.signIn(find("address").value.trim(), take("own-password"), false));
-onSubmit("prove-form", () => requests.prove(step, take("code").trim()));
-onSubmit("enrol-form", () => requests.addTotp(step, offer, take("enrol-code").trim()));
-onSubmit("codes-form", () => {
-  find("codes").replaceChildren();
-  return {};
-});
-find("prove-passkey").addEventListener("click", () => attempt(() => requests.proveByPasskey(step)));
-find("provider").addEventListener("click", () => attempt(() => requests.beginProvider()));
-for (const button of document.querySelectorAll(".start-again")) button.addEventListener("click", () => location.reload());
-
-find("key-form").addEventListener("submit", (event) => {
+function submitKey(event) {
   event.preventDefault();
   const key = take("key").trim();
-  if (!/^[ -~\xa0-\xff]+$/.test(key)) {
-    write("key-message", "This is not a key: it has characters that keys never have.", true);
-    return;
-  }
-  write("key-message", "");
+  keyFailure = /^[ -~\xa0-\xff]+$/.test(key) ? "" : t("key.invalid");
+  changed();
+  if (keyFailure) return;
   useKey(key);
   enter();
-});
+}
+
+function passwordForm() {
+  const signIn = () => requests.signIn(document.getElementById("address").value.trim(), take("own-password"), false);
+  return html`<form @submit=${submitting(signIn)}>
+      <h1>${t("title")}</h1>
+      <label>${t("address")}<input id="address" type="text" inputmode="email" autocomplete="username" autocapitalize="none"
+        spellcheck="false" required></label>
+      <label>${t("password")}<input id="own-password" type="password" autocomplete="current-password" required></label>
+      <button class="primary">${t("sign-in.do")}</button>
+      ${when(
+        provider,
+        () => html`<button type="button" id="provider" class="outlined"
+        @click=${() => attempt(() => requests.beginProvider())}>${t("sign-in.provider", { name: provider })}</button>`,
+      )}
+    </form>
+    <form class="key" @submit=${submitKey}>
+      <div class="adding"><label class="grow">${t("key.label")}<input id="key" type="password" autocomplete="off" required
+        aria-describedby="key-message"></label>
+        <button class="outlined">${t("next")}</button></div>
+      <p id="key-message" class=${keyFailure ? "complaint" : "about"} role="status">${keyFailure || t("key.about")}</p>
+    </form>`;
+}
+
+const cancelButton = () => html`<button type="button" class="named" @click=${() => location.reload()}>${t("cancel")}</button>`;
+
+function proofForm() {
+  return html`<form @submit=${submitting(() => requests.prove(step, take("code").trim()))}>
+    <h1>${t("factor.title")}</h1>
+    <label>${t("factor.any-code")}<input id="code" type="text" autocomplete="one-time-code" autocapitalize="none"
+      spellcheck="false" required></label>
+    <button class="primary">${t("next")}</button>
+    ${when(
+      listPasskeys(step).length,
+      () => html`<button type="button" id="prove-passkey" class="outlined"
+      @click=${() => attempt(() => requests.proveByPasskey(step))}>${t("factor.use-passkey")}</button>`,
+    )}
+    ${cancelButton()}
+  </form>`;
+}
+
+function enrolmentForm() {
+  return html`<form @submit=${submitting(() => requests.addTotp(step, offer, take("enrol-code").trim()))}>
+    <h1>${t("factor.title")}</h1>
+    <p>${t("factor.scan")} <code id="enrol-secret">${offer.secret}</code></p>
+    <img class="code" src=${offer.picture} alt=${t("factor.picture")} width="200" height="200">
+    <label>${t("factor.code")}<input id="enrol-code" type="text" inputmode="numeric"
+      autocomplete="one-time-code" required></label>
+    <button class="primary">${t("next")}</button>${cancelButton()}
+  </form>`;
+}
+
+function codesForm() {
+  return html`<form @submit=${submitting(() => ({}))}>
+    <h1>${t("factor.title")}</h1>
+    <p>${t("factor.codes")}</p>
+    <ul id="codes">${(step.recoveryCodes ?? []).map((code) => html`<li><code>${code}</code></li>`)}</ul>
+    <p class="about">${t("factor.programs")}</p>
+    <button class="primary">${t("factor.saved")}</button>
+  </form>`;
+}
+
+export function signInView(head) {
+  return html`<main id="sign-in">${head}<p id="sign-in-message" class="news complaint"
+    role="alert">${failure}</p>${form()}</main>`;
+}
 
 /** Ask for a sign-in, and call `onSignedIn` after it. */
 export async function askForSignIn(onSignedIn) {
   enter = onSignedIn;
-  find("sign-in").hidden = false;
-  showForm("password-form");
-  const { text, isAboutKey } = readReason();
-  if (isAboutKey) find("key").focus();
+  const { text = "", isAboutKey } = readReason();
+  focusSoon(isAboutKey ? "#key" : "#address");
   await attempt(() => requests.finishProvider());
-  if (text) write(isAboutKey ? "key-message" : "sign-in-message", text, true);
-  const provider = await requests.findProvider().catch(() => null);
-  write("provider", `Sign in with ${provider}`);
-  find("provider").hidden = !provider;
+  if (isAboutKey) keyFailure = text;
+  else failure ||= text;
+  changed();
+  provider = await requests.findProvider().catch(() => null);
+  changed();
 }
 
 /** End the session on the server; throws `Refusal`. */
 export async function endSession() {
   const answer = await fetch(PATH, { method: "DELETE" }).catch(() => null);
-  if (!answer?.ok) throw new Refusal(0, "The server has not ended the session, so you are still signed in.");
+  if (!answer?.ok) throw new Refusal(409, t("sign-out.failed"));
 }

@@ -1,0 +1,200 @@
+// The page of one account. "Save" is a single call, which does all of the changes or none.
+
+import { AccountAccess } from "./account-access.js";
+import { call } from "./calls.js";
+import { card, tag } from "./controls.js";
+import { DeletedMail } from "./deleted-mail.js";
+import { openLeaving } from "./leaving.js";
+import {
+  askToConfirm,
+  closeDialog,
+  confirmNewDomain,
+  DialogNews,
+  doing,
+  iconButton,
+  makeAccountLink,
+  mayChange,
+  modal,
+  notify,
+  openDialog,
+  state,
+  when,
+} from "./page.js";
+import {
+  absenceCard,
+  addressCard,
+  forwardCard,
+  membershipFields,
+  personCard,
+  sharingCard,
+  storageCard,
+} from "./profile-cards.js";
+import { ProfileDraft, refuseOtherHolder } from "./profile-draft.js";
+import { html } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
+import { avatar } from "./webmail/views/avatar.js";
+import { icon } from "./webmail/views/icons.js";
+
+class AccountPage {
+  news = new DialogNews();
+
+  /** `onChanged` gets the profile whenever it is read. */
+  constructor(onChanged) {
+    this.onChanged = onChanged;
+  }
+
+  get account() {
+    return this.draft.profile.account;
+  }
+
+  /** Whether the account only owns the folders of its domain. */
+  get isFolderOwner() {
+    return this.account.email.startsWith("(shared)@");
+  }
+
+  async show(profile) {
+    const act = (work) => doing(() => refuseOtherHolder(this.account).then(work), this.news.tell);
+    this.draft = new ProfileDraft(profile);
+    this.access = new AccountAccess(profile, act);
+    this.deleted = new DeletedMail(profile.account.email, act);
+    this.onChanged(profile);
+    await this.access.load();
+  }
+
+  async save() {
+    const { draft } = this;
+    draft.commit();
+    const changes = draft.listChanges();
+    if (!Object.keys(changes).length) return t("account.unchanged");
+    const ids = [this.account.email];
+    let saved;
+    try {
+      saved = await confirmNewDomain((new_domain) =>
+        call("change", {}, { ids, body: { ...changes, version: draft.profile.version, new_domain } }),
+      );
+    } catch (error) {
+      if (error.code !== "Outdated") throw error;
+      await this.show(await call("profile", {}, { ids }));
+      error.message = t("outdated");
+      throw error;
+    }
+    // It is saved, even if the sign-ins cannot be read again.
+    await this.show(saved).catch(() => {});
+    if (state.dialog === this.view) history.replaceState(null, "", makeAccountLink(saved.account.email));
+    return changes.password && draft.showsPassword
+      ? t("account.saved-password", { password: changes.password })
+      : t("account.saved");
+  }
+
+  async mayDiscard() {
+    return !this.draft.isChanged || askToConfirm(t("account.discard-ask"), t("account.discard"));
+  }
+
+  finish(notice = "") {
+    history.replaceState(null, "", "#/accounts");
+    closeDialog();
+    notify(notice);
+    const link = makeAccountLink(this.account.email);
+    queueMicrotask(() => [...document.querySelectorAll("#accounts a")].find((one) => one.hash === link)?.focus());
+  }
+
+  close = async () => {
+    if (await this.mayDiscard()) this.finish();
+  };
+
+  trace = async () => {
+    if (await this.mayDiscard()) location.hash = `/trace/${encodeURIComponent(this.account.email)}`;
+  };
+
+  async remove() {
+    const { email } = this.account;
+    if (!(await askToConfirm(t("account.delete-ask", { email }), t("delete"), t("leave.deleted")))) return;
+    await refuseOtherHolder(this.account);
+    this.onChanged({ ...this.draft.profile, account: await call("remove", {}, { ids: [email] }) });
+    this.finish(t("account.deleted", { email }));
+  }
+
+  async leave() {
+    if (!(await this.mayDiscard())) return;
+    await refuseOtherHolder(this.account);
+    await this.show(await call("profile", {}, { ids: [this.account.email] }));
+    const onDone = (profile, notice) => {
+      this.onChanged(profile);
+      this.finish(notice);
+    };
+    openLeaving(this.draft.profile, { onDone, onCancel: () => openDialog(this.view) });
+  }
+
+  header() {
+    const { name, forward } = this.draft.profile;
+    const { email, status } = this.account;
+    const isPerson = !forward?.is_list && !this.isFolderOwner;
+    return html`<div class="sheet-head">
+      ${avatar({ name, email })}
+      <div class="what"><h2 id="account-title" tabindex="-1" autofocus><bdi>${name || email}</bdi></h2>
+        <span class="about">${when(name, () => html`<span>${email}</span>`)}${tag(t(`status.${status}`), status)}</span></div>
+      <div class="tasks">
+        <button type="button" class="outlined" @click=${this.trace}>${icon("search")}${t("account.trace")}</button>
+        ${when(
+          mayChange() && isPerson,
+          () => html`<button type="button" id="leaves" class="outlined"
+          @click=${doing(() => this.leave(), this.news.tell)}>${icon("leave")}${t("leave.title")}</button>`,
+        )}
+      </div>
+      ${iconButton("close", t("close"), this.close)}
+    </div>`;
+  }
+
+  settings() {
+    const { draft } = this;
+    if (this.isFolderOwner) return html`<div>${sharingCard(draft)}</div>`;
+    return html`<div>${personCard(draft, this.access.isFromDirectory)}${addressCard(draft)}${storageCard(draft)}${absenceCard(draft)}</div>
+      <div>${card(t("memberships.title"), membershipFields(draft))}${forwardCard(draft)}${sharingCard(draft)}</div>`;
+  }
+
+  view = () => {
+    const { news } = this;
+    const isChanged = this.draft.isChanged;
+    // Good news is about what was saved, not about later changes.
+    if (isChanged && this.wasSaved && !news.isWrong) news.text = "";
+    this.wasSaved = !isChanged;
+    return modal(
+      { kind: "sheet", titleId: "account-title", onClose: this.close },
+      html`
+      ${this.header()}
+      <div class="sheet-body">
+        <form id="account-form" @submit=${doing(() => this.save(), news.tell)}>
+          <fieldset class="columns" ?disabled=${!mayChange()}>${this.settings()}</fieldset>
+        </form>
+        <div class="columns">
+          ${when(!this.isFolderOwner, () => html`<div>${this.access.view()}</div>`)}
+          <div>${this.deleted.view()}
+            ${when(
+              mayChange() && !this.isFolderOwner,
+              () => html`<button type="button" id="remove" class="named danger"
+              @click=${doing(() => this.remove(), news.tell)}>${icon("trash")}${t("account.delete")}</button>`,
+            )}</div>
+        </div>
+      </div>
+      <div class="sheet-foot">
+        ${news.view("account-message")}
+        ${when(isChanged && !news.text, () => html`<p class="about">${t("account.unsaved")}</p>`)}
+        <button type="button" class="named" @click=${this.close}>${t(isChanged ? "cancel" : "close")}</button>
+        ${when(mayChange(), () => html`<button class="primary" form="account-form">${t("save")}</button>`)}
+      </div>`,
+    );
+  };
+}
+
+/** Open the page of an account, unless the user has gone elsewhere meanwhile. */
+export async function openAccount(email, onChanged) {
+  const place = location.hash;
+  const page = new AccountPage(onChanged);
+  try {
+    await page.show(await call("profile", {}, { ids: [email] }));
+  } catch (error) {
+    if (location.hash === place) history.replaceState(null, "", "#/accounts");
+    throw error;
+  }
+  if (location.hash === place) openDialog(page.view);
+}

@@ -1,0 +1,204 @@
+// The parts of the form for an account. Each shows and changes a `ProfileDraft`.
+
+import { card, checkbox, field, item, itemList, removeButton, rowButton, select, tag, textArea } from "./controls.js";
+import { changed, mayChange, when } from "./page.js";
+import { isGroup, LEVELS } from "./profile-draft.js";
+import { html, live, nothing } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
+import { formatSize } from "./webmail/times.js";
+
+const PASSWORD_MIN = 8; // as in the webmail
+const PASSWORD_LETTERS = "abcdefghijkmnpqrstuvwxyz23456789"; // 32, without those that look alike
+const NEARLY_FULL = 0.9;
+const FOLDERS_NAMED = 4;
+
+export const nameMailbox = (name) => (name === "INBOX" ? t("inbox") : name);
+export const nameIdentifier = (identifier) => (identifier === "anyone" ? t("shares.everybody") : identifier);
+export const nameRights = (rights) => {
+  const level = Object.keys(LEVELS).find(
+    (one) => LEVELS[one] === rights || rights === { read: "read", edit: "write", manage: "all" }[one],
+  );
+  return level ? t(`level.${level}`) : t("level.other", { rights });
+};
+
+const dropFrom =
+  (draft, name, ...values) =>
+  () =>
+    (draft[name] = draft[name].filter((one) => !values.includes(one)));
+
+export function generatePassword(draft) {
+  const letters = [...crypto.getRandomValues(new Uint8Array(20))].map((value) => PASSWORD_LETTERS[value % 32]);
+  draft.password = letters.join("").match(/.{5}/g).join("-");
+  draft.showsPassword = true;
+  changed();
+}
+
+export function passwordField(draft, label) {
+  const type = (event) => {
+    draft.password = event.target.value;
+    changed();
+  };
+  return html`<div class="adding">
+    <label class="grow">${label}<input id="password" type=${draft.showsPassword ? "text" : "password"} minlength=${PASSWORD_MIN}
+      maxlength="72"
+      placeholder=${t("password.rule", { count: PASSWORD_MIN })} autocomplete="new-password" spellcheck="false"
+        .value=${live(draft.password)} @input=${type}></label>
+    <button type="button" id="generate" class="outlined" @click=${() =>
+      generatePassword(draft)}>${t("password.generate")}</button>
+  </div>`;
+}
+
+export function personCard(draft, isFromDirectory) {
+  const statuses = [
+    ["active", t("status.active")],
+    ["suspended", t("status.suspended")],
+  ];
+  return card(
+    t("account"),
+    html`
+    ${when(isFromDirectory, () => html`<p class="remark">${t("account.directory")}</p>`)}
+    <div class="beside">${field(t("name"), draft, "name",
+      { id: "name" })}${select(t("status"), draft, "status", statuses, "status")}</div>
+    ${when(draft.status === "suspended", () => html`<p class="about">${t("status.about")}</p>`)}
+    ${when(mayChange() && !draft.profile.forward?.is_list, () => passwordField(draft, t("password.new")))}
+    ${when(draft.password, () => html`<p class="about">${t("password.about")}</p>`)}`,
+  );
+}
+
+export function addressCard(draft) {
+  const row = (address) => {
+    if (address === draft.primary) return item(address, "", tag(t("addresses.primary")));
+    const promote = () => {
+      draft.primary = address;
+      changed();
+    };
+    const mayPromote = address.endsWith(`@${draft.domain}`) && !address.startsWith("*@");
+    const buttons = [
+      when(mayPromote, () => rowButton(t("addresses.promote"), address, promote)),
+      removeButton(address, dropFrom(draft, "addresses", address)),
+    ];
+    return item(address, "", ...buttons);
+  };
+  return card(t("addresses.title"), html`${itemList(draft.addresses.map(row))}${draft.pickers.aliases.view(t("addresses.add"))}`);
+}
+
+export function limitFields(draft) {
+  const kinds = ["default", "own", "none"].map((kind) => [kind, t(`limit.${kind}`)]);
+  return html`<div class="beside">${select(t("limit"), draft, "limitKind", kinds, "limit")}
+    ${when(draft.limitKind === "own", () => field(t("limit.megabytes"), draft, "megabytes",
+      { id: "quota", type: "number", min: 1, required: true }))}</div>`;
+}
+
+export function storageCard(draft) {
+  const { limits, storage, messages } = draft.profile.quota;
+  const used = formatSize(storage);
+  return card(
+    t("storage"),
+    html`
+    <p class="usage"><b>${limits.storage === null ? t("storage.used", { used }) : t("storage.used-of",
+      { used, limit: formatSize(limits.storage) })}</b>
+      <span class="about">${t("storage.messages", { count: messages })}</span></p>
+    ${when(
+      limits.storage !== null,
+      () => html`<progress class=${storage >= limits.storage * NEARLY_FULL ? "full" : ""}
+      aria-label=${t("storage")} max=${limits.storage} value=${storage}></progress>`,
+    )}
+    ${limitFields(draft)}`,
+  );
+}
+
+export function membershipFields(draft) {
+  const row = (name) => {
+    const list = draft.profile.lists.find((one) => one.email === name);
+    if (list?.is_elsewhere) return item(name, t("memberships.elsewhere"));
+    const kind = isGroup(name) ? "group" : list?.is_list === false ? "forward" : "list";
+    return item(name, "", tag(t(`kind.${kind}`)), removeButton(name, dropFrom(draft, "memberships", name)));
+  };
+  return html`${itemList(draft.memberships.map(row),
+    t("memberships.none"))}${draft.pickers.memberships.view(t("memberships.add"))}`;
+}
+
+export function forwardCard(draft) {
+  const { forward } = draft.profile;
+  const row = (target) =>
+    item(
+      target,
+      forward?.missing.includes(target) ? t("forward.missing") : "",
+      removeButton(target, dropFrom(draft, "targets", target)),
+    );
+  return card(
+    t(forward?.is_list ? "forward.members" : "forward.title"),
+    html`
+    ${itemList(draft.targets.map(row), t("forward.none"))}
+    ${draft.pickers.targets.view(t("forward.add"))}
+    ${when(draft.targets.length || draft.pickers.targets.text, () =>
+      checkbox(t("forward.keep"), draft, "keepCopy", "keep-copy"))}`,
+  );
+}
+
+export function absenceCard(draft) {
+  if (!draft.profile.has_relay && !draft.before.isAway)
+    return card(t("absence.title"), html`<p class="about">${t("absence.no-relay")}</p>`);
+  return card(
+    t("absence.title"),
+    html`
+    ${checkbox(t("absence.answer"), draft, "isAway", "away")}
+    ${when(
+      draft.isAway,
+      () => html`
+      <div class="beside">
+        ${field(t("absence.first"), draft, "firstDay", { id: "first-day", type: "date" })}
+        ${field(t("absence.last"), draft, "lastDay", { id: "last-day", type: "date", min: draft.firstDay || nothing })}
+      </div>
+      ${field(t("subject"), draft, "subject", { id: "away-subject" })}
+      ${textArea(t("text"), draft, "text", { id: "away-text", required: true })}`,
+    )}`,
+  );
+}
+
+export function nameFolders(names, all = null) {
+  if (names.length > 1 && names.length === all?.length) return t("shares.all");
+  return (
+    names.slice(0, FOLDERS_NAMED).map(nameMailbox).join(", ") +
+    (names.length > FOLDERS_NAMED ? ` +${names.length - FOLDERS_NAMED}` : "")
+  );
+}
+
+/** Return one row for each person and level. `party` is the member that names the other person. */
+function shareRows(draft, name, party) {
+  const groups = Map.groupBy(draft[name], (one) => `${one[party]} ${one.rights} ${Boolean(one.negative)}`);
+  return [...groups.values()].map((shares) => {
+    const [{ rights, negative, [party]: other }] = shares;
+    const folders = nameFolders(
+      shares.map((one) => one.mailbox),
+      party === "identifier" ? draft.profile.mailboxes : null,
+    );
+    if (negative) return item(nameIdentifier(other), folders, tag(t("level.denied", { rights }), "suspended"));
+    return item(
+      nameIdentifier(other),
+      folders,
+      tag(nameRights(rights)),
+      removeButton(`${other}, ${folders}`, dropFrom(draft, name, ...shares)),
+    );
+  });
+}
+
+export function receivedFolders(draft) {
+  return when(
+    draft.received.length,
+    () => html`<h3 class="part">${t("shares.received")}</h3>${itemList(shareRows(draft, "received", "owner"))}`,
+  );
+}
+
+export function sharingCard(draft) {
+  const folders = [["", t("shares.all")], ...draft.profile.mailboxes.map((name) => [name, nameMailbox(name)])];
+  const levels = Object.keys(LEVELS).map((level) => [level, t(`level.${level}`)]);
+  return card(
+    t("shares.title"),
+    html`
+    ${itemList(shareRows(draft, "shares", "identifier"), t("shares.none"))}
+    ${draft.pickers.shares.view(t("shares.add"), select(t("folder"), draft.sharing, "mailbox", folders, "shared-folder"), select(t("rights"), draft.sharing, "level", levels, "level"))}
+    ${receivedFolders(draft)}`,
+    "sharing",
+  );
+}

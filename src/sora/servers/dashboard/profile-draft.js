@@ -1,0 +1,165 @@
+// An account as an administrator edits it, and the one call's worth of changes that result.
+
+import { call, Refusal } from "./calls.js";
+import { AddressPicker, suggestAccounts, suggestGroups } from "./controls.js";
+import { findDomain } from "./page.js";
+import { t } from "./webmail/texts/texts.js";
+import { toMoment } from "./webmail/times.js";
+
+const MB = 1_000_000;
+/** The levels of the webmail, with their rights (RFC 4314). */
+export const LEVELS = { read: "lrs", edit: "lrswipkxte", manage: "lrswipkxtea" };
+
+/** The profile of an account that does not exist yet. */
+export const NO_PROFILE = {
+  account: { email: "", aliases: [], status: "active" },
+  name: "",
+  quota: { limits: { storage: null } },
+  ...Object.fromEntries(["lists", "groups", "mailboxes", "shares", "received_shares"].map((name) => [name, []])),
+};
+
+export const isGroup = (name) => name.startsWith("$");
+const without = (list, others) => list.filter((one) => !others.includes(one));
+
+function addOnce(list, value) {
+  if (!list.includes(value)) list.push(value);
+}
+
+/** Return the local day of a moment. */
+function toDay(moment) {
+  const date = new Date(moment);
+  return new Date(date.getTime() - date.getTimezoneOffset() * 60_000).toISOString().slice(0, 10);
+}
+
+function makeFields(profile) {
+  const { account, forward, vacation, quota } = profile;
+  const limit = quota.limits.storage;
+  return {
+    name: profile.name,
+    status: account.status,
+    password: "",
+    primary: account.email,
+    addresses: [account.email, ...account.aliases].filter(Boolean),
+    limitKind: profile.has_own_storage_limit ? (limit === null ? "none" : "own") : "default",
+    megabytes: limit === null ? "" : String(Math.ceil(limit / MB)),
+    targets: [...(forward?.targets ?? [])],
+    keepCopy: forward?.keep_copy ?? true,
+    isAway: vacation?.enabled ?? false,
+    firstDay: vacation?.starts_at ? toDay(vacation.starts_at) : "",
+    // The reply ends when the day after the last one begins.
+    lastDay: vacation?.ends_at ? toDay(Date.parse(vacation.ends_at) - 1) : "",
+    subject: vacation?.subject ?? "",
+    // A field has no carriage returns.
+    text: vacation?.text.replaceAll("\r", "") ?? "",
+    memberships: [...profile.lists.map((one) => one.email), ...profile.groups],
+    shares: [...profile.shares],
+    received: [...profile.received_shares],
+  };
+}
+
+/** Return the entries that were added, changed or removed. `party` is the member that names the other person. */
+function compareShares(before, after, party) {
+  const [old, present] = [before, after].map(
+    (list) => new Map(list.filter((one) => !one.negative).map((one) => [`${one[party]} ${one.mailbox}`, one])),
+  );
+  const write = (one, rights) => ({ [party]: one[party], mailbox: one.mailbox, rights });
+  return [
+    ...[...old].filter(([key]) => !present.has(key)).map(([, one]) => write(one, null)),
+    ...[...present].filter(([key, one]) => old.get(key)?.rights !== one.rights).map(([, one]) => write(one, one.rights)),
+  ];
+}
+
+export class ProfileDraft {
+  /** What the form for a new share has chosen; an empty mailbox: all of them. */
+  sharing = { mailbox: "", level: "read" };
+  showsPassword = false;
+
+  constructor(profile) {
+    this.profile = profile;
+    this.before = makeFields(profile);
+    Object.assign(this, makeFields(profile));
+    const suggestPeople = async (search) => [
+      ...(await suggestAccounts(search, this.domain)),
+      ...(await suggestGroups(this.domain)),
+    ];
+    const suggestLists = async (search) => {
+      const lists = (await call("forwards", { search, limit: 20 })).forwards.filter((one) => one.is_list);
+      return [...lists.map((one) => [one.email, t("kind.list")]), ...(await suggestGroups(this.domain))];
+    };
+    const suggestReaders = async (search) => [...(await suggestPeople(search)), ["anyone", t("shares.everybody")]];
+    this.pickers = {
+      aliases: new AddressPicker("aliases", { add: (text) => addOnce(this.addresses, this.complete(text)) }),
+      targets: new AddressPicker("targets", { add: (text) => addOnce(this.targets, text), suggest: suggestPeople }),
+      memberships: new AddressPicker("memberships", {
+        add: (text) => addOnce(this.memberships, this.complete(text)),
+        suggest: suggestLists,
+      }),
+      shares: new AddressPicker("reader", {
+        add: (text) => this.share(text === "anyone" ? text : this.complete(text)),
+        suggest: suggestReaders,
+      }),
+    };
+  }
+
+  get domain() {
+    return findDomain(this.primary.trim().toLowerCase());
+  }
+
+  /** Return an address in lower case; a name alone gets the account's domain. */
+  complete(text) {
+    return (text.includes("@") ? text : `${text}@${this.domain}`).toLowerCase();
+  }
+
+  share(identifier) {
+    const mailboxes = this.sharing.mailbox ? [this.sharing.mailbox] : this.profile.mailboxes;
+    const kept = this.shares.filter((one) => one.negative || one.identifier !== identifier || !mailboxes.includes(one.mailbox));
+    this.shares = [...kept, ...mailboxes.map((mailbox) => ({ identifier, mailbox, rights: LEVELS[this.sharing.level] }))];
+  }
+
+  /** Add the addresses that were typed, but not added yet. */
+  commit() {
+    for (const picker of Object.values(this.pickers)) picker.commit();
+  }
+
+  get isChanged() {
+    return Object.keys(this.listChanges()).length > 0 || Object.values(this.pickers).some((picker) => picker.text.trim());
+  }
+
+  /** Return the body of the call that saves the draft. It names only what differs. */
+  listChanges() {
+    const { before } = this;
+    const differs = (name) => String(this[name]) !== String(before[name]);
+    const [joined, left] = [without(this.memberships, before.memberships), without(before.memberships, this.memberships)];
+    const isLimitChanged = differs("limitKind") || (this.limitKind === "own" && differs("megabytes"));
+    const lists = {
+      aliases: without(this.addresses, before.addresses),
+      removed_aliases: without(before.addresses, this.addresses),
+      joined_lists: joined.filter((one) => !isGroup(one)),
+      joined_groups: joined.filter(isGroup),
+      left_lists: left.filter((one) => !isGroup(one)),
+      left_groups: left.filter(isGroup),
+      shares: compareShares(before.shares, this.shares, "identifier"),
+      received_shares: compareShares(before.received, this.received, "owner"),
+    };
+    return {
+      ...Object.fromEntries(Object.entries(lists).filter(([, list]) => list.length)),
+      ...Object.fromEntries(
+        ["name", "status", "password", "primary", "targets"].filter(differs).map((name) => [name, this[name]]),
+      ),
+      ...(isLimitChanged &&
+        { default: { default_storage: true }, none: { storage: null }, own: { storage: this.megabytes * MB } }[this.limitKind]),
+      ...(differs("keepCopy") && { keep_copy: this.keepCopy }),
+      ...(differs("isAway") && { vacation_enabled: this.isAway }),
+      ...(differs("firstDay") && { vacation_starts_at: this.firstDay ? toMoment(this.firstDay) : null }),
+      ...(differs("lastDay") && { vacation_ends_at: this.lastDay ? toMoment(this.lastDay, 1) : null }),
+      ...(differs("subject") && { vacation_subject: this.subject }),
+      ...(differs("text") && { vacation_text: this.text }),
+    };
+  }
+}
+
+/** Refuse to act on an address that has passed to another account since the page showed it. */
+export async function refuseOtherHolder({ email, permanent_id }) {
+  if ((await call("account", {}, { ids: [email] })).permanent_id !== permanent_id)
+    throw new Refusal(409, t("account.other-holder", { email }));
+}

@@ -1,0 +1,190 @@
+// "Where is my message?": what happened to a message, in plain words and without its content.
+
+import { call, ignoreMissing } from "./calls.js";
+import { field, PAGE, PagedList, select, tag } from "./controls.js";
+import { changed, doing, makeAccountLink, sentence, when } from "./page.js";
+import { nameMailbox } from "./profile-cards.js";
+import { html } from "./webmail/templates.js";
+import { t } from "./webmail/texts/texts.js";
+import { mediumDate } from "./webmail/times.js";
+import { icon } from "./webmail/views/icons.js";
+
+const DAY = 86_400_000;
+const RULE_LINES_MAX = 12;
+/** The actions of filters as the trace records them, with the text for each. */
+const ACTIONS = [
+  [/^file into (.+?)(?: with .*)?$/, "trace.filed"],
+  [/^redirect to (.+)$/, "trace.redirected"],
+  [/^drop$/, "trace.discarded"],
+  [/^refuse: /, "trace.rejected"],
+  [/^answer: /, "trace.answered"],
+  [/^notify /, "trace.notified"],
+];
+const NO_SEARCH = { sender: "", recipient: "", message_id: "", days: "" };
+
+const form = { ...NO_SEARCH };
+/** The conditions of the last search. */
+let sought = null;
+let waiting = { messages: [], more: false };
+let isRecipientUnknown = false;
+/** The lines of rules that were asked for, by delivery and action. */
+const rules = new Map();
+
+const deliveries = new PagedList(async (_, before) => {
+  const answer = await call("trace", { ...sought, before, limit: PAGE }).catch(ignoreMissing);
+  return [answer?.messages ?? [], answer?.next_before ?? null];
+});
+
+async function search() {
+  const [sender, recipient, message_id] = [form.sender, form.recipient, form.message_id].map((text) => text.trim());
+  if (!(sender || recipient || message_id)) return t("trace.ask");
+  sought = { sender, recipient, message_id, since: form.days && new Date(Date.now() - form.days * DAY).toISOString() };
+  // The queue does not know the Message-ID.
+  const [queued, holder] = await Promise.all([
+    sender || recipient ? call("waiting", { sender, to: recipient, limit: PAGE }) : { messages: [] },
+    recipient ? call("account", {}, { ids: [recipient] }).catch(ignoreMissing) : {},
+    deliveries.load(),
+  ]);
+  waiting = queued;
+  isRecipientUnknown = holder === null;
+  return "";
+}
+
+/** Return the lines of a script from the condition before a line up to that line. */
+async function readRule(email, script, line) {
+  const lines = (await call("script", {}, { ids: [email, script] })).split(/\r?\n/).slice(0, line).slice(-RULE_LINES_MAX);
+  return lines
+    .slice(
+      Math.max(
+        0,
+        lines.findLastIndex((one) => /^[\s}]*(if|elsif|else)\b/.test(one)),
+      ),
+    )
+    .join("\n");
+}
+
+function describeAction(delivery, reason) {
+  if (reason === "forwarded") return ["forward", t("trace.forwarded")];
+  if (reason === "the account has another copy") return ["copy", t("trace.duplicate")];
+  const [, why] = /^not forwarded to all targets: (.*)/.exec(reason) ?? [];
+  if (why) return ["junk", t("trace.not-forwarded", { reason: why })];
+  const [, words = reason, script, line] = /^(.*) \((.+):(\d+)\)$/s.exec(reason) ?? [];
+  const [pattern, key] = ACTIONS.find(([one]) => one.test(words)) ?? [];
+  const text = key ? sentence(key, { target: nameMailbox((pattern.exec(words)[1] ?? "").replace(/^\\/, "")) }) : words;
+  const name = `${delivery.id} ${reason}`;
+  const show = doing(async () => void rules.set(name, await readRule(delivery.email, script, Number(line))));
+  return [
+    "filter",
+    html`${text} ${when(script, () =>
+      rules.has(name)
+        ? html`<span class="about">${t("trace.rule-now", { script })}</span><pre>${rules.get(name)}</pre>`
+        : html`<button type="button" class="link" @click=${show}>${t("trace.rule", { script, line })}</button>`,
+    )}`,
+  ];
+}
+
+/** Return what happened to a delivery, as pairs of a drawing and a sentence. */
+function listEvents(delivery) {
+  const { outcome, mailbox, now, removed, error } = delivery;
+  const folder = nameMailbox(mailbox ?? "?");
+  const places = [...new Set(now.map((one) => one.mailbox))];
+  const isStored = outcome === "stored" || outcome === "duplicate";
+  const deletion =
+    removed && sentence(removed.by ? "trace.deleted" : "trace.expired", { who: removed.by, date: mediumDate(removed.at) });
+  return [
+    ...delivery.filtered.map((reason) => describeAction(delivery, reason)),
+    outcome === "stored" && ["inbox", sentence("trace.stored", { folder })],
+    outcome === "duplicate" && ["copy", t("trace.duplicate")],
+    outcome === "taken" && ["minus", t("trace.taken")],
+    outcome === "refused" && ["junk", t("trace.refused", { reason: error ?? "" })],
+    outcome === "deferred" && ["clock", t("trace.deferred", { reason: error ?? "" })],
+    removed && [
+      "trash",
+      html`${deletion} ${when(!places.length, () => html`<a href=${makeAccountLink(delivery.email)}>${t("trace.restore")}</a>`)}`,
+    ],
+    places.length && [
+      "folder",
+      String(places) === mailbox ? t("trace.still") : sentence("trace.now", { folder: places.map(nameMailbox).join(", ") }),
+    ],
+    isStored && !places.length && !removed && ["help", t("trace.gone")],
+  ].filter(Boolean);
+}
+
+function findState({ outcome, now, removed, filtered }) {
+  if (outcome === "refused") return ["refused", "deleted"];
+  if (outcome === "deferred") return ["waiting", "suspended"];
+  if (now.length) return ["delivered", "active"];
+  if (removed || outcome !== "taken") return ["deleted", "suspended"];
+  return filtered.some((one) => /^(forwarded|redirect to )/.test(one)) ? ["forwarded", "active"] : ["not-kept", "suspended"];
+}
+
+function story({ at, sender, recipient }, [state, kind], events, remark = "") {
+  return html`<li class="card story">
+    <div class="top"><p>${sentence("trace.from-to",
+      { sender: sender || t("trace.no-sender"), recipient })}</p>${tag(t(`state.${state}`), kind)}</div>
+    <p class="about"><time datetime=${at}>${mediumDate(at)}</time>${remark}</p>
+    <ul class="consequences">${events.map(([name, text]) => html`<li>${icon(name)}<div>${text}</div></li>`)}</ul>
+  </li>`;
+}
+
+function waitingStory(one) {
+  const isFailed = one.state === "failed";
+  const events = [
+    ["sent", t(`queue.${{ redirect: "forward", submission: "submission" }[one.reason] ?? "automatic"}`)],
+    isFailed ? ["junk", t("trace.given-up")] : ["clock", t("trace.waiting", { date: mediumDate(one.next_at) })],
+    one.error && ["reply", t("trace.last-answer", { reason: one.error })],
+  ];
+  return story(
+    { ...one, at: one.created_at },
+    isFailed ? ["given-up", "deleted"] : ["waiting", "suspended"],
+    events.filter(Boolean),
+  );
+}
+
+function results() {
+  const stories = [
+    ...waiting.messages.map(waitingStory),
+    ...deliveries.rows.map((one) => story(one, findState(one), listEvents(one), one.message_id && ` · ${one.message_id}`)),
+  ];
+  if (!stories.length && deliveries.next === null) {
+    return html`<div class="card empty" id="no-trace"><h2>${t("nothing-found")}</h2>
+      ${when(isRecipientUnknown, () => html`<p>${sentence("trace.unknown",
+        { email: sought.recipient })}</p>`)}<p>${t("trace.none")}</p></div>`;
+  }
+  return html`${when(waiting.more, () => html`<p class="about">${t("trace.more-waiting")}</p>`)}
+    <ul id="stories" class="lines">${stories}</ul>${when(deliveries.next !== null, () => deliveries.footer(""))}`;
+}
+
+export const traceSection = {
+  name: "trace",
+  icon: "search",
+
+  forget() {
+    Object.assign(form, NO_SEARCH);
+    deliveries.clear();
+    rules.clear();
+  },
+
+  async open(recipient) {
+    if (!recipient) return;
+    Object.assign(form, NO_SEARCH, { recipient });
+    await search();
+    changed();
+  },
+
+  view() {
+    const periods = [
+      ["", t("trace.any-time")],
+      ["1", t("trace.day")],
+      ["7", t("trace.week")],
+    ];
+    return html`<div class="head"><h1>${t("section.trace")}</h1></div>
+      <form id="trace-form" class="card filters" role="search" @submit=${doing(search)}>
+        ${field(t("sender"), form, "sender", { id: "sender" })}${field(t("recipient"), form, "recipient", { id: "recipient" })}
+        ${field("Message-ID", form, "message_id", { id: "message-id" })}${select(t("period"), form, "days", periods)}
+        <button class="primary">${t("search")}</button>
+      </form>
+      ${deliveries.isLoaded ? results() : html`<div
+        class="empty">${icon("search")}<p>${t("trace.ask")}</p><p>${t("trace.about")}</p></div>`}`;
+  },
+};
