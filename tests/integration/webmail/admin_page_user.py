@@ -18,6 +18,9 @@ TABLE = f"""
 [servers.http_api]
 addr = "{HOST}:0"
 api_key = "{KEY}"
+
+[shared_mailboxes]
+enabled = true
 """
 _RELAY = f"""
 [relay]

@@ -155,7 +155,8 @@ class DailyTaskTests(AdminPageTests):
         self.assertEqual(user.manage("GET", f"/forwards/{SALES}")["targets"], [BEN, ANNA])
         user.server.deliver(message("Question"), EVE)
         self.assertEqual(len(user.server.inbox()), 1)
-        self.assertIn("INBOX", [one["mailbox"] for one in user.manage("GET", f"/profiles/{ANNA}")["received_shares"]])
+        with open_imap(user, ANNA, PASSWORD) as client:
+            self.assertIn("/eve/Archive", str(client.list()))
 
 
 class MistakeTests(AdminPageTests):

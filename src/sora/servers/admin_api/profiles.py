@@ -112,6 +112,8 @@ class AccountProfile:
     forward: ReviewedForward | None
     vacation: ProfileVacation | None
     has_relay: bool
+    has_sharing: bool
+    """Whether the configuration lets users open the mailboxes that others share."""
     lists: tuple[ListMembership, ...]
     groups: tuple[str, ...]
     mailboxes: tuple[str, ...]
@@ -156,6 +158,7 @@ async def read_profile(caller: AdministrationCaller, permanent_id: PermanentId) 
         forward=None if values.forward is None else await review_forward(caller, address, values.forward),
         vacation=None if values.vacation is None else _make_vacation_answer(values.vacation),
         has_relay=caller.services.forward_rules.has_relay,
+        has_sharing=caller.services.configured.features.get("shared_mailboxes", False),
         lists=tuple(await _list_memberships(caller, row)),
         groups=tuple(await store.grants.list_group_names(address.rpartition("@")[2], member=row.id)),
         mailboxes=tuple(names.values()),

@@ -7,7 +7,8 @@ import { icon } from "./webmail/views/icons.js";
 
 /** Return what will happen, from pairs of a drawing and a sentence. Empty entries are left out. */
 export function consequences(entries) {
-  return html`<ul class="consequences" tabindex="-1">${entries.filter(Boolean).map(([name, text]) => html`<li>${icon(name)}<span>${text}</span></li>`)}</ul>`;
+  const row = ([name, text]) => html`<li>${icon(name)}<span>${text}</span></li>`;
+  return html`<ul class="consequences" tabindex="-1">${entries.filter(Boolean).map(row)}</ul>`;
 }
 
 /**

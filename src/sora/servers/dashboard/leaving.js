@@ -1,7 +1,7 @@
 // The guided steps for a person who leaves.
 
 import { call, Refusal } from "./calls.js";
-import { AddressPicker, checkbox, suggestAccounts, textArea } from "./controls.js";
+import { AddressPicker, checkbox, suggestAccounts } from "./controls.js";
 import { consequences, openSteps } from "./guided-steps.js";
 import { changed, findDomain, sentence, when } from "./page.js";
 import { nameIdentifier } from "./profile-cards.js";
@@ -14,8 +14,6 @@ const join = (names) => [...new Set(names)].join(", ");
 class Leaving {
   /** What happens to new mail: "forward", "keep" or "refuse". */
   mail = "forward";
-  answers = false;
-  text = "";
   leavesLists = true;
   passesLists = false;
   opensFolders = false;
@@ -45,15 +43,10 @@ class Leaving {
     };
     const option = (mail) => html`<label class="choice"><input type="radio" name="mail" value=${mail}
       .checked=${live(this.mail === mail)} @change=${choose(mail)}><span>${t(`leave.mail-${mail}`)}</span></label>`;
-    return html`<fieldset class="lines"><legend>${sentence("leave.mail",
-      { email: this.email })}</legend>${["forward", "keep", "refuse"].map(option)}</fieldset>
-      ${when(
-        this.mail !== "refuse",
-        () => html`
-        ${this.picker.field(t("leave.successor"), { required: this.mail === "forward" })}
-        ${when(this.profile.has_relay, () => checkbox(t("absence.answer"), this, "answers", "answers"))}
-        ${when(this.answers, () => textArea(t("text"), this, "text", { id: "answer", required: true }))}`,
-      )}`;
+    return html`<fieldset class="lines">
+        <legend>${sentence("leave.mail", { email: this.email })}</legend>${["forward", "keep", "refuse"].map(option)}
+      </fieldset>
+      ${when(this.mail !== "refuse", () => this.picker.field(t("leave.successor"), { required: this.mail === "forward" }))}`;
   }
 
   async checkSuccessor() {
@@ -73,10 +66,12 @@ class Leaving {
   listStep() {
     const { successor: email, hasColleague } = this;
     if (this.mail === "refuse") return html`<p>${t("leave.deleted-lists")}</p>`;
+    const mayPassLists = hasColleague && this.leavesLists && this.lists.length;
+    const mayOpenFolders = hasColleague && this.profile.has_sharing;
     return html`${checkbox(t("leave.lists"), this, "leavesLists", "leaves-lists")}
-      ${when(hasColleague && this.leavesLists && this.lists.length, () => checkbox(sentence("leave.pass-lists",
-        { email }), this, "passesLists", "passes-lists"))}
-      ${when(hasColleague, () => checkbox(sentence("leave.open-folders", { email }), this, "opensFolders", "opens-folders"))}`;
+      ${when(mayPassLists, () => checkbox(sentence("leave.pass-lists", { email }), this, "passesLists", "passes-lists"))}
+      ${when(mayOpenFolders, () => checkbox(sentence("leave.open-folders", { email }), this, "opensFolders", "opens-folders"))}
+      ${when(!this.profile.has_sharing, () => html`<p class="about">${t("shares.off")}</p>`)}`;
   }
 
   listChanges() {
@@ -90,15 +85,6 @@ class Leaving {
       version: profile.version,
       status: "suspended",
       ...(this.mail === "forward" ? { targets: [successor], keep_copy: true } : { targets: [] }),
-      ...(this.answers
-        ? {
-            vacation_enabled: true,
-            vacation_subject: "",
-            vacation_text: this.text,
-            vacation_starts_at: null,
-            vacation_ends_at: null,
-          }
-        : profile.vacation?.enabled && { vacation_enabled: false }),
       ...(this.leavesLists && {
         left_lists: this.lists.map((one) => one.email),
         left_groups: profile.groups,
@@ -140,7 +126,7 @@ class Leaving {
       ["key", t("leave.signed-out")],
       this.mail === "forward" ? ["forward", sentence("leave.forwarded", { email })] : ["inbox", t("leave.kept")],
       ended && ["forward", sentence("leave.forward-ends", { targets: ended })],
-      ["reply", t(this.answers ? "leave.answered" : "leave.unanswered")],
+      ["reply", t("absence.suspended")],
       left && ["list", sentence("leave.left", { lists: left })],
       changes.successor
         ? ["list", sentence("leave.passed", { email, lists: join(changes.left_lists) })]
@@ -148,7 +134,7 @@ class Leaving {
       staying && ["list", sentence("leave.stays", { lists: staying })],
       owners && ["folder", sentence("leave.folders-end", { owners })],
       ["archive", changes.shares ? sentence("leave.opened", { email }) : t("leave.mail-stays")],
-      readers && ["people", sentence("leave.readers", { readers })],
+      readers && profile.has_sharing && ["people", sentence("leave.readers", { readers })],
     ]);
   }
 

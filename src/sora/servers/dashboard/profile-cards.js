@@ -143,6 +143,7 @@ export function absenceCard(draft) {
     t("absence.title"),
     html`
     ${checkbox(t("absence.answer"), draft, "isAway", "away")}
+    ${when(draft.isAway && draft.status === "suspended", () => html`<p class="remark">${t("absence.suspended")}</p>`)}
     ${when(
       draft.isAway,
       () => html`
@@ -196,8 +197,13 @@ export function sharingCard(draft) {
   return card(
     t("shares.title"),
     html`
+    ${when(!draft.profile.has_sharing, () => html`<p class="remark">${t("shares.off")}</p>`)}
     ${itemList(shareRows(draft, "shares", "identifier"), t("shares.none"))}
-    ${draft.pickers.shares.view(t("shares.add"), select(t("folder"), draft.sharing, "mailbox", folders, "shared-folder"), select(t("rights"), draft.sharing, "level", levels, "level"))}
+    ${draft.pickers.shares.view(
+      t("shares.add"),
+      select(t("folder"), draft.sharing, "mailbox", folders, "shared-folder"),
+      select(t("rights"), draft.sharing, "level", levels, "level"),
+    )}
     ${receivedFolders(draft)}`,
     "sharing",
   );

@@ -77,6 +77,7 @@ export class ProfileDraft {
   constructor(profile) {
     this.profile = profile;
     this.before = makeFields(profile);
+    this.sharing.mailbox = profile.mailboxes.includes("INBOX") ? "INBOX" : (profile.mailboxes[0] ?? "");
     Object.assign(this, makeFields(profile));
     const suggestPeople = async (search) => [
       ...(await suggestAccounts(search, this.domain)),
