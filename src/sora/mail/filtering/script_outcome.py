@@ -364,11 +364,12 @@ class ScriptOutcomes:
         is_short = message.body_start <= ADDRESSES_READ_MAX
         if self._find_sending_obstacle(recipient) or not is_short or not may_be_answered(message, to):
             return
-        if not await self._is_personal(arrival, action, message):
+        addressee = await self._find_addressee(arrival, action, message)
+        if addressee is None:
             return
         key = make_remembered_key("vacation", action.handle, normalize_address(to))
         once = RememberedKey(recipient.account, key, float(action.seconds)) if action.seconds else None
-        sender = await self._choose_sender(recipient, action.sender)
+        sender = addressee if action.sender is None else await self._choose_sender(recipient, action.sender)
         written = automatic_messages.write_vacation_reply(
             action, message, sender=sender, to=to, now=self._now().astimezone(), host=self._hostname
         )
@@ -379,20 +380,27 @@ class ScriptOutcomes:
             filed.append(await self._file_copy(recipient, action.copy, action.copy_flags, copy))
         sending.append(self._make_message(arrival, OutgoingReason.VACATION, to, written, once=once))
 
-    async def _is_personal(self, arrival: ArrivalInfo, action: actions.VacationAction, message: ScriptMessage) -> bool:
-        """Return whether another person wrote the message to an address of the user (RFC 5230 4.5)."""
-        own = {normalize_address(address) for address in (arrival.recipient.address, arrival.envelope_recipient)}
-        own.update(map(normalize_address, action.addresses[:_ADDRESSES_MAX]))
+    async def _find_addressee(
+        self, arrival: ArrivalInfo, action: actions.VacationAction, message: ScriptMessage
+    ) -> str | None:
+        """Return the user's address to which another person wrote the message, or None (RFC 5230 4.5).
+
+        It is the alias that the message names, so that the answer does not tell the main address.
+        """
+        main, envelope = arrival.recipient.address, normalize_address(arrival.envelope_recipient)
+        own = {normalize_address(main), envelope, *map(normalize_address, action.addresses[:_ADDRESSES_MAX])}
         named = list_named_recipients(message)
         candidates = [arrival.sender, *named[:_ADDRESSES_MAX]]
         account_addresses = await find_own_addresses(
             self._accounts, arrival.recipient.account, candidates, with_lists=False
         )
         if arrival.sender in account_addresses or normalize_address(arrival.sender) in own:
-            return False
-        return bool(account_addresses) or not own.isdisjoint(
-            (*map(str.lower, named), *map(normalize_address, candidates[1:]))
-        )
+            return None
+        if account_addresses:
+            written = [normalize_address(address) for address in named if address in account_addresses]
+            return main if main in written else written[0]
+        is_named = not own.isdisjoint((*map(str.lower, named), *map(normalize_address, candidates[1:])))
+        return main if is_named else None
 
     async def _add_notifications(
         self,

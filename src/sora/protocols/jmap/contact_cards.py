@@ -1,5 +1,6 @@
 """Checks the properties of contact cards (JSContact, RFC 9553 2). Unknown properties are kept as they are."""
 
+import calendar
 import re
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Final
@@ -190,6 +191,17 @@ def check_card(card: Mapping[str, Any]) -> None:
         raise invalid_properties(f"{wrong[0]} does not have the form that RFC 9553 gives it", *wrong[:20])
     if "members" in card and card.get("kind") != "group":
         raise invalid_properties("only a card of the kind group has members", "members", "kind")
+
+
+def check_days(card: Mapping[str, Any]) -> None:
+    """Raise `SetError` if a card that has passed `check_card` names a day that does not exist (RFC 9553 2.8.1)."""
+    for anniversary in card.get("anniversaries", {}).values():
+        date = anniversary["date"]
+        if "utc" not in date and "day" in date:
+            # Without a year, February has 29 days.
+            year, month, day = (int(date.get(part, 2000)) for part in ("year", "month", "day"))
+            if day > calendar.monthrange(year or 2000, month)[1]:
+                raise invalid_properties(f"month {month} of an anniversary has no day {day}", "anniversaries")
 
 
 def _check_extent(card: Mapping[str, Any]) -> None:

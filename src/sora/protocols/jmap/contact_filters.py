@@ -46,6 +46,9 @@ _FIELDS: Final[dict[str, Callable[[JsonCard], Iterator[str]]]] = {
 _ALL_FIELDS: Final[tuple[Callable[[JsonCard], Iterator[str]], ...]] = (
     *_FIELDS.values(),
     partial(_list_members, "titles", "name"),
+    partial(_list_members, "links", "uri label"),
+    partial(_list_members, "personalInfo", "value label"),
+    lambda card: (unit["name"] for entry in card.get("organizations", {}).values() for unit in entry.get("units", ())),
     lambda card: iter(card.get("keywords", ())),
 )
 _TEXTS: Final[dict[str, Callable[[JsonCard], Iterator[str]]]] = {

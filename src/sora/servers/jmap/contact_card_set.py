@@ -9,7 +9,7 @@ from itertools import islice
 from typing import Any, Final
 
 from sora.protocols.jmap.arguments import write_moment
-from sora.protocols.jmap.contact_cards import check_card, find_image_type
+from sora.protocols.jmap.contact_cards import check_card, check_days, find_image_type
 from sora.protocols.jmap.errors import SetError, invalid_properties
 from sora.protocols.jmap.object_ids import ObjectKind, parse_id, write_id, write_ids
 from sora.protocols.jmap.patches import apply_patch
@@ -112,7 +112,7 @@ class CardSetter(ObjectSetter):
             card = {name: before[name] for name in ("@type", "version", "created", "updated")} | target
             if card["updated"] == before["updated"]:
                 card["updated"] = self._write_now()
-            changed = StoredCard(found[0].id, found[0].version, await self._make_content(card))
+            changed = StoredCard(found[0].id, found[0].version, await self._make_content(card, before))
             size_max = context.services.limits.max_size_contacts
             outcome = await contacts.replace_card(context.account, changed, size_max=size_max)
             if outcome is CardOutcome.STORED:
@@ -133,9 +133,12 @@ class CardSetter(ObjectSetter):
             else:
                 self.result.not_destroyed[id] = SetError("notFound", "there is no such card")
 
-    async def _make_content(self, card: JsonObject) -> CardContent:
+    async def _make_content(self, card: JsonObject, before: JsonObject | None = None) -> CardContent:
         """Check a card, replace the creation ids and blob ids in it, and return it for the store. Raises `SetError`."""
         check_card(card)
+        # A stored card may have an impossible date, which must not prevent other changes.
+        if before is None or card.get("anniversaries") != before.get("anniversaries"):
+            check_days(card)
         await self.context.budget.pause()
         book = self._read_book(card.get("addressBookIds"))
         card["addressBookIds"] = {write_id(ObjectKind.ADDRESS_BOOK, book): True}

@@ -154,6 +154,15 @@ class AnswerTests(ScriptMailCase):
         self.account("colleague@example.org")
         self.assertFalse(self.is_answered(MAIL.replace(b"To: a@", b"To: colleague@")))
 
+    def test_vacation_reply_comes_from_the_alias_that_the_message_names(self) -> None:
+        for named, sender in (
+            (b"Alias+x@example.org", "alias@example.org"),
+            (b"alias@example.org, a@example.org", ANN),
+            (b"x@example.net, a@example.org", ANN),
+        ):
+            [reply] = self.deliver(MAIL.replace(b"To: a@example.org", b"To: " + named))
+            self.assertEqual(parse_queued_mail(reply)["from"], sender)
+
     def test_vacation_reply_uses_the_display_name_only_if_the_author_is_the_envelope_sender(self) -> None:
         raw = b"From: =?utf-8?Q?M=C3=BCller=2C_Zoe?= <zoe@example.net>\r\nTo: a@example.org\r\n\r\n"
         for sender, name in (("zoe@example.net", "Müller, Zoe"), ("carl@example.net", "")):

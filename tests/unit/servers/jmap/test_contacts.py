@@ -162,6 +162,23 @@ class JmapContactTests(JmapTestCase):
         [id] = self.create({**FIRST, "uid": "one"})
         self.assertEqual(self.refuse({**FIRST, "uid": "one"})["existingId"], id)
 
+    def test_jmap_refuses_a_new_birthday_that_the_calendar_lacks_but_keeps_a_stored_one(self) -> None:
+        def make_card(**date: int) -> dict[str, Any]:
+            return {**FIRST, "anniversaries": {"a": {"kind": "birth", "date": date}}}
+
+        for wrong in (make_card(month=2, day=31), make_card(year=2023, month=2, day=29), make_card(month=4, day=31)):
+            self.assertEqual(self.refuse(wrong)["properties"], ["anniversaries"])
+        self.create(make_card(month=2, day=29), make_card(year=2024, month=2, day=29))
+        unchecked = self.patch(contact_card_set, "check_days", lambda card: None)
+        [id] = self.create(make_card(month=2, day=31))
+        unchecked.restore()
+        self.assertIn(id, self.method("ContactCard/set", update={id: {"prodId": "x"}})["updated"])
+        self.assertIn(id, self.method("ContactCard/set", update={id: {"anniversaries/a/date/day": 30}})["notUpdated"])
+
+    def test_jmap_text_filter_finds_a_contact_by_its_department(self) -> None:
+        found, _ = self.create({**FIRST, "organizations": {"o": {"units": [{"name": "Purchasing"}]}}}, FIRST)
+        self.assertEqual(self.method("ContactCard/query", filter={"text": "purchasing"})["ids"], [found])
+
     def test_jmap_refuses_contact_cards_over_the_count_or_size_limit(self) -> None:
         self.limit(max_contacts=2, max_size_contact=1_000, max_size_contacts=1_200, max_objects_in_get=1)
         self.assertEqual(self.refuse({**FIRST, "prodId": "x" * 1_000})["type"], "tooLarge")
