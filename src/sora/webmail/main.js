@@ -6,15 +6,16 @@ import { accountId, openSession, SignedOut, STORED_ACCOUNT, Unreachable } from "
 import { render } from "./templates.js";
 import { loadAbsence } from "./mail/absence.js";
 import { loadIdentities } from "./mail/identities.js";
-import { closeList, openList } from "./mail/lists.js";
+import { loadLabels } from "./mail/labels.js";
+import { closeList, openList, waitForNewLists } from "./mail/lists.js";
 import { listen } from "./mail/live.js";
 import { findRole, loadMailboxes, mailboxName, openMailbox } from "./mail/mailboxes.js";
 import { forgetNotifications, renewPush } from "./mail/notifications.js";
 import { makeFilter } from "./mail/search.js";
-import { followAddress, go, onRoute } from "./routes.js";
+import { followAddress, go, onRoute, parseAddress } from "./routes.js";
 import { isProbablySignedIn, onSignIn, readTrialLink, signIn } from "./session.js";
 import { applyScheme } from "./scheme.js";
-import { changed, onChange, state } from "./store.js";
+import { afterDrawing, changed, onChange, state } from "./store.js";
 import { loadTexts, t } from "./texts/texts.js";
 import { app } from "./views/app.js";
 import { brandName } from "./views/brand.js";
@@ -25,6 +26,7 @@ import { restoreCopy } from "./writing/draft.js";
 import { loadWaiting } from "./writing/sending.js";
 
 const RETRY = 3_000; // milliseconds
+const DRAWING_MAX = 1_000; // milliseconds that the start waits until the first list is drawn
 
 /** Open the list that the address of the page names. */
 function showList(route) {
@@ -58,9 +60,19 @@ async function begin() {
   // The notifications of a user who never signed out name senders and subjects.
   const forgetting = former && former !== accountId() ? forgetNotifications().catch(() => {}) : Promise.resolve();
   await loadMailboxes();
+  // A search can name labels.
+  const labels = parseAddress(location.hash).page === "search" && loadLabels().catch(() => {});
+  await labels;
   followAddress();
+  // The list comes first; nothing else is needed to show it.
+  await waitForNewLists();
+  await new Promise((resolve) => {
+    afterDrawing(resolve);
+    // A tab that was hidden just now is not drawn.
+    setTimeout(resolve, DRAWING_MAX);
+  });
   listen();
-  await Promise.all([loadIdentities(), loadWaiting(), loadAbsence().catch(() => {})]);
+  await Promise.all([loadIdentities(), loadWaiting(), loadAbsence().catch(() => {}), labels || loadLabels().catch(() => {})]);
   forgetting.then(renewPush);
   await restoreCopy();
   reopenDraft().catch(() => {});
@@ -105,4 +117,10 @@ async function start() {
   }
 }
 
-start();
+/** Let the browser read the description for installing the page, and its icon, now that nothing waits for them. */
+function offerInstalling() {
+  const link = document.querySelector("link[rel=manifest]");
+  link.href = link.dataset.href;
+}
+
+start().finally(offerInstalling);

@@ -131,6 +131,10 @@ class Browser:
         self.ask("Input.dispatchMouseEvent", type="mouseMoved", x=0, y=0)
         self._is_between_visits = True
 
+    def get_tab(self) -> str:
+        """Return the tab that is in use, for `use_tab`."""
+        return self._session
+
     def use_tab(self, tab: str) -> None:
         """Return to a tab that `open_tab` has left."""
         self._session = tab

@@ -64,6 +64,7 @@ class AppearanceTests(WebmailTests):
         user.wait_for_text(NAME)
         user.wait("(({ naturalWidth, naturalHeight }) => naturalWidth > naturalHeight)(document.images[0])")
         user.wait("getComputedStyle(document.querySelector('.primary')).backgroundColor === 'rgb(0, 102, 68)'")
+        user.wait("document.querySelector('link[rel=manifest]').href")
         manifest = browser.ask("Page.getAppManifest")
         self.assertEqual((manifest["errors"], json.loads(manifest["data"])["name"]), ([], NAME))
         errors = {one["errorId"] for one in browser.ask("Page.getInstallabilityErrors")["installabilityErrors"]}

@@ -88,7 +88,7 @@ END:VCARD"""
 REFUSED = {
     b"": "empty",
     b"Name,E-mail\n": "empty",
-    b"Ann,ann@example.net,Mobile\n": "headings",
+    b"Dear Ann\nHello\n": "headings",
     b"PK\x03\x04": "workbook",
     b'Name,E-mail\nAnn,a@b\n"Bob,b@c\n': "quote in line 3",
     b'Name,Notes\nAnn,"a\nBob,"b"\n': "quote in line 2",

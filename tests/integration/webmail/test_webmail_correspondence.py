@@ -63,8 +63,9 @@ REPETITIONS = {
     "FREQ=MONTHLY;BYDAY=-1FR": "Every month on the last Friday",
     "FREQ=MONTHLY;BYDAY=TU;BYSETPOS=2": "Every month on the second Tuesday",
     "FREQ=YEARLY;BYMONTH=3;BYMONTHDAY=8": "Every year on day 8 in March",
-    "FREQ=MONTHLY;BYDAY=MO,TU;BYSETPOS=-1": "several times",
-    "FREQ=YEARLY;BYMONTH=x": "several times",
+    "FREQ=MONTHLY;BYDAY=MO,TU;BYSETPOS=-1": None,
+    "FREQ=YEARLY;BYMONTH=x": None,
+    "FREQ=MONTHLY;BYDAY=MO,TU,WE,TH,FR;BYSETPOS=-1": "Every month on the last working day",
 }
 SELECT = """((words, isWhole) => {
   const field = document.querySelector(".composer .text");
@@ -156,8 +157,8 @@ class CorrespondenceTests(WebmailTests):
             ("List", "b", "ul"),
             ("Numbered list", "c", "ol"),
             ("Numbered list", "d", ""),
-            ("Quotation", "e", "blockquote"),
-            ("Quotation", "f", ""),
+            ("Quote", "e", "blockquote"),
+            ("Quote", "f", ""),
         ):
             user.click(label)
             user.browser.write(letter)
@@ -283,7 +284,7 @@ class CorrespondenceTests(WebmailTests):
             for name, expected in (
                 ("ATTENDEE", [f"ATTENDEE;PARTSTAT={answer}:mailto:{ANNA}"] * 2),
                 ("UID", [f"UID:{'ü' * 60}"] * 2),
-                ("SEQUENCE", ["SEQUENCE:3", "SEQUENCE:2"]),
+                ("SEQUENCE", ["SEQUENCE:2", "SEQUENCE:3"]),
                 ("RECURRENCE-ID", ["RECURRENCE-ID;TZID=America/Los_Angeles:20270118T170000"]),
                 ("TZID", ["TZID:America/Los_Angeles"]),
                 ("METHOD", ["METHOD:REPLY"]),

@@ -11,6 +11,7 @@ MODULES = [
     "content/parse-html.js",
     "content/simple-html.js",
     "content/zip.js",
+    "content/calendar.js",
     "invitations/replying.js",
     "views/sender-warnings.js",
     "contacts/csv-table.js",
@@ -96,7 +97,9 @@ CASES: dict[str, tuple[str, Any]] = {
         [True, True],
     ),
     "the answer to an invitation repeats nothing that the page has not shown": (
-        f"""const reply = page.writeReply({json.dumps(INVITATION)}, "shown", {{ email: "a@example.org" }}, "accepted");
+        f"""const {{ events, zones }} = page.readCalendar({json.dumps(INVITATION)});
+        const shown = events.find((event) => event.uid === "shown");
+        const reply = page.writeReply(shown, zones, {{ email: "a@example.org" }}, "accepted");
         return reply.match(/hidden|BEGIN:VEVENT|UID:shown|TZID:Z/g);""",
         ["TZID:Z", "BEGIN:VEVENT", "UID:shown"],
     ),
@@ -104,8 +107,8 @@ CASES: dict[str, tuple[str, Any]] = {
         r"""const event = "BEGIN:VEVENT\nORGANIZER:mailto:O@x\nATTENDEE:mailto:a@x\nEND:VEVENT";
         return ["CANCEL", "REPLY", "PUBLISH"].map((method) => ["o@x", "a@x"].map((email) => {
           const box = document.createElement("div");
-          const view = page.prepareCard({ blobId: "G1" }, `METHOD:${method}\n${event}`);
-          page.render(view({ from: [{ email }] }), box);
+          const own = [{ part: { blobId: "G1" }, calendar: page.readCalendar(`METHOD:${method}\n${event}`) }];
+          page.render(page.calendarCards({ from: [{ email }] }, own, []), box);
           return box.querySelectorAll(".warning").length;
         }));""",
         [[0, 1], [1, 0], [0, 0]],

@@ -13,6 +13,7 @@ from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, TIMEOUT
 from tests.integration.webmail.test_webmail import ONE, make_message
+from tests.integration.webmail.test_webmail_settings import TYPE
 from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser
 
 TEAM = "team@example.org"
@@ -38,8 +39,8 @@ INVITATION = (
 FOLDERS = "[...document.querySelectorAll('.mailboxes a')]"
 
 
-class ListTests(WebmailTests):
-    """A user who organises mail."""
+class FolderTests(WebmailTests):
+    """What the tests of a user with folders have in common."""
 
     def connect(self, address: str = ANNA) -> imaplib.IMAP4:
         """Sign in to IMAP."""
@@ -77,6 +78,11 @@ class ListTests(WebmailTests):
         user.browser.run(f"{link}.click()")
         user.wait(f"{link}.ariaCurrent === 'page'")
 
+    def type_into(self, user: WebmailUser, selector: str, text: str) -> None:
+        """Replace the value of a field."""
+        user.wait(f"document.querySelector('{selector}')")
+        user.browser.run(TYPE % json.dumps([selector, text]))
+
     def search(self, user: WebmailUser, text: str) -> None:
         """Search for a text."""
         user.browser.run("document.querySelector('#search').focus()")
@@ -94,6 +100,20 @@ class ListTests(WebmailTests):
         user.wait(f"document.querySelector('dialog[open] h2').innerText === {json.dumps(question)}")
         user.browser.run("document.querySelector('dialog .primary').click()")
 
+    async def create_team(self) -> None:
+        """Create an account in whose name the user may send, and a relay."""
+        self.sink = sink = SmtpSink(lambda: None)
+        self.addCleanup(sink.server_close)
+        self.addCleanup(sink.shutdown)
+        self.tables = TABLE + SHARING.format(port=sink.server_address[1])
+        team = await self.store.accounts.create(TEAM, PASSWORD_HASH, DEFAULT_MAILBOXES)
+        members = (ForwardTarget(ANNA, (await self.store.accounts.read_account(ANNA)).permanent_id),)
+        await self.store.accounts.set_forward(team, ForwardRow(targets=members, keep_copy=True, members_may_send=True))
+
+
+class ListTests(FolderTests):
+    """A user who organises mail."""
+
     async def test_webmail_applies_bulk_actions_to_a_whole_folder_or_to_all_search_results(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
@@ -106,7 +126,7 @@ class ListTests(WebmailTests):
             user.wait_for_text("6 of 61 selected")
             user.click("Mark as read")
             self.wait_for_count("INBOX", 6, "SEEN")
-            user.click("Select nothing")
+            user.click("Clear the selection")
 
         def check_arrow_keys(user: WebmailUser) -> None:
             press = "new KeyboardEvent('keydown', {key: 'Arrow%s', shiftKey: true, bubbles: true, cancelable: true})"
@@ -114,7 +134,7 @@ class ListTests(WebmailTests):
             for key, count in (("Down", 2), ("Down", 3), ("Up", 2), ("Up", 1), ("Up", 2)):
                 user.browser.run(f"document.activeElement.dispatchEvent({press % key})")
                 user.wait(f"document.querySelector('.list .total').innerText.trim() === '{count} of 61 selected'")
-            user.click("Select nothing")
+            user.click("Clear the selection")
 
         def check_stopping(user: WebmailUser) -> None:
             self.select_all(user, 61)
@@ -148,8 +168,8 @@ class ListTests(WebmailTests):
             self.open_folder(user, "Trash")
             user.wait_for_text("60 conversations")
             user.click("Empty trash")
-            self.confirm(user, "Delete all 60 messages in Trash for good?")
-            user.wait_for_text("60 messages deleted for good.")
+            self.confirm(user, "Permanently delete all 60 messages in Trash?")
+            user.wait_for_text("60 messages permanently deleted.")
             user.wait_for_text("No messages here.")
             # The message that had a copy in the trash is still in the inbox.
             self.wait_for_count("INBOX", 4)
@@ -253,16 +273,6 @@ class ListTests(WebmailTests):
                 check(user)
 
         await self.visit(visit)
-
-    async def create_team(self) -> None:
-        """Create an account in whose name the user may send, and a relay."""
-        sink = SmtpSink(lambda: None)
-        self.addCleanup(sink.server_close)
-        self.addCleanup(sink.shutdown)
-        self.tables = TABLE + SHARING.format(port=sink.server_address[1])
-        team = await self.store.accounts.create(TEAM, PASSWORD_HASH, DEFAULT_MAILBOXES)
-        members = (ForwardTarget(ANNA, (await self.store.accounts.read_account(ANNA)).permanent_id),)
-        await self.store.accounts.set_forward(team, ForwardRow(targets=members, keep_copy=True, members_may_send=True))
 
     async def test_webmail_user_can_accept_an_invitation_on_behalf_of_the_owner_of_a_shared_folder(self) -> None:
         def visit(user: WebmailUser) -> None:

@@ -30,7 +30,7 @@ BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=
 BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
 END:VTIMEZONE END:VCALENDAR""".replace(" ", "\n")
 SEARCH_PROBLEMS = {
-    "label:work is:big has:wings is:constructor": "unknown unknown unknown unknown",
+    "colour:red is:big has:wings is:constructor": "unknown unknown unknown unknown",
     "(a OR b) c": "unknown",
     "until:2026-02-30 before:soon after:01/02/2026 on:31-Foo-2026": "date date ambiguous date",
     "a OR larger:big": "size",
@@ -90,8 +90,11 @@ class ModuleTests(WebmailTests):
                     f"import('/webmail/{version}/{module}').then((module) => module.{function}({given}){then})"
                 )
 
+            def read_event(text: str, then: str = "") -> Any:
+                return call("content/calendar.js", "readCalendar", text, then=f".events[0]{then}")
+
             def start(written: str) -> str:
-                return str(call("content/calendar.js", "readEvent", EVENT % written, then=".start.date.toISOString()"))
+                return str(read_event(EVENT % written, then=".start.date.toISOString()"))
 
             self.assertEqual(start(":20270108T143000Z"), "2027-01-08T14:30:00.000Z")
             self.assertEqual(start(";TZID=America/New_York:20270708T143000"), "2027-07-08T18:30:00.000Z")
@@ -99,18 +102,18 @@ class ModuleTests(WebmailTests):
             self.assertEqual(start(";TZID=Europe/Berlin:20271031T023000"), "2027-10-31T00:30:00.000Z")
             self.assertEqual(start(";TZID=Europe/Berlin:20271031T090000"), "2027-10-31T08:00:00.000Z")
             lasting = (EVENT % ":20270108T143000Z\nDURATION:+P1DT1H").replace("J.", "^'J^'")
-            found = call("content/calendar.js", "readEvent", lasting, then=".end.date.toISOString()")
+            found = read_event(lasting, then=".end.date.toISOString()")
             self.assertEqual(found, "2027-01-09T15:30:00.000Z")
-            self.assertEqual(call("content/calendar.js", "readEvent", lasting, then=".organizer.name"), 'Doe: "J"')
-            event = call("content/calendar.js", "readEvent", EVENT % ";TZID=Odd:20270108T143000")
+            self.assertEqual(read_event(lasting, then=".organizer.name"), 'Doe: "J"')
+            event = read_event(EVENT % ";TZID=Odd:20270108T143000")
             self.assertEqual((event["method"], event["summary"]), ("CANCEL", "A, b\nc"))
             self.assertEqual((event["organizer"]["name"], event["start"]["zone"]), ("Doe: J.", "Odd"))
-            self.assertIsNone(call("content/calendar.js", "readEvent", "nothing"))
+            self.assertIsNone(call("content/calendar.js", "readCalendar", "nothing", then=".events[0]"))
             for written, meant in (("REQUEST", "CANCEL"), ("PUBLISH", "CANCEL"), ("REPLY", "REPLY")):
                 cancelled = EVENT.replace("CANCEL", written) % ":20270108T143000Z\nSTATUS:CANCELLED"
-                self.assertEqual(call("content/calendar.js", "readEvent", cancelled, then=".method"), meant)
+                self.assertEqual(read_event(cancelled, then=".method"), meant)
             for time, moment in (("0112T090000", "01-12T17"), ("0314T030000", "03-14T10"), ("1031T090000", "10-31T17")):
-                found = call("content/calendar.js", "readEvent", ZONED % time, then=".start.date.toISOString()")
+                found = read_event(ZONED % time, then=".start.date.toISOString()")
                 self.assertEqual(found, f"2027-{moment}:00:00.000Z")
 
             user.browser.ask("Emulation.setTimezoneOverride", timezoneId="Europe/Berlin")

@@ -442,7 +442,7 @@ class WritingTests(WebmailTests):
             user.click("Close and keep the draft")
             user.wait("!document.querySelector('.composer')")
             user.browser.run("location.hash = '#/settings/deleted'")
-            user.wait_for_text("There is nothing to bring back.")
+            user.wait_for_text("There is nothing to restore.")
             user.click("Show 1 version of a draft")
             user.wait_for_text("Deleted from Drafts")
 

@@ -1,12 +1,13 @@
 """Static checks of the webmail's source files: imports, translations and forbidden constructs."""
 
-import gzip
 import re
 from pathlib import Path
 
 from twisted.trial import unittest
 
-from sora.servers.webmail.files import OWN_FOLDER, list_first_modules, read_folder, remove_comments
+from sora.servers.http.exchange import HttpRequestData
+from sora.servers.webmail.files import OWN_FOLDER, OwnWebmailFiles, remove_comments
+from sora.servers.webmail.joining import list_first_modules
 from tests.unit.webmail.script_reading import (
     TEXTS,
     ScriptBroken,
@@ -106,15 +107,28 @@ class WebmailSourceTests(unittest.SynchronousTestCase):
         kept = b'/** @type {A} */ (a).b("//"); // c\n/** d */ e(); /** f */\n'
         self.assertEqual(remove_comments(b"// a\n  /**\n   * b/*c\n   */\n" + kept + b"/** g */"), b"\n" * 4 + kept)
 
+    def test_first_modules_of_the_webmail_have_only_imports_and_exports_that_the_server_can_join(self) -> None:
+        scripts = {name(path): path.read_text() for path in list_modules()}
+        first = list_first_modules(scripts)
+        self.assertNotIn("settings/page.js", first)
+        for path, script in scripts.items():
+            self.assertNotRegex(script, r"(?m)^import (?!\{)|^export .* from ", path)
+        for path in first:
+            self.assertNotRegex(scripts[path], r"(?m)^export (?!(async )?function|const \w|let \w+ =|class)", path)
+        variables = [one for path in first for one in re.findall(r"(?m)^export let (\w+)", scripts[path])]
+        self.assertEqual(len(variables), len(set(variables)))
+
     def test_first_load_of_the_webmail_stays_below_the_download_size_limit(self) -> None:
-        contents = read_folder(OWN_FOLDER)
-        modules = list_first_modules(contents)
-        imported = {name(one.source) for module in modules for one in list_imports(OWN_FOLDER / module)}
-        self.assertEqual(imported - set(modules), set())
-        self.assertNotIn("settings/page.js", modules)
-        linked = re.findall(r'VERSION/([^"]+)"', contents["index.html"].decode())
-        sizes = {path: len(gzip.compress(remove_comments(data))) + HEADER_SIZE for path, data in contents.items()}
-        languages = [[name(path) for path in folder.iterdir()] for folder in TEXTS.iterdir() if folder.is_dir()]
-        texts = max(languages, key=lambda paths: sum(sizes[path] for path in paths))
-        files = {"index.html", *modules, *linked, *texts, "icon.svg"} & set(contents)
-        self.assertLess(sum(sizes[path] for path in files), FIRST_VISIT_MAX)
+        files = OwnWebmailFiles()
+        languages = [f"texts/{folder.name}.js" for folder in TEXTS.iterdir() if folder.is_dir()]
+
+        def measure(uri: str) -> int:
+            answer = files.find(HttpRequestData("GET", uri, "", [], {"accept-encoding": "gzip"}, b"", 0))
+            assert answer is not None
+            return len(answer.body) + HEADER_SIZE
+
+        page = files.find(HttpRequestData("GET", "/", "", [], {}, b"", 0))
+        assert page is not None
+        linked = set(re.findall(r'"(webmail/[^"]+)"', page.body.decode()))
+        texts = max(measure(f"/webmail/{files.version}/{path}") for path in languages)
+        self.assertLess(measure("/") + sum(measure(f"/{path}") for path in linked) + texts, FIRST_VISIT_MAX)

@@ -35,11 +35,11 @@ def find_fault(language: str, text: str | dict[str, str], english: str | dict[st
 
 
 class WebmailTextTests(unittest.SynchronousTestCase):
-    def test_every_webmail_language_has_the_files_that_the_page_loads(self) -> None:
-        [areas] = re.findall(r"const AREAS = \[(.*?)\]", (TEXTS / "texts.js").read_text(), re.S)
+    def test_every_webmail_language_has_the_same_files(self) -> None:
+        areas = {path.stem for path in (TEXTS / "en").iterdir()}
         for language in LANGUAGES:
             files = {path.stem for path in (TEXTS / language).iterdir()}
-            self.assertEqual(files, set(re.findall(r"\w+", areas)), language)
+            self.assertEqual(files, areas, language)
 
     def test_every_webmail_translation_defines_each_english_text_exactly_once(self) -> None:
         english = set(read_language("en"))

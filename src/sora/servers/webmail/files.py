@@ -5,7 +5,6 @@ import hashlib
 import html
 import json
 import mimetypes
-import posixpath
 import re
 import threading
 import time
@@ -21,12 +20,12 @@ from sora.core.errors import ConfigurationInvalid
 from sora.servers.http.appearance import PICTURE_POLICY, PageAppearance
 from sora.servers.http.exchange import HttpAnswer, HttpRequestData
 from sora.servers.http.operation import decode_uri_part
+from sora.servers.webmail.joining import JOINED_STYLES, join_modules, join_styles, join_texts
 
 OWN_FOLDER: Final = Path(str(files("sora").joinpath("webmail")))
 """The folder of sora's own webmail."""
 INDEX: Final = "index.html"
 DEFAULT_NAME: Final = "Mail"
-FIRST_MODULE: Final = "main.js"
 WORKER: Final = "service-worker.js"
 MANIFEST: Final = "app.webmanifest"
 APP_ICON: Final = "app-icon.png"
@@ -34,8 +33,10 @@ _UNVERSIONED: Final = {f"/webmail/{path}": path for path in (WORKER, MANIFEST, A
 """Files whose addresses a browser keeps for an installed page."""
 FOLDER_SIZE_MAX: Final = 200_000_000
 """Octets of a folder: its files are kept in memory."""
-COMPRESSED_AT_ONCE_MAX: Final = 100_000
+COMPRESSED_AT_ONCE_MAX: Final = 500_000
 """Octets compressed while a client waits. Larger files are sent as they are until a thread has compressed them."""
+COMPRESSION_LEVEL: Final = 6
+"""The joined modules take about 15 ms, once in each process."""
 CHECK_INTERVAL: Final = 1.0
 """Seconds between two looks at whether files have changed."""
 VERSION_MARK: Final = "VERSION"
@@ -44,7 +45,6 @@ _VERSIONED: Final = re.compile(r"/webmail/([0-9a-f]{12})/(.+)\Z")
 _LANGUAGE: Final = re.compile(r"texts/[a-z]+/common\.js\Z")
 _COMMENT_LINES: Final = re.compile(rb"\n *(?://.*|/\*\*[^*]*(?:\*(?!/)[^*]*)*\*/)$", re.M)
 """It begins with the line break before a comment, which is much faster to find than `^`."""
-_STATIC_IMPORT: Final = re.compile(rb'^(?:import|export|\}) (?:[^"\n]*from )?"(\.[^"]+)";', re.M)
 _COMPRESSED_TYPES: Final = ("text/", "application/json", "application/manifest", "image/svg", "application/wasm")
 _TYPES: Final = {
     ".js": "text/javascript",
@@ -134,7 +134,7 @@ class WebmailFile:
         return self._compressed
 
     def _compress(self) -> None:
-        self._compressed = gzip.compress(self.data, mtime=0)
+        self._compressed = gzip.compress(self.data, COMPRESSION_LEVEL, mtime=0)
 
 
 def accepts_gzip(request: HttpRequestData) -> bool:
@@ -196,22 +196,21 @@ class OwnWebmailFiles(WebmailFiles):
         appearance = self._appearance
         logo, icon = appearance.make_logo(), appearance.make_tab_icon()
         logo_path, icon_path = f"logo{logo.suffix}", f"icon{icon.suffix}"
-        contents = {path: remove_comments(data) if path.endswith(".js") else data for path, data in contents.items()}
-        contents |= {
+        scripts = {path: remove_comments(data).decode() for path, data in contents.items() if path.endswith(".js")}
+        contents = contents | {
+            **{path: script.encode() for path, script in (join_modules(scripts) | join_texts(scripts)).items()},
             "styles/theme.css": appearance.make_theme(),
             logo_path: logo.data,
             icon_path: icon.data,
             APP_ICON: appearance.make_app_icon().data,
             MANIFEST: make_manifest(appearance),
         }
+        page, contents[JOINED_STYLES] = join_styles(contents[INDEX].decode(), contents)
         digest = hashlib.blake2s(digest_size=6)
         for path, data in contents.items():
             digest.update(path.encode() + b"\0" + data + b"\0")
         self.version = digest.hexdigest()
-        modules = list_first_modules(contents)
-        # The browser fetches all modules at once instead of level by level.
-        preloads = "".join(f'<link rel="modulepreload" href="webmail/{VERSION_MARK}/{module}">\n' for module in modules)
-        page = contents[INDEX].decode().replace("</head>", preloads + "</head>").replace(VERSION_MARK, self.version)
+        page = page.replace(VERSION_MARK, self.version)
         page = Template(page).substitute(
             name=html.escape(appearance.name),
             title=html.escape(appearance.name or DEFAULT_NAME),
@@ -266,17 +265,6 @@ def make_manifest(appearance: PageAppearance) -> bytes:
         "icons": icons,
     }
     return json.dumps(manifest).encode()
-
-
-def list_first_modules(contents: dict[str, bytes]) -> list[str]:
-    """Return the modules that the page needs to start; it loads the others on demand."""
-    modules = [FIRST_MODULE]
-    for module in modules:
-        for source in _STATIC_IMPORT.findall(contents.get(module, b"")):
-            path = posixpath.normpath(posixpath.join(posixpath.dirname(module), source.decode()))
-            if path not in modules:
-                modules.append(path)
-    return modules
 
 
 def list_changes(folder: Path) -> list[tuple[str, int, int]]:

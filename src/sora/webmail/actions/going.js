@@ -37,6 +37,7 @@ export const GOING = [
     },
   },
   toRole("go-inbox", "inbox", "g i"),
+  { name: "go-starred", keys: ["g s"], run: () => go({ page: "search", mailbox: "", query: "is:starred" }) },
   toRole("go-drafts", "drafts", "g d"),
   toRole("go-sent", "sent", "g t"),
   toRole("go-archive", "archive", "g a"),

@@ -1,4 +1,4 @@
-// Actions that mark conversations: as read, with a star, or for the next action.
+// Actions that mark conversations: as read, with a star or labels, or for the next action.
 
 import { reportFailure } from "../mail/changes.js";
 import { chosenThreads, emailsHere, findOpenRow, isSelectionLoaded, mayChangeChosen } from "../mail/conversations.js";
@@ -35,6 +35,20 @@ function markChosen(email, keyword, isSet) {
   markEmails(choice.threadIds.flatMap(needsAll ? listThread : findLast), keyword, isSet);
 }
 
+/** Ask for the labels of the chosen conversations. All their Emails get them, so that they stay when some are deleted. */
+async function labelChosen() {
+  const choice = takeChoice();
+  const conversations = chosenThreads().map(listThread);
+  const { chooseLabels } = await import("../views/label-chooser.js");
+  const changes = await chooseLabels(conversations, !choice.rows);
+  const operation = async (emails, undoSteps) => {
+    for (const [keyword, isSet] of changes) await marking(keyword, isSet)(emails, undoSteps);
+  };
+  const describe = (count) => t(choice.areMessages ? "many.marked-messages" : "many.marked", { count });
+  if (!choice.rows) await operation(conversations.flat(), []);
+  else if (changes.size) await performOnMany(choice, operation, { describe, scope: "thread" });
+}
+
 const hasStar = (email) => chosenThreads(email).flatMap(listThread).some((one) => one.keywords.$flagged);
 const isRead = (threadId) => emailsHere([threadId]).every((email) => email.keywords.$seen);
 
@@ -61,6 +75,13 @@ export const MARKING = [
     when: (email) => mayChangeChosen("maySetKeywords", email),
     isOn: hasStar,
     run: (email) => markChosen(email, "$flagged", !hasStar(email)),
+  },
+  {
+    name: "label",
+    icon: "label",
+    keys: ["l"],
+    when: () => mayChangeChosen("maySetKeywords"),
+    run: () => reportFailure(labelChosen()),
   },
   { name: "select", keys: ["x"], when: () => Boolean(findOpenRow()), run: () => toggleSelected(findOpenRow()) },
   { name: "select-all", keys: ["* a"], when: () => state.list?.total > 0, run: selectAll },

@@ -90,8 +90,9 @@ async function makeReader(bulk, { source, rows, filter, areMessages }, scope, ta
  * @param {"here" | "row" | "thread"} [options.scope] which Emails of a conversation: those in the list's mailbox, the one that
  *   stands for it, or all that it shows
  * @param {import("../jmap/types.js").Mailbox} [options.target] where the operation moves them
+ * @param {(undoSteps: import("../mail/changes.js").UndoSteps) => Promise<void>} [options.finish] runs if all were changed
  */
-export async function performOnMany(choice, operation, { describe, scope = "here", target }) {
+export async function performOnMany(choice, operation, { describe, scope = "here", target, finish }) {
   const bulk = await import("../mail/bulk.js").catch(() => notify({ text: t("error.unreachable") }));
   if (!bulk || isBusy()) return;
   closeNotice();
@@ -105,6 +106,7 @@ export async function performOnMany(choice, operation, { describe, scope = "here
   };
   const change = (emails) => operation(emails, steps);
   const job = await bulk.changeInParts(t("many.working"), mailboxIds, findIds, (ids) => read(ids), change);
+  if (!job.error && job.done === job.total) await finish?.(steps).catch((error) => (job.error = error));
   const undo = async () => {
     const { error, isIncomplete } = await bulk.undoInParts(t("many.undoing"), mailboxIds, steps);
     if (error) offerUndo(`${t("many.not-undone")} ${explain(error)}`, undo, { isLasting: true });

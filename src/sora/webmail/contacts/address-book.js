@@ -1,13 +1,14 @@
 // The user's contacts and groups, kept in step with the server (RFC 9610). All address books appear as one.
 
 import { call, capability, changeObjects, MethodError } from "../jmap/connection.js";
-import { onNews } from "../mail/live.js";
+import { onNews } from "../mail/news.js";
 import { changed } from "../store.js";
 import { locale } from "../texts/texts.js";
-import { foldText, isGroup, listAddresses, listEntries, readCompany, readName, readTitle } from "./cards.js";
-import { PICTURE_SENDERS_UID } from "./picture-senders.js";
+import { foldText, isGroup, listAddresses, listEntries, readCompany, readName } from "./cards.js";
+import { readPlainTitle, writePostalAddress } from "./cards.js";
+import { SETTINGS_UIDS } from "./settings-card.js";
 
-const LISTED = ["uid", "kind", "name", "nicknames", "organizations", "emails", "phones", "members"];
+const LISTED = ["uid", "kind", "name", "nicknames", "organizations", "emails", "phones", "addresses", "titles", "members"];
 const BATCH = 500; // cards in one call, which each server accepts
 const BATCH_VALUES = 30_000;
 const BATCH_CHARACTERS = 300_000;
@@ -20,7 +21,7 @@ let cardState = null;
 let reading = Promise.resolve();
 /** What follows from the cards; null after a change. */
 let index = null;
-const searchTexts = new WeakMap();
+const [searchTexts, furtherTexts] = [new WeakMap(), new WeakMap()];
 
 onNews((states) => {
   // No states at all mean that the page was not listening for a while.
@@ -66,7 +67,7 @@ async function readChanges() {
   const [ids, gone, newState] = await findChanges();
   const found = await fetchCards(ids, LISTED);
   for (const id of gone) cards.delete(id);
-  for (const card of found) if (card.uid !== PICTURE_SENDERS_UID) cards.set(card.id, card);
+  for (const card of found) if (!Object.values(SETTINGS_UIDS).includes(card.uid)) cards.set(card.id, card);
   if (newState !== cardState) index = null;
   cardState = newState;
   changed();
@@ -91,7 +92,7 @@ export function hasLoadedCards() {
 function getIndex() {
   if (index?.locale === locale) return index;
   const { compare } = new Intl.Collator(locale, { numeric: true });
-  const titled = [...cards.values()].map((card) => [readTitle(card), card]);
+  const titled = [...cards.values()].map((card) => [readPlainTitle(card), card]);
   const sorted = titled.sort(([a], [b]) => compare(a, b)).map(([, card]) => card);
   const people = sorted.filter((card) => !isGroup(card));
   index = { locale, people, groups: sorted.filter(isGroup), byUid: new Map(people.map((card) => [card.uid, card])) };
@@ -132,10 +133,22 @@ export function getSearchText(card) {
   return searchTexts.get(card);
 }
 
+/** Return the postal addresses, departments and jobs of a card. They find a contact, but complete no recipient. */
+function getFurtherText(card) {
+  if (!furtherTexts.has(card)) {
+    const places = listEntries(card, "addresses").map(writePostalAddress);
+    const units = listEntries(card, "organizations").flatMap((one) => [one, ...(one.units ?? [])]);
+    const work = [...units, ...listEntries(card, "titles")].map((one) => one.name);
+    furtherTexts.set(card, foldText([...places, ...work].join(" ")));
+  }
+  return furtherTexts.get(card);
+}
+
 /** Return the cards among some that contain all words of a text. */
 export function searchCards(among, text) {
   const words = foldText(text).split(/\s+/).filter(Boolean);
-  return words.length ? among.filter((card) => words.every((word) => getSearchText(card).includes(word))) : among;
+  const has = (card, word) => getSearchText(card).includes(word) || getFurtherText(card).includes(word);
+  return words.length ? among.filter((card) => words.every((word) => has(card, word))) : among;
 }
 
 export function makeUid() {

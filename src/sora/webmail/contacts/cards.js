@@ -1,9 +1,12 @@
 // Reads and builds contact cards (JSContact, RFC 9553). Nothing here needs the page or the server.
 
+import { removeHonorifics } from "../content/honorifics.js";
+
 /** The parts of a name in the order in which they are spoken. */
 export const NAME_PARTS = ["title", "given", "given2", "surname", "surname2", "generation", "credential"];
 /** The parts of a postal address in the order of vCard; `name` is that of the street. */
 export const ADDRESS_PARTS = ["postOfficeBox", "apartment", "name", "locality", "region", "postcode", "country"];
+const POSTCODE_LAST = /^(usa?|u\.s\.(a\.)?|united (states|kingdom).*|uk|gb|ca(nada)?|au(stralia)?|nz|new zealand|in(dia)?)$/i;
 
 export function isGroup(card) {
   return card.kind === "group";
@@ -12,6 +15,11 @@ export function isGroup(card) {
 /** Return the entries of a property such as `emails`, the preferred ones first. */
 export function listEntries(card, property) {
   return Object.values(card[property] ?? {}).sort((a, b) => (a.pref ?? 101) - (b.pref ?? 101));
+}
+
+/** Return the properties of a vCard that have no place of their own (RFC 9555 2.15.1). The server does not check them. */
+export function listKept(card) {
+  return [card.vCardProps ?? []].flat().filter(Array.isArray);
 }
 
 /** Add an entry to a property such as `emails`, under a key that is free. */
@@ -53,15 +61,39 @@ export function readTitle(card) {
   return readName(card) || readCompany(card) || nickname || listAddresses(card)[0] || number || "";
 }
 
+/** Return the title of a card without "Dr." or "Jr.", by which it is sorted. */
+export function readPlainTitle(card) {
+  const affixes = new Set(readPart(card.name, "title", "generation", "credential").split(/[\s,]+/));
+  const words = readTitle(card).split(" ").filter((word) => !affixes.has(word.replace(/,$/, "")));
+  return removeHonorifics(words.join(" ") || readTitle(card));
+}
+
 /** Return the street of a postal address, with the number of the house. */
 export function readStreet(address) {
   return readPart(address, "number", "name", "block", "building", "floor", "room");
 }
 
+/** Whether the country of an address writes the postcode behind the town, as far as the address tells. */
+function hasPostcodeLast(address) {
+  const [postcode, region, country] = ["postcode", "region", "country"].map((kind) => readPart(address, kind));
+  if (/^[A-Z]{1,2}\d/i.test(postcode) || POSTCODE_LAST.test(address.countryCode ?? country)) return true;
+  return !country && /^[A-Z]{2,3}$/.test(region);
+}
+
 /** Return a postal address in lines. */
 export function writePostalAddress(address) {
-  const rest = [["apartment"], ["postOfficeBox"], ["district"], ["postcode", "locality"], ["region"], ["country"]];
-  return address.full || [readStreet(address), ...rest.map((kinds) => readPart(address, ...kinds))].filter(Boolean).join("\n");
+  if (address.full) return address.full;
+  const read = (...kinds) => kinds.map((kind) => readPart(address, kind)).filter(Boolean);
+  const town = hasPostcodeLast(address)
+    ? [[...read("locality"), read("region", "postcode").join(" ")].filter(Boolean).join(read("region").length ? ", " : " ")]
+    : [read("postcode", "locality").join(" "), ...read("region")];
+  const lines = [readStreet(address), ...read("apartment", "postOfficeBox", "district"), ...town, ...read("country")];
+  return lines.filter(Boolean).join("\n");
+}
+
+/** Return the word that a program or the user has put beside an entry. Google marks the preferred one with a star. */
+export function readLabel(entry) {
+  return entry.label?.replace(/^\*\s*/, "") ?? "";
 }
 
 /** Return what an entry is for: "mobile", "fax", "work", "private" or nothing. */

@@ -2,20 +2,20 @@
 
 import { html, nothing, repeat } from "../templates.js";
 import { afterDrawing, changed } from "../store.js";
-import { t } from "../texts/texts.js";
+import { locale, t } from "../texts/texts.js";
 import { icon } from "../views/icons.js";
 import { changeCards, findDefaultBook, listGroups, listGroupsOf, makeMemberPatch, makeUid } from "./address-book.js";
 import {
   addEntry,
   listEntries,
-  parseDate,
+  makeDate,
   parseUse,
   readDate,
+  readLabel,
   readName,
   readPart,
   readTitle,
   readUse,
-  writeDate,
   writePostalAddress,
 } from "./cards.js";
 import { describeContactFailure } from "./failures.js";
@@ -50,6 +50,8 @@ export class ContactEdit {
     this.groups = new Set(this.originalGroups);
     /** What the fields show, by their names: the text as it was typed. */
     this.typed = {};
+    /** The kinds of the dates whose fields name no day of the calendar. */
+    this.wrongDates = new Set();
     this.failure = "";
     this.isSaving = false;
     for (const property of ["emails", "phones"]) if (!listEntries(this.card, property).length) addEntry(this.card, property, {});
@@ -69,9 +71,13 @@ export class ContactEdit {
     setMember(listEntries(this.card, property)[0] ?? addEntry(this.card, property, {}), member, value);
   }
 
-  setBirthday(text) {
-    const known = listEntries(this.card, "anniversaries").find((one) => one.kind === "birth");
-    setMember(known ?? addEntry(this.card, "anniversaries", { kind: "birth" }), "date", parseDate(text));
+  /** Take the fields of a date ("birth", "wedding"), of which the year may be empty. */
+  setDate(kind, { year, month, day }) {
+    const date = makeDate(Number(year), Number(month), Number(day));
+    const isWrong = (year || month || day) && (!date || (year && !/^\d{4}$/.test(year)));
+    this.wrongDates[isWrong ? "add" : "delete"](kind);
+    const known = listEntries(this.card, "anniversaries").find((one) => one.kind === kind);
+    if (!isWrong) setMember(known ?? addEntry(this.card, "anniversaries", { kind }), "date", date);
   }
 
   /** Return the card without its empty rows. */
@@ -148,7 +154,7 @@ function entryRow(edit, property, key) {
   return html`<div class="entry">
     ${input(edit, `${property}-${key}`, value, set, { type, label })}
     <select aria-label=${t("contacts.use", { name: label })} @change=${setUse}>
-      <option value="">${entry.label ?? t("contacts.use-other")}</option>
+      <option value="">${readLabel(entry) || t("contacts.use-other")}</option>
       ${uses.map((use) => html`<option value=${use} ?selected=${readUse(entry) === use}>${t(`contacts.use-${use}`)}</option>`)}
     </select>
     <button type="button" class="quiet" title=${t("contacts.remove", { name: label })} @click=${remove}>
@@ -172,6 +178,33 @@ function entryList(edit, property) {
   </fieldset>`;
 }
 
+/** Return the fields for a date. The browser's own field cannot show a date without a year. */
+function dateFields(edit, kind, title) {
+  const { year = "", month = "", day = "" } = readDate(edit.card, kind) ?? {};
+  const date = (edit.typed[kind] ??= { year: String(year), month: String(month), day: String(day) });
+  const take = (part) => (event) => {
+    date[part] = event.target.value.trim();
+    edit.setDate(kind, date);
+  };
+  const number = (part, length) => html`<input name="${kind}-${part}" inputmode="numeric" maxlength=${length} autocomplete="off"
+    aria-label=${t(`contacts.date-${part}`)} placeholder=${t(`contacts.date-${part}`)}
+    .value=${date[part]} @input=${take(part)}>`;
+  const names = new Intl.DateTimeFormat(locale, { month: "long", timeZone: "UTC" });
+  const option = (_, at) =>
+    html`<option value=${at + 1} ?selected=${at + 1 === Number(date.month)}>${names.format(Date.UTC(2000, at))}</option>`;
+  return html`<fieldset>
+    <legend>${title}</legend>
+    <div class="date">
+      ${number("day", 2)}
+      <select name="${kind}-month" aria-label=${t("contacts.date-month")} @change=${take("month")}>
+        <option value="">${t("contacts.date-month")}</option>
+        ${Array.from({ length: 12 }, option)}
+      </select>
+      ${number("year", 4)}
+    </div>
+  </fieldset>`;
+}
+
 function groupChoices(edit) {
   if (!listGroups().length) return nothing;
   const choice = (group) => html`<label class="choice">
@@ -192,10 +225,14 @@ export function contactForm(edit, onSaved, onCancel) {
   const first = (name, property, member, options) =>
     field(name, listEntries(card, property)[0]?.[member] ?? "", (text) => edit.setFirst(property, member, text), options);
   const given = card.name?.components ? readPart(card.name, "given") : readName(card);
-  const birthday = readDate(card, "birth");
   const submit = async (event) => {
     event.preventDefault();
     if (edit.isSaving) return;
+    if (edit.wrongDates.size) {
+      edit.failure = t("contacts.wrong-date");
+      changed();
+      return;
+    }
     edit.isSaving = true;
     try {
       const id = await edit.save();
@@ -216,9 +253,9 @@ export function contactForm(edit, onSaved, onCancel) {
     </div>
     ${Object.keys(LISTS).map((property) => entryList(edit, property))}
     <div class="pair">
-      ${first("nickname", "nicknames", "name")}
-      ${field("birthday", birthday?.year ? writeDate(birthday) : "", (text) => edit.setBirthday(text), { type: "date" })}
+      ${dateFields(edit, "birth", t("contacts.birthday"))} ${dateFields(edit, "wedding", t("contacts.anniversary"))}
     </div>
+    ${first("nickname", "nicknames", "name")}
     ${first("note", "notes", "note", { type: "lines" })} ${groupChoices(edit)}
     ${edit.failure ? html`<p class="complaint" role="alert">${edit.failure}</p>` : nothing}
     <div class="buttons">

@@ -6,7 +6,10 @@ import { locale, t } from "../texts/texts.js";
 import { avatar } from "../views/avatar.js";
 import { icon } from "../views/icons.js";
 import { listGroupsOf } from "./address-book.js";
-import { isGroup, listAddresses, listEntries, readDate, readPhoto, readTitle, readUse, writePostalAddress } from "./cards.js";
+import { isGroup, listAddresses, listEntries, listKept, parseDate, readLabel, readPhoto, readPlainTitle } from "./cards.js";
+import { readTitle, readUse, writePostalAddress } from "./cards.js";
+
+const KEPT_LENGTH_MAX = 200; // characters that are shown of a property without a place of its own
 
 /** Return the address of a card's page. */
 export function cardAddress(card) {
@@ -23,7 +26,8 @@ export function writeMailLink(recipients) {
 export function cardPicture(card) {
   if (isGroup(card)) return html`<span class="group-picture">${icon("people")}</span>`;
   const photo = readPhoto(card);
-  return photo ? html`<img class="photo" src=${photo} alt="">` : avatar({ name: readTitle(card), email: listAddresses(card)[0] });
+  if (photo) return html`<img class="photo" src=${photo} alt="">`;
+  return avatar({ name: readPlainTitle(card), email: listAddresses(card)[0] });
 }
 
 /** Return the picture, the name and a second line of a card, for a list. */
@@ -51,22 +55,38 @@ function facts(name, values) {
   return shown.length ? html`<div><dt>${t(`contacts.${name}`)}</dt>${shown.map((one) => html`<dd>${one}</dd>`)}</div>` : nothing;
 }
 
+/** Return what a file had for a contact and the address book has no field for, under the name that the file gave it. */
+function keptFact([name, parameters, , value]) {
+  const text = String(value);
+  const label = String(parameters?.["x-label"] ?? String(name).replace(/^x-/i, "").toUpperCase());
+  const shown = writeLongDate(parseDate(text)) || (text.length > KEPT_LENGTH_MAX ? `${text.slice(0, KEPT_LENGTH_MAX)}…` : text);
+  return html`<bdi>${shown}</bdi><span class="about">${label}</span>`;
+}
+
 /** Return all that a card says, below its heading. */
-export function contactFacts(card) {
+export function contactFacts(card, itsGroups = listGroupsOf(card)) {
+  const dates = (kind) =>
+    listEntries(card, "anniversaries")
+      .filter((one) => one.kind === kind)
+      .map(({ date }) => writeLongDate(date.utc ? parseDate(date.utc) : date));
+  const furtherWork = [
+    ...listEntries(card, "titles").slice(1),
+    ...listEntries(card, "organizations").flatMap((one, at) => (at ? [one, ...(one.units ?? [])] : (one.units ?? []).slice(1))),
+  ];
   const entries = (property, show) => {
-    const describe = (entry) => entry.label ?? (readUse(entry) ? t(`contacts.use-${readUse(entry)}`) : "");
+    const describe = (entry) => readLabel(entry) || (readUse(entry) ? t(`contacts.use-${readUse(entry)}`) : "");
     const row = (entry) => html`<bdi>${show(entry)}</bdi><span class="about">${describe(entry)}</span>`;
     return facts(property, listEntries(card, property).map(row));
   };
   const mailLink = ({ address: email }) => html`<a href=${writeMailLink([{ name: readTitle(card), email }])}>${email}</a>`;
   const phoneLink = ({ number }) => html`<a dir="ltr" href=${`tel:${number.replace(/[^\d+*,;]/g, "")}`}>${number}</a>`;
-  const groups = listGroupsOf(card).map((group) => html`<a href=${cardAddress(group)}><bdi>${readTitle(group)}</bdi></a>`);
+  const groups = itsGroups.map((group) => html`<a href=${cardAddress(group)}><bdi>${readTitle(group)}</bdi></a>`);
   return html`<dl class="contact-facts">
     ${entries("emails", mailLink)} ${entries("phones", phoneLink)} ${entries("addresses", writePostalAddress)}
     ${entries("links", webLink)} ${facts("nickname", listEntries(card, "nicknames").map((one) => one.name))}
-    ${facts("birthday", [writeLongDate(readDate(card, "birth"))])}
-    ${facts("anniversary", [writeLongDate(readDate(card, "wedding"))])}
+    ${facts("birthday", dates("birth"))} ${facts("anniversary", dates("wedding"))}
     ${facts("note", listEntries(card, "notes").map((one) => html`<bdi>${one.note}</bdi>`))} ${facts("groups", groups)}
+    ${facts("further", [...furtherWork.map((one) => one.name), ...listKept(card).map(keptFact)])}
   </dl>`;
 }
 

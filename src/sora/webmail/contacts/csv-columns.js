@@ -1,12 +1,15 @@
 // What the columns of a table of contacts mean: those of Google, Outlook and Thunderbird, and usual words for them.
+// These are only proposals, which the user corrects in the preview. So the lists need not know every heading.
 
-import { foldText } from "./cards.js";
+import { isHonorific } from "../content/honorifics.js";
+import { foldText, parseUse, readUse } from "./cards.js";
 
 /**
  * @typedef {object} Column
  * @property {string} field such as "given" or "phone"; "ignored" for what no user has entered
  * @property {string} [entry] the same for all columns of one phone, address and so on; it may say what that is for
  * @property {string} [part] "value", "label", or a component of a postal address
+ * @property {boolean} [isGuessed] whether its values tell what it is, and not its heading
  */
 
 /** The headings of columns with one value, in the form of `simplify`. */
@@ -24,6 +27,8 @@ const FIELDS = {
   department: "department organizationdepartment organization1department abteilung service departamento reparto afdeling dział",
   job: "jobtitle organizationtitle organization1title position puesto posizione functie stanowisko cargo",
   birth: "birthday dateofbirth birthdate geburtstag anniversaire cumpleanos compleanno verjaardag aniversario urodziny",
+  birthMonth: "birthmonth geburtsmonat",
+  birthYear: "birthyear geburtsjahr",
   wedding: "anniversary jahrestag anniversairedemariageoufete anniversario rocznica",
   note: "notes note notizen notas notities notatki anotacoes",
   groups: "labels groupmembership categories groups group kategorien categorias categorie categorieen kategorie",
@@ -71,6 +76,18 @@ const EMAIL_PARTS = {
   type: "emailtype emailtyp typedemessagerie tipodecorreoelectronico tipopostaelettronica typpocztyemail rodzajemail",
 };
 const GOOGLE = /^(email|phone|address|website)(\d+)(label|type|value|[a-z]+)$/;
+const EMAIL = /^[^\s@:]+@[^\s@]+\.[^\s@]+$/;
+const PHONE = /^(?!\d\d?[./-]\d\d?[./-]\d+$)(\+|\(?0)[\d\s()./-]{6,}$/;
+
+/** What the user can choose for a column: a field, what it is for, and the part of a postal address. */
+export const MEANINGS = [
+  ...["unknown", "ignored", "full", "given", "given2", "surname", "title", "credential", "nickname"],
+  ...["other", "private", "work"].map((use) => `email ${use}`),
+  ...["other", "mobile", "private", "work", "fax"].map((use) => `phone ${use}`),
+  ...["company", "department", "job", "website other"],
+  ...["birth", "birthDay", "birthMonth", "birthYear", "wedding", "note", "groups"],
+  ...["other", "private", "work"].flatMap((use) => Object.keys(POSTAL_PARTS).map((part) => `address ${use} ${part}`)),
+];
 
 function invert(table) {
   return new Map(Object.entries(table).flatMap(([meaning, words]) => words.split(" ").map((word) => [word, meaning])));
@@ -114,4 +131,53 @@ export function findColumn(heading) {
     if (postalParts.has(rest)) return { field: "address", entry: use, part: postalParts.get(rest) };
   }
   return null;
+}
+
+/** Return the meaning of a column: one of `MEANINGS`, or "detail" if it says something about another column. */
+export function readMeaning(column) {
+  const { field = "unknown", entry, part } = column ?? {};
+  if (!part) return field;
+  if (part === "label" || part === "shown") return "detail";
+  const use = readUse(parseUse(entry, field === "phone")) || "other";
+  return field === "address" ? `${field} ${use} ${part}` : `${field} ${use}`;
+}
+
+/** Return the column for a meaning that the user has chosen. The part of an address joins its other parts among `columns`. */
+export function makeColumn(meaning, position, columns) {
+  const [field, use, part = "value"] = meaning.split(" ");
+  if (!use) return field === "unknown" ? null : { field };
+  if (field !== "address") return { field, entry: `${use} (${position})`, part };
+  const sibling = columns.find((one) => readMeaning(one).startsWith(`address ${use} `));
+  return { field, entry: sibling?.entry ?? use, part };
+}
+
+/** Whether a cell has what only a contact has, and no heading. */
+export function isContactValue(cell) {
+  return cell.includes("@") || PHONE.test(cell);
+}
+
+/** Complete and correct the columns of a table by what the table has as a whole. `samples` has some values of each. */
+export function refineColumns(columns, headings, samples) {
+  const find = (field) => columns.find((one) => one?.field === field);
+  const isMostly = (at, test) => samples[at].filter(test).length * 2 > samples[at].length;
+  // Beside a first name, "Name" is the last name, unless that has a column of its own.
+  if (find("given") && !find("surname") && find("full")) find("full").field = "surname";
+  // Thunderbird's "Birth Day" stands beside "Birth Month".
+  if (find("birthMonth") && find("birth")) find("birth").field = "birthDay";
+  // In French, Outlook has the same heading for the title before a name and for the job.
+  const [, second] = columns.filter((one) => one?.field === "title");
+  if (second && !find("job")) second.field = "job";
+  columns.forEach((column, at) => {
+    const word = simplify(headings[at] ?? "");
+    if (column?.field === "title" && !find("job") && /^tit/.test(word) && isMostly(at, (one) => !isHonorific(one))) {
+      columns[at] = { field: "job", isGuessed: true };
+    }
+    for (const [field, values, start] of column ? [] : [["email", EMAIL, /^e?mail/], ["phone", PHONE, /^(tel|phone|mobil)/]]) {
+      // A further column may be that of an assistant or a spouse, unless its heading says otherwise.
+      if ((find(field) && word && !start.test(word)) || !isMostly(at, (one) => values.test(one))) continue;
+      // Entries are sorted, and these come last.
+      const entry = `~${/^mobil/.test(word) ? "mobile" : ""} ${headings[at] ?? ""} (${at})`;
+      columns[at] = { field, entry, part: "value", isGuessed: true };
+    }
+  });
 }

@@ -1,7 +1,7 @@
 // Reads tables of contacts, also after a spreadsheet has saved them. Unknown columns go to the note.
 
 import { addEntry, ADDRESS_PARTS, makeComponents, makeDate, NAME_PARTS, parseDate, parseUse, readTitle } from "./cards.js";
-import { findColumn, simplify } from "./csv-columns.js";
+import { findColumn, isContactValue, makeColumn, readMeaning, refineColumns, simplify } from "./csv-columns.js";
 import { splitRows } from "./csv-table.js";
 import { addEmail, appendNote, FileRefused, listGroupNames } from "./import-result.js";
 
@@ -9,6 +9,7 @@ const SEPARATORS = [",", ";", "\t", "|"];
 const TITLE_ROWS_MAX = 20; // above the headings
 const HEADING_MAX = 100; // characters
 const COLUMNS_MAX = 1_000;
+const SAMPLES = 20; // values of a column that tell what it has
 /** What Outlook and spreadsheets write where nobody has entered anything. */
 const NOTHING = /^(00?[/.-]00?[/.-]0+|#?n\/a|null|-)?$/i;
 const NO_GENDER = /^(unspecified|keine angabe|non spécifié|sin especificar|non specificato|niet-gespecificeerd)$/i;
@@ -17,37 +18,56 @@ const MONTHS = ["jan", "feb", "mar", "apr", "may", "jun", "jul", "aug", "sep", "
 /** Google writes several values into one cell. */
 const SEVERAL = ":::";
 
+/**
+ * @typedef {object} TableChoices What the user has said about a table.
+ * @property {boolean} [isDayFirst] how to read 01/02/1990 if no other date of the table tells
+ * @property {boolean} [hasHeadings]
+ * @property {Record<number, string>} [meanings] by the positions of columns
+ */
+
+/** Whether a cell says something. "Null" is a name, too. */
+function hasValue(cell) {
+  return Boolean(cell) && !NO_GENDER.test(cell) && (!NOTHING.test(cell) || cell === "Null");
+}
+
 function readHeadings(cells) {
   return cells.slice(0, COLUMNS_MAX).map((cell) => (cell.length > HEADING_MAX ? null : findColumn(cell)));
 }
 
-/** Return the separator and the row that give the most known headings. Throws `FileRefused`. */
-function findHeadings(text) {
-  let best = { count: 0 };
+/** Return the first rows of a text that have values, as far as they can be read with a separator. */
+function listFirstRows(text, separator) {
+  const rows = [];
+  try {
+    for (const row of splitRows(text, separator)) if (row.cells.some(Boolean) && rows.push(row) > TITLE_ROWS_MAX) break;
+  } catch (error) {
+    if (!(error instanceof FileRefused)) throw error;
+  }
+  return rows;
+}
+
+/**
+ * Return the separator of a table, its first row, and whether that seems to have headings. It is the row with the most
+ * known headings, or else the first one with as many cells as most rows have. Throws `FileRefused`.
+ */
+function findFirstRow(text) {
+  let [known, even] = [{ count: 0 }, { count: 0 }];
   for (const separator of SEPARATORS) {
-    let number = 0;
-    try {
-      for (const { cells, line } of splitRows(text, separator)) {
-        const count = readHeadings(cells).filter(Boolean).length;
-        // A row with an address is a contact, even if it has a label such as "Mobile".
-        if (count > best.count && !cells.some((cell) => cell.includes("@"))) best = { count, separator, cells, line };
-        if (cells.some(Boolean) && (number += 1) > TITLE_ROWS_MAX) break;
-      }
-    } catch (error) {
-      if (!(error instanceof FileRefused)) throw error;
+    const rows = listFirstRows(text, separator);
+    // A row with an address is a contact, even if it has a label such as "Mobile".
+    const end = rows.findIndex(({ cells }) => cells.length > 1 && cells.some((cell) => /^\S+@\S+$/.test(cell)));
+    for (const [at, row] of rows.entries()) {
+      const count = readHeadings(row.cells).filter(Boolean).length;
+      const isPossible = (end < 0 || at < end || count > 1) && !row.cells.some(isContactValue);
+      if (count > known.count && isPossible) known = { ...row, count, separator, hasHeadings: true };
+      const alike = rows.filter(({ cells }) => cells.length === row.cells.length).length;
+      const weight = row.cells.length > 1 ? alike * 2 : Number(row.cells[0].includes("@"));
+      const isFull = row.cells.filter(Boolean).length > 1 || row.cells.length === 1;
+      const hasHeadings = !row.cells.some(isContactValue);
+      if (weight > even.count && isFull) even = { ...row, count: weight, separator, hasHeadings };
     }
   }
-  const columns = readHeadings(best.cells ?? []);
-  if (!columns.some((one) => ["full", "given", "surname", "company", "email"].includes(one?.field))) {
-    throw new FileRefused(text.trim() ? "headings" : "empty");
-  }
-  const has = (field) => columns.some((one) => one?.field === field);
-  // Beside a first name, "Name" is the last name, unless that has a column of its own.
-  if (has("given") && !has("surname") && has("full")) columns.find((one) => one?.field === "full").field = "surname";
-  // In French, Outlook has the same heading for the title before a name and for the job.
-  const [, job] = columns.filter((one) => one?.field === "title");
-  if (job && !has("job")) job.field = "job";
-  return { ...best, columns };
+  if (!known.count && !even.count) throw new FileRefused(text.trim() ? "headings" : "empty");
+  return known.count ? known : even;
 }
 
 /** Return whether the dates of a table have the day before the month, or else a date that can be read both ways. */
@@ -86,10 +106,10 @@ function parseTableDate(text, isDayFirst) {
 
 /** Add the phones, addresses or links of some columns that belong together. */
 function addEntries(card, { field, entry, parts }, remark) {
-  const label = (parts.label ?? "").split(SEVERAL)[0].replace(/^\* /, "").trim();
+  const label = (parts.label ?? "").split(SEVERAL)[0].replace(/^\*\s*/, "").trim();
   const use = parseUse(`${entry} ${label}`, field === "phone");
   if (label && !Object.keys(use).length && !/^(other|main)$/i.test(label)) use.label = label;
-  if (parts.label?.startsWith("* ")) use.pref = 1;
+  if (parts.label?.startsWith("*")) use.pref = 1;
   const split = (text) => (text ?? "").split(SEVERAL).map((one) => one.trim());
   if (field === "address") {
     const { label: _, ...rest } = parts;
@@ -122,17 +142,18 @@ function readRow(cells, headings, isDayFirst, remark) {
   const values = {};
   const entries = new Map();
   const unknown = [];
+  const keepUnknown = (cell, at) => unknown.push(headings.cells[at] ? `${headings.cells[at]}: ${cell}` : cell);
   cells.forEach((cell, at) => {
     const { field, entry, part } = headings.columns[at] ?? {};
-    // "Null" is a name, too.
-    if (!cell || field === "ignored" || NO_GENDER.test(cell) || (NOTHING.test(cell) && cell !== "Null")) return;
+    if (!hasValue(cell) || field === "ignored") return;
     if (part) {
       const key = `${field} ${entry}`;
       if (!entries.has(key)) entries.set(key, { field, entry, parts: {} });
       const { parts } = entries.get(key);
       parts[part] = parts[part] ? `${parts[part]}\n${cell}` : cell;
     } else if (field && !values[field]) values[field] = cell;
-    else unknown.push(headings.cells[at] ? `${headings.cells[at]}: ${cell}` : cell);
+    else if (field === "groups") values.groups += `${values.groups.includes(SEVERAL) ? SEVERAL : ";"}${cell}`;
+    else keepUnknown(cell, at);
   });
   const card = {};
   const components = makeComponents(Object.fromEntries(NAME_PARTS.map((kind) => [kind, values[kind]])));
@@ -146,11 +167,22 @@ function readRow(cells, headings, isDayFirst, remark) {
   if (values.job) addEntry(card, "titles", { name: values.job, kind: "title" });
   if (values.note) appendNote(card, values.note);
   for (const key of [...entries.keys()].sort()) addEntries(card, entries.get(key), remark);
+  const pieces = [values.birthYear, values.birthMonth, values.birthDay];
+  if (pieces.some(Boolean)) {
+    const year = values.birthYear ? expandYear(values.birthYear) : 0;
+    const date = year >= 0 && year < 10_000 && makeDate(year, Number(values.birthMonth), Number(values.birthDay));
+    if (date) addEntry(card, "anniversaries", { kind: "birth", date });
+    else {
+      const isPiece = (at) => cells[at] && /^birth./.test(headings.columns[at]?.field);
+      cells.forEach((cell, at) => isPiece(at) && keepUnknown(cell, at));
+      remark("date", pieces.filter(Boolean).join("-"));
+    }
+  }
   for (const kind of ["birth", "wedding"].filter((one) => values[one])) {
     const date = parseTableDate(values[kind], isDayFirst);
     if (date) addEntry(card, "anniversaries", { kind, date });
     else {
-      unknown.push(`${headings.cells[headings.columns.findIndex((one) => one?.field === kind)]}: ${values[kind]}`);
+      keepUnknown(values[kind], headings.columns.findIndex((one) => one?.field === kind));
       remark("date", values[kind]);
     }
   }
@@ -161,18 +193,38 @@ function readRow(cells, headings, isDayFirst, remark) {
 /**
  * Return the contacts of a text whose lines end with LF. Throws `FileRefused`.
  * @param {string} text
- * @param {boolean} [isDayFirst] how to read 01/02/1990 if no other date of the table tells
+ * @param {TableChoices} [choices]
  * @returns {import("./import-result.js").ImportResult}
  */
-export function readContactTable(text, isDayFirst) {
-  const headings = findHeadings(text);
-  const heading = simplify(headings.cells.join());
-  const isHeading = (cells) => cells[0] === headings.cells[0] && simplify(cells.join()) === heading;
-  const rows = [...splitRows(text, headings.separator)].filter(
-    ({ cells, line }) => line > headings.line && cells.some(Boolean) && !isHeading(cells),
-  );
-  const order = findDateOrder(rows, headings.columns);
-  const result = { contacts: [], remarks: [], unclearDate: order.unclearDate };
+export function readContactTable(text, { isDayFirst, meanings = {}, ...choices } = {}) {
+  const first = findFirstRow(text);
+  const { hasHeadings = first.hasHeadings } = choices;
+  const heading = simplify(first.cells.join());
+  const isHeading = (cells) => hasHeadings && cells[0] === first.cells[0] && simplify(cells.join()) === heading;
+  const all = [...splitRows(text, first.separator)].filter(({ cells }) => cells.some(Boolean));
+  const rows = all.filter(({ cells, line }) => line >= first.line && !isHeading(cells));
+  const names = first.cells.slice(0, COLUMNS_MAX).map((cell) => (hasHeadings ? cell : ""));
+  const samples = names.map(() => []);
+  const takeSample = (cell, at) => samples[at]?.length < SAMPLES && hasValue(cell) && samples[at].push(cell);
+  for (const { cells } of rows) cells.forEach(takeSample);
+  const columns = readHeadings(names);
+  refineColumns(columns, names, samples);
+  for (const [at, meaning] of Object.entries(meanings)) {
+    if (meaning === readMeaning(columns[at])) continue;
+    columns[at] = null;
+    columns[at] = makeColumn(meaning, at, columns);
+  }
+  const describe = (name, position) => {
+    const doubt = position in meanings ? "" : !columns[position] ? "unknown" : columns[position].isGuessed ? "guessed" : "";
+    return { position, heading: name, sample: samples[position][0], meaning: readMeaning(columns[position]), doubt };
+  };
+  const table = { columns: names.map(describe).filter(({ sample }) => sample), hasHeadings };
+  const headings = { cells: names, columns };
+  const order = findDateOrder(rows, columns);
+  // A title above the table is no loss, but the user must see what was taken for one.
+  const above = all.filter(({ cells, line }) => line < first.line && !/^sep=/i.test(cells[0]));
+  const remarks = above.map(({ cells, line }) => ({ kind: "line", line, value: cells.filter(Boolean).join(" ") }));
+  const result = { contacts: [], remarks, unclearDate: order.unclearDate, table };
   for (const { cells, line } of rows) {
     const remark = (kind, value) => result.remarks.push({ kind, line, value });
     // Its values would be in the wrong columns.

@@ -4,6 +4,7 @@ import { FileRefused } from "./import-result.js";
 
 /** A formula within a cell, behind a character at which a spreadsheet with another separator begins a new cell. */
 const INNER_FORMULA = /([;\t\r\n][ "]*)(?==|[-+@][^;\t\r\n]*(?:[a-z]\(|\|))/gi;
+const NUMBER = /^[\d ()./:+-]{1,250}$/;
 
 /** Return where the quoted cell that begins at `start` has its closing quotation mark, or -1. */
 function findClosingQuote(text, start) {
@@ -45,14 +46,20 @@ export function* splitRows(text, separator) {
   }
 }
 
-function writeCell(text) {
+function writeCell(text, keepsDigits) {
+  // A spreadsheet would take "01067" or "+4930123" for a number. This formula has no letters, and yields them as text.
+  if (keepsDigits && NUMBER.test(text) && !/^\d{4}-\d\d-\d\d$/.test(text)) return `"=""${text}"""`;
   // Names come from strangers, and a spreadsheet would run one that looks like a formula.
   const isFormula = /^\s*[=+\-@]/.test(text) && !/^[-+][\d\s()./:-]*$/.test(text);
   const guarded = (isFormula ? `'${text}` : text).replace(INNER_FORMULA, "$1'");
   return /[",;\r\n]/.test(guarded) ? `"${guarded.replaceAll('"', '""')}"` : guarded;
 }
 
-/** Return a file with rows. Its byte-order mark tells Excel that it is UTF-8. @param {string[][]} rows */
-export function joinRows(rows) {
-  return `\ufeff${rows.map((cells) => `${cells.map(writeCell).join()}\r\n`).join("")}`;
+/**
+ * Return a file with rows. Its byte-order mark tells Excel that it is UTF-8.
+ * @param {string[][]} rows
+ * @param {{keepsDigits?: boolean}} [options] `keepsDigits`: the file is for spreadsheets, and not for address books
+ */
+export function joinRows(rows, { keepsDigits = false } = {}) {
+  return `\ufeff${rows.map((cells) => `${cells.map((cell) => writeCell(cell, keepsDigits)).join()}\r\n`).join("")}`;
 }

@@ -1,6 +1,6 @@
 // Writes contacts as the tables that Google Contacts and Outlook import.
 
-import { listEntries, readCompany, readDate, readName, readPart, readStreet, readUse, writeDate } from "./cards.js";
+import { listEntries, readCompany, readDate, readLabel, readName, readPart, readStreet, readUse, writeDate } from "./cards.js";
 import { joinRows } from "./csv-table.js";
 
 const LABELS = { mobile: "Mobile", fax: "Fax", work: "Work", private: "Home" };
@@ -12,11 +12,19 @@ const OUTLOOK_PHONES = {
   private: ["Home Phone", "Home Phone 2"],
 };
 const OUTLOOK_PLACES = { work: ["Business"], private: ["Home"] };
+/** The first digits of a number: a country code, which has one, two or three digits (ITU-T E.164), or else any three. */
+const FIRST_DIGITS = /^\+(?:[17]|2[07]|3[0-469]|4[013-9]|5[1-8]|6[0-6]|8[1246]|9[0-58]|\d{3})|^\d{3}/;
+
+/** Return a phone number with a space, because a spreadsheet takes "+4930123" or "030-123" for a number or a sum. */
+function writePhone({ number }) {
+  if (!/^\+?[\d./-]+$/.test(number)) return number;
+  return /\d[./-]\d/.test(number) ? number.replace(/(\d)[./-](?=\d)/, "$1 ") : number.replace(FIRST_DIGITS, "$& ").trim();
+}
 
 /** Return a table from rows that are objects; it has each column that one of them has. */
-function writeTable(records) {
+function writeTable(records, options) {
   const headings = [...new Set(records.flatMap(Object.keys))];
-  return joinRows([headings, ...records.map((record) => headings.map((heading) => record[heading] ?? ""))]);
+  return joinRows([headings, ...records.map((record) => headings.map((heading) => record[heading] ?? ""))], options);
 }
 
 /** Return the values that both tables have. */
@@ -65,9 +73,9 @@ function makeGoogleRecord({ card, groups }) {
   for (const [property, word] of Object.entries({ emails: "E-mail", phones: "Phone", addresses: "Address", links: "Website" })) {
     listEntries(card, property).forEach((entry, at) => {
       const start = `${word} ${at + 1} - `;
-      record[`${start}Label`] = entry.label ?? LABELS[readUse(entry)];
+      record[`${start}Label`] = readLabel(entry) || LABELS[readUse(entry)];
       if (property === "addresses") Object.assign(record, listPostalColumns(start, entry, "Region", "Country"));
-      else record[`${start}Value`] = entry.address ?? entry.number ?? entry.uri;
+      else record[`${start}Value`] = property === "phones" ? writePhone(entry) : (entry.address ?? entry.uri);
     });
   }
   return record;
@@ -85,7 +93,7 @@ function makeOutlookRecord({ card, groups }) {
   };
   for (const { address } of listEntries(card, "emails")) place(OUTLOOK_EMAILS, address);
   for (const phone of listEntries(card, "phones")) {
-    place([...(OUTLOOK_PHONES[readUse(phone)] ?? []), "Other Phone"], phone.number);
+    place([...(OUTLOOK_PHONES[readUse(phone)] ?? []), "Other Phone"], writePhone(phone));
   }
   for (const { uri } of listEntries(card, "links")) place(["Web Page"], uri);
   for (const address of listEntries(card, "addresses")) {
@@ -101,6 +109,11 @@ function makeOutlookRecord({ card, groups }) {
 /** Return a file for Google Contacts. @param {{card: object, groups: string[]}[]} contacts */
 export function writeGoogleTable(contacts) {
   return writeTable(contacts.map(makeGoogleRecord));
+}
+
+/** Return a file in which spreadsheets keep all digits. @param {{card: object, groups: string[]}[]} contacts */
+export function writeSpreadsheetTable(contacts) {
+  return writeTable(contacts.map(makeGoogleRecord), { keepsDigits: true });
 }
 
 /** Return a file for Outlook. @param {{card: object, groups: string[]}[]} contacts */

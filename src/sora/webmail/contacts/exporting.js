@@ -2,13 +2,14 @@
 
 import { fetchCards, listGroupsOf, listPeople, refreshCards } from "./address-book.js";
 import { readName } from "./cards.js";
-import { writeGoogleTable, writeOutlookTable } from "./csv-writing.js";
+import { writeGoogleTable, writeOutlookTable, writeSpreadsheetTable } from "./csv-writing.js";
 import { writeVcards } from "./vcard-writing.js";
 
 const FORMATS = {
   vcard: { write: writeVcards, name: "contacts.vcf", type: "text/vcard" },
   google: { write: writeGoogleTable, name: "contacts-google.csv", type: "text/csv" },
   outlook: { write: writeOutlookTable, name: "contacts-outlook.csv", type: "text/csv" },
+  spreadsheet: { write: writeSpreadsheetTable, name: "contacts.csv", type: "text/csv" },
 };
 const DOWNLOAD_TIME = 60_000; // milliseconds for which the browser can read the file
 

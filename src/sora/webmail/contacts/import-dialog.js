@@ -5,17 +5,20 @@ import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { notify } from "../notices.js";
 import { afterDrawing, changed, state } from "../store.js";
+import { loadStyles } from "../styles.js";
 import { locale, t } from "../texts/texts.js";
 import { closeDialog, dialog, openDialog } from "../views/dialog.js";
-import { refreshCards } from "./address-book.js";
+import { fetchCards, listPeople, refreshCards } from "./address-book.js";
 import { listAddresses, readTitle } from "./cards.js";
+import { columnChoices } from "./column-choices.js";
 import { readContactFile } from "./import-file.js";
 import { FileRefused } from "./import-result.js";
 import { ContactImport, planImport } from "./importing.js";
 
 const FILE_MAX = 150_000_000; // octets
 const SAMPLES = 3;
-const REMARKS_MAX = 100;
+const REMARKS_MAX = 1_000; // of each list that are shown
+const NAMES_MAX = 30; // of unknown properties that are shown
 /** The encodings of files that are not Unicode, with the languages whose Windows uses them. */
 const ENCODINGS = {
   "windows-1252": [],
@@ -32,11 +35,11 @@ const ENCODINGS = {
   "utf-8": [],
 };
 
-function showRemarks(remarks) {
+function showRemarks(remarks, title = t("contacts.remarks")) {
   if (!remarks.length) return nothing;
   const count = remarks.length - REMARKS_MAX;
   const describe = ({ kind, line, value = "" }) => t(`contacts.remark-${kind}`, { line, value: value.slice(0, 200) });
-  return html`<ul class="import-remarks" tabindex="0" aria-label=${t("contacts.remarks")}>
+  return html`<ul class="import-remarks" tabindex="0" aria-label=${title}>
     ${remarks.slice(0, REMARKS_MAX).map((remark) => html`<li>${describe(remark)}</li>`)}
     ${count > 0 ? html`<li>${t("contacts.more-remarks", { count })}</li>` : nothing}
   </ul>`;
@@ -61,6 +64,7 @@ export async function undoImport(job) {
 
 async function runImport(file, plan) {
   const job = new ContactImport(plan);
+  const { page } = state.route;
   let failure = null;
   const undo = () => {
     closeDialog();
@@ -68,20 +72,21 @@ async function runImport(file, plan) {
   };
   const describeOutcome = () =>
     failure ? t("contacts.import-interrupted") : t("contacts.imported", { count: job.storedCount });
-  const result = () => html`<p role="status">${t("contacts.imported", { count: job.storedCount })}</p>
+  const result = () => html`<p role="status">${t("contacts.imported", { count: job.storedCount })}
+      ${job.extendedCount ? t("contacts.extended", { count: job.extendedCount }) : nothing}</p>
     ${failure ? html`<p class="complaint" role="alert">${t("contacts.import-interrupted")}</p>` : nothing}
     ${showRemarks(job.remarks)}
     <div class="buttons">
       <button type="button" class="named" @click=${undo}>${t("contacts.undo-import")}</button>
       <button type="button" class="primary" autofocus @click=${closeDialog}>${t("contacts.done")}</button>
     </div>`;
-  const progress = () => html`<progress class="import-progress" max=${plan.added.length || 1} value=${job.storedCount}
-    aria-label=${t("contacts.import")}></progress>`;
+  const progress = () => html`<progress class="import-progress" max=${plan.added.length + plan.extended.length || 1}
+    value=${job.storedCount + job.extendedCount} aria-label=${t("contacts.import")}></progress>`;
   const title = t("contacts.import-title", { name: file.name });
   openDialog(() => dialog(title, progress()));
   await job.run(changed).catch((error) => (failure = error));
   // The user may have gone on to another page.
-  if (state.route.page !== "contacts") return notify({ text: describeOutcome() });
+  if (state.route.page !== page) return notify({ text: describeOutcome() });
   openDialog(() => dialog(title, result()));
   afterDrawing(() => document.querySelector("dialog .primary")?.focus());
 }
@@ -104,6 +109,13 @@ function askEncoding(encoding, choose) {
   </label>`;
 }
 
+function askExtending(isOn, choose) {
+  return html`<label class="choice">
+    <input type="checkbox" .checked=${isOn} @change=${(event) => choose({ extendsContacts: event.target.checked })}>
+    ${t("contacts.import-extend")}
+  </label>`;
+}
+
 /** Return a few new contacts; names beyond ASCII come first, because they show whether the encoding is right. */
 function listSamples(plan) {
   const cards = plan.added.map((one) => one.card);
@@ -114,7 +126,7 @@ function listSamples(plan) {
 /** What the file of the open preview adds, with the latest choices: the user may be faster than the next drawing. */
 let latestPlan = null;
 
-function showPreview(file, bytes, choices) {
+function showPreview(file, bytes, present, choices) {
   let found;
   try {
     found = readContactFile(bytes, choices);
@@ -122,9 +134,16 @@ function showPreview(file, bytes, choices) {
     if (!(error instanceof FileRefused)) throw error;
     return showRefusal(file, t(`contacts.refused-${error.kind}`, { line: error.line }));
   }
-  const plan = planImport(found.contacts);
+  let plan = planImport(found.contacts, present, choices);
+  if (found.unclearDate && choices.isDayFirst === undefined) {
+    // Until the user has answered, a birthday that is read the wrong way round must not make a known contact look new.
+    const other = planImport(readContactFile(bytes, { ...choices, isDayFirst: true }).contacts, present, choices);
+    if (other.presentCount > plan.presentCount) plan = other;
+  }
   latestPlan = plan;
-  const choose = (choice) => showPreview(file, bytes, { ...choices, ...choice });
+  const choose = (choice) => showPreview(file, bytes, present, { ...choices, ...choice });
+  const canExtend = choices.extendsContacts === false || plan.remarks.some(({ kind }) => kind === "extends");
+  const names = found.unknownNames?.slice(0, NAMES_MAX).join(", ");
   const submit = (event) => {
     event.preventDefault();
     if (latestPlan) runImport(file, latestPlan);
@@ -141,10 +160,13 @@ function showPreview(file, bytes, choices) {
     <ul class="import-samples">${listSamples(plan).map(sample)}</ul>
     ${found.isEncodingAssumed ? askEncoding(choices.encoding, choose) : nothing}
     ${found.unclearDate ? askDateOrder(found.unclearDate, choose) : nothing}
-    ${showRemarks(found.remarks)}
+    ${found.table ? columnChoices(found.table, choices.meanings, choose) : nothing}
+    ${names ? html`<p class="about">${t("contacts.import-unknown", { names })}</p>` : nothing}
+    ${showRemarks(found.remarks)} ${showRemarks(plan.remarks, t("contacts.known"))}
+    ${canExtend ? askExtending(choices.extendsContacts ?? true, choose) : nothing}
     <div class="buttons">
       <button type="button" class="named" @click=${closeDialog}>${t("cancel")}</button>
-      <button class="primary">${t("contacts.import")}</button>
+      <button class="primary" ?disabled=${!found.contacts.length}>${t("contacts.import")}</button>
     </div>
   </form>`;
   openDialog(() => dialog(t("contacts.import-title", { name: file.name }), content));
@@ -154,12 +176,14 @@ function showPreview(file, bytes, choices) {
 export async function importFile(file) {
   if (file.size > FILE_MAX) return showRefusal(file, t("contacts.refused-size"));
   let bytes;
+  let present;
   try {
     bytes = new Uint8Array(await file.arrayBuffer());
-    await refreshCards();
+    await Promise.all([refreshCards(), loadStyles("contacts")]);
+    present = await fetchCards(listPeople().map(({ id }) => id));
   } catch (error) {
     return showRefusal(file, bytes ? describeFailure(error) : t("contacts.refused-unreadable"));
   }
   const usual = Object.keys(ENCODINGS).find((name) => ENCODINGS[name].includes(locale.split("-")[0]));
-  showPreview(file, bytes, { encoding: usual ?? "windows-1252" });
+  showPreview(file, bytes, present, { encoding: usual ?? "windows-1252" });
 }

@@ -6,6 +6,30 @@ import { readVcards } from "./vcard-reading.js";
 
 const SNIFFED = 2_000; // octets
 
+/** Return octets as a text; null if they are not in that encoding, or the browser does not know it. */
+function decodeStrictly(bytes, encoding) {
+  try {
+    return new TextDecoder(encoding, { fatal: true }).decode(bytes);
+  } catch {
+    return null;
+  }
+}
+
+/** Decodes the parts of a file, and remembers whether one of them did not tell its encoding. */
+class Decoding {
+  /** @param {string} assumed the encoding of such parts */
+  constructor(assumed) {
+    this.assumed = assumed;
+    this.isAssumed = false;
+  }
+
+  decode(bytes, charset = "utf-8") {
+    const text = decodeStrictly(bytes, charset.replace(/^cp-?(125\d)$/i, "windows-$1"));
+    this.isAssumed ||= text === null;
+    return text ?? new TextDecoder(this.assumed).decode(bytes);
+  }
+}
+
 function findWideEncoding(bytes) {
   if (bytes[0] === 0xff && bytes[1] === 0xfe) return "utf-16le";
   if (bytes[0] === 0xfe && bytes[1] === 0xff) return "utf-16be";
@@ -15,34 +39,52 @@ function findWideEncoding(bytes) {
   return isZeroAt(1) ? "utf-16le" : isZeroAt(0) ? "utf-16be" : "";
 }
 
-/** Return the text of a file, and whether it is not Unicode, so that `encoding` was used. */
-function decodeFile(bytes, encoding) {
+/** Return the text of a vCard file that is not UTF-8. In version 2.1, each property can name its own CHARSET. */
+function decodeVcards(bytes, octets, decoding) {
+  const decode = (property, at) => {
+    if (!/[^\0-\x7f]/.test(property)) return property;
+    const head = property.split(":", 1)[0];
+    // A fold can cut a character. Empty folds at the end keep the numbers of the lines.
+    const folds = /QUOTED-PRINTABLE/i.test(head) ? [] : [...property.matchAll(/\r?\n[ \t]/g)];
+    const cut = new Set(folds.flatMap(({ index, 0: fold }) => [...fold].map((_, offset) => index + offset)));
+    const whole = bytes.subarray(at, at + property.length).filter((_, index) => !cut.has(index));
+    return decoding.decode(whole, /;CHARSET="?([^;"]+)/i.exec(head)?.[1]) + "\n ".repeat(folds.length);
+  };
+  return octets.replace(/[^\r\n]+(?:(?:\r?\n(?=[ \t])|(?<==)\r?\n(?!END:))[^\r\n]+)*/gi, decode);
+}
+
+/** Return the text of a file. @param {Decoding} decoding */
+function decodeFile(bytes, decoding) {
   const wide = findWideEncoding(bytes);
-  if (wide) return [new TextDecoder(wide).decode(bytes), false];
-  try {
-    return [new TextDecoder("utf-8", { fatal: true }).decode(bytes), false];
-  } catch {
-    return [new TextDecoder(encoding).decode(bytes), true];
-  }
+  if (wide) return new TextDecoder(wide).decode(bytes);
+  const text = decodeStrictly(bytes, "utf-8");
+  if (text !== null) return text;
+  // This encoding has one character for each octet.
+  const octets = new TextDecoder("windows-1252").decode(bytes);
+  const namesCharsets = /BEGIN:VCARD/i.test(octets) && /;CHARSET=/i.test(octets);
+  return namesCharsets ? decodeVcards(bytes, octets, decoding) : decoding.decode(bytes);
 }
 
 /**
  * Return the contacts in a vCard or CSV file. Throws `FileRefused`.
  * @param {Uint8Array} bytes
- * @param {{encoding?: string, isDayFirst?: boolean}} [choices] what applies if the file does not tell
+ * @param {{encoding?: string} & import("./csv-reading.js").TableChoices} [choices] what applies if the file does not tell
  * @returns {import("./import-result.js").ImportResult}
  */
-export function readContactFile(bytes, { encoding = "windows-1252", isDayFirst } = {}) {
+export function readContactFile(bytes, { encoding = "windows-1252", ...choices } = {}) {
   // Workbooks and archives are ZIP files, or compound files of older Office programs.
   if (["80,75,3,4", "208,207,17,224"].includes(bytes.subarray(0, 4).join())) throw new FileRefused("workbook");
-  const [decoded, isEncodingAssumed] = decodeFile(bytes, encoding);
+  const decoding = new Decoding(encoding);
+  const decoded = decodeFile(bytes, decoding);
   // Files that were joined have several byte-order marks, and DOS ends a file with Ctrl-Z.
   const text = decoded.replace(/\r*\n|\r/g, "\n").replace(/[\ufeff\0\x1a]/g, "");
-  const result = /^[ \t]*BEGIN:VCARD[ \t]*$/im.test(text) ? readVcards(text) : readContactTable(text, isDayFirst);
-  if (!result.contacts.length) throw new FileRefused("empty");
+  const hasVcards = /^[ \t]*BEGIN:VCARD[ \t]*$/im.test(text);
+  const result = hasVcards ? readVcards(text, (...given) => decoding.decode(...given)) : readContactTable(text, choices);
+  // The rows of a table may become contacts when the user has said what its columns mean.
+  if (!result.contacts.length && !result.table?.columns.length) throw new FileRefused("empty");
   for (const { card } of result.contacts) {
     if (card.name?.full) card.name.full = card.name.full.normalize();
     for (const part of card.name?.components ?? []) part.value = part.value.normalize();
   }
-  return { ...result, isEncodingAssumed };
+  return { ...result, isEncodingAssumed: decoding.isAssumed };
 }

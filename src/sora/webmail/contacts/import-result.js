@@ -13,11 +13,20 @@ import { addEntry } from "./cards.js";
  * @property {number} line
  * @property {string} [value]
  *
+ * @typedef {object} TableColumn A column that has values.
+ * @property {number} position
+ * @property {string} heading
+ * @property {string} sample its first value
+ * @property {string} meaning see `MEANINGS` in csv-columns.js
+ * @property {"" | "guessed" | "unknown"} doubt why the user should look at it
+ *
  * @typedef {object} ImportResult
  * @property {ImportedContact[]} contacts
  * @property {ImportRemark[]} remarks
  * @property {string} [unclearDate] a date of the file that can be read in two ways
  * @property {boolean} [isEncodingAssumed]
+ * @property {{columns: TableColumn[], hasHeadings: boolean}} [table] how a table was read
+ * @property {string[]} [unknownNames] the properties of vCards that are kept without being understood
  */
 
 /** A file that cannot be imported. The text for the user is `contacts.refused-KIND`. */

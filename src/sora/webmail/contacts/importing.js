@@ -1,4 +1,4 @@
-// Stores the contacts of a file: those that the address book lacks, and their groups.
+// Stores the contacts of a file: what the address book lacks of them, and their groups.
 
 import { call } from "../jmap/connection.js";
 import { throwRefusal } from "../mail/changes.js";
@@ -13,47 +13,81 @@ import {
   makeUid,
   refreshCards,
 } from "./address-book.js";
-import { foldText, isGroup, listAddresses, listEntries, readCompany, readName, readTitle } from "./cards.js";
-import { PICTURE_SENDERS_UID } from "./picture-senders.js";
+import { isGroup, readName, readTitle } from "./cards.js";
+import { CardKnowledge, haveOtherBirthdays, listNameKeys, listWays, makeCardPatch, mergeCards, shareAddress } from "./merging.js";
+import { SETTINGS_UIDS } from "./settings-card.js";
 
 const MEMBERS_AT_ONCE = 5_000;
+const COMPARED_MAX = 100; // namesakes with which a card is compared
 
-/** Return what two cards of the same person have in common. People who only share a name or an address stay apart. */
-function makeFingerprint(card) {
-  const numbers = listEntries(card, "phones").map((one) => one.number.replace(/\D/g, ""));
-  const ways = [...listAddresses(card).map((one) => one.toLowerCase()), ...numbers].sort();
-  return JSON.stringify([foldText(readTitle(card)), ways.length ? ways : foldText(readCompany(card))]);
+/** The contacts that the address book has or is about to get, by what a card of a file can have in common with them. */
+class KnownPeople {
+  constructor() {
+    this.byKey = new Map();
+  }
+
+  /** @param {{card: object}} person */
+  add(person) {
+    person.knowledge = null;
+    const ways = ["", ...listWays(person.card)];
+    for (const key of listNameKeys(person.card).flatMap((name) => ways.map((way) => `${name}\n${way}`))) {
+      (this.byKey.get(key) ?? this.byKey.set(key, new Set()).get(key)).add(person);
+    }
+  }
+
+  /** Return those with the name of a card and one of some addresses or numbers; an empty one stands for any. */
+  find(card, ways) {
+    const take = (key) => Array.from(this.byKey.get(key) ?? []).slice(-COMPARED_MAX);
+    return [...new Set(listNameKeys(card).flatMap((name) => ways.flatMap((way) => take(`${name}\n${way}`))))];
+  }
 }
 
 /**
- * Decide what an import adds. It changes no contact that exists, so a repeated import adds nothing.
+ * Decide what an import stores. It leaves out only a card that adds nothing, so a repeated import adds nothing.
  * @param {import("./import-result.js").ImportedContact[]} contacts
- * @returns {{added: {card: object, line: number}[], presentCount: number, groups: Map<string, Set<string>>}}
- *   `groups` has the uids of the members by the names of groups
+ * @param {object[]} [present] the people of the address book, with all their properties
+ * @param {{extendsContacts?: boolean}} [options] `extendsContacts`: a card with the name and an address or number of a
+ *   contact adds its news to that contact, and does not become another one
+ * @returns {{added: object[], extended: object[], presentCount: number, remarks: object[], groups: Map<string, Set<string>>}}
+ *   `added` and `extended` have `card` and `line`; `groups` has the uids of the members by the names of groups
  */
-export function planImport(contacts) {
-  const byFingerprint = new Map(listPeople().map((card) => [makeFingerprint(card), card.uid]));
-  const uids = new Set(listPeople().map((card) => card.uid));
+export function planImport(contacts, present = [], { extendsContacts = true } = {}) {
+  const known = new KnownPeople();
+  const before = new Map(present.map((card) => [card.uid, { card, original: card }]));
+  for (const person of before.values()) known.add(person);
+  // A stranger's file must not choose whose pictures are shown.
+  const uids = new Set([...before.keys(), ...Object.values(SETTINGS_UIDS)]);
   /** The uids in the address book by those in the file. */
   const translated = new Map();
-  const plan = { added: [], presentCount: 0, groups: new Map() };
+  const plan = { added: [], extended: [], presentCount: 0, remarks: [], groups: new Map() };
   const getGroup = (name) => plan.groups.get(name) ?? plan.groups.set(name, new Set()).get(name);
-  const before = new Set(uids);
-  // A stranger's file must not choose whose pictures are shown.
-  uids.add(PICTURE_SENDERS_UID);
   for (const { card, groups, line } of contacts.filter((one) => !isGroup(one.card))) {
-    const fingerprint = makeFingerprint(card);
-    let uid = before.has(card.uid) ? card.uid : byFingerprint.get(fingerprint);
-    if (uid) plan.presentCount += 1;
-    else {
-      // Some programs give all their cards the same uid.
-      uid = card.uid && !uids.has(card.uid) ? card.uid : makeUid();
-      uids.add(uid);
-      byFingerprint.set(fingerprint, uid);
-      plan.added.push({ card: { ...card, uid }, line });
+    const remark = (kind) => plan.remarks.push({ kind, line, value: readTitle(card) });
+    const ways = listWays(card);
+    const [namesakes, byUid] = [known.find(card, ways.length ? ways : [""]), before.get(card.uid)];
+    // Some programs give all their cards the same uid, or number them.
+    const isSame = byUid && (shareAddress(byUid.card, card) || known.find(card, [""]).includes(byUid));
+    const covers = (one) => (one.knowledge ??= new CardKnowledge(one.card)).covers(card);
+    let person = [...(byUid ? [byUid] : []), ...namesakes].find(covers);
+    const relatives = [...(isSame ? [byUid] : []), ...(ways.length ? namesakes : [])];
+    const relative = relatives.find((one) => !haveOtherBirthdays(one.card, card));
+    if (person) {
+      plan.presentCount += 1;
+      remark("present");
+    } else if (relative && extendsContacts) {
+      person = relative;
+      if (person.original === person.card) plan.extended.push(Object.assign(person, { line }));
+      person.card = mergeCards(person.card, [card]).card;
+      known.add(person);
+      remark("extends");
+    } else {
+      person = { card: { ...card, uid: card.uid && !uids.has(card.uid) ? card.uid : makeUid() }, line };
+      uids.add(person.card.uid);
+      known.add(person);
+      plan.added.push(person);
     }
-    translated.set(card.uid, uid);
-    for (const name of groups) getGroup(name).add(uid);
+    translated.set(card.uid, person.card.uid);
+    for (const name of groups) getGroup(name).add(person.card.uid);
   }
   for (const { card } of contacts.filter((one) => isGroup(one.card))) {
     const members = getGroup(readTitle(card));
@@ -75,6 +109,9 @@ export class ContactImport {
     this.unknownUids = new Set();
     /** The patches that take the new members out of groups that existed. */
     this.undoPatches = [];
+    /** The patches that take the news out of contacts that existed. */
+    this.undoExtensions = [];
+    this.extendedCount = 0;
   }
 
   /** Store everything; `onProgress` is called after each request. */
@@ -85,6 +122,7 @@ export class ContactImport {
       const cards = this.plan.added.map(({ card }) => ({ ...card, addressBookIds }));
       const withoutPhotos = await this.addPeople(cards, lines, onProgress);
       await this.addPeople(withoutPhotos, lines, onProgress);
+      await this.extendPeople(onProgress);
       await this.addGroups(addressBookIds);
     } finally {
       await refreshCards().catch(() => {});
@@ -112,6 +150,23 @@ export class ContactImport {
       onProgress();
     }
     return smaller;
+  }
+
+  async extendPeople(onProgress) {
+    for (const { original, card, line } of this.plan.extended) {
+      // Before the request, whose answer may be lost.
+      this.undoExtensions.push({ [card.id]: makeCardPatch(card, original) });
+      const store = async (patch) => (await call(["ContactCard/set", { update: { [card.id]: patch } }]))[0].notUpdated?.[card.id];
+      const { media, ...rest } = makeCardPatch(original, card);
+      let error = await store(media ? { media, ...rest } : rest);
+      if (error?.type === "tooLarge" && media) {
+        this.remarks.push({ kind: "photo", line });
+        error = await store(rest);
+      }
+      if (error) this.remarks.push({ kind: "refused", line, value: error.description });
+      else this.extendedCount += 1;
+      onProgress();
+    }
   }
 
   async addGroups(addressBookIds) {
@@ -147,8 +202,8 @@ export class ContactImport {
   async undo() {
     await refreshCards();
     const refusals = [];
-    for (const update of this.undoPatches) {
-      if (!findCard(Object.keys(update)[0])?.members) continue;
+    const regroupings = this.undoPatches.filter((update) => findCard(Object.keys(update)[0])?.members);
+    for (const update of [...regroupings, ...this.undoExtensions]) {
       const [answer] = await call(["ContactCard/set", { update }]);
       refusals.push(...Object.values(answer.notUpdated ?? {}));
     }

@@ -1,7 +1,6 @@
 // The address book: a list of groups and contacts, and the open one. `#/contacts/K12` is a card, `#/contacts/new` the form.
 
 import { html, keyed, live, nothing, repeat } from "../templates.js";
-import { notify } from "../notices.js";
 import { address, go, onRoute } from "../routes.js";
 import { afterDrawing, changed, state } from "../store.js";
 import { loadStyles } from "../styles.js";
@@ -9,17 +8,8 @@ import { t } from "../texts/texts.js";
 import { dropMenu } from "../views/drop-menu.js";
 import { icon } from "../views/icons.js";
 import { menuOpener } from "../views/menu.js";
-import {
-  changeCards,
-  fetchCards,
-  findCard,
-  hasLoadedCards,
-  listGroups,
-  listMembers,
-  listPeople,
-  loadCards,
-  searchCards,
-} from "./address-book.js";
+import { fetchCards, findCard, hasLoadedCards, listGroups, listMembers, listPeople } from "./address-book.js";
+import { loadCards, searchCards } from "./address-book.js";
 import { isGroup, listAddresses, readTitle } from "./cards.js";
 import { listGroupRecipients, listRecipientsOf } from "./completion.js";
 import { ContactEdit, contactForm } from "./contact-form.js";
@@ -28,6 +18,7 @@ import { attemptChange, describeContactFailure } from "./failures.js";
 import { groupMembers, nameGroup } from "./group-view.js";
 import { showFirst } from "./long-list.js";
 import { listPictureSenders, setPictureSender } from "./picture-senders.js";
+import { deleteCards, selectionBar, selectionBox } from "./selection.js";
 
 const NEW = "new";
 const PICTURES = "pictures";
@@ -82,17 +73,7 @@ function beginEditing(id) {
 }
 
 function remove(id) {
-  return attemptChange(async () => {
-    const [{ id: _, ...card }] = await fetchCards([id]);
-    await changeCards({ destroy: [id] });
-    open("", { replaces: true });
-    const restore = async () => open((await changeCards({ create: { card } })).created.card.id);
-    const act = () => {
-      state.notice = null;
-      attemptChange(restore);
-    };
-    notify({ text: t("contacts.deleted", { name: readTitle(card) }), label: t("contacts.undo"), act });
-  });
+  return deleteCards([id], ([{ uid }]) => open([...listPeople(), ...listGroups()].find((one) => one.uid === uid)?.id ?? ""));
 }
 
 /** Show the contact with an address, or else the form for a new one. @param {{name: string | null, email: string}} person */
@@ -131,7 +112,7 @@ function moreMenu() {
   const items = [
     { text: t("contacts.new-group"), icon: "people", act: () => nameGroup(null) },
     { text: t("contacts.import-file"), icon: "file", act: beginImport },
-    ...(listPeople().length ? ["vcard", "google", "outlook"].map(exportAs) : []),
+    ...(listPeople().length ? ["vcard", "google", "outlook", "spreadsheet"].map(exportAs) : []),
     { text: t("contacts.picture-senders"), icon: "pictures", act: () => open(PICTURES) },
   ];
   return dropMenu(t("contacts.more"), "more", items, { isNamed: true });
@@ -140,11 +121,12 @@ function moreMenu() {
 function cardRows(title, cards) {
   if (!cards.length) return nothing;
   const row = (card) => html`<li>
+    ${isGroup(card) ? nothing : selectionBox(card)}
     <a href=${cardAddress(card)} aria-current=${card.id === state.route.query ? "page" : nothing}>
       ${isGroup(card) ? cardSummary(card, t("contacts.members", { count: listMembers(card).length })) : cardSummary(card)}
     </a>
   </li>`;
-  return html`<h2>${title}</h2>
+  return html`${isGroup(cards[0]) ? html`<h2>${title}</h2>` : selectionBar(cards)}
     ${showFirst(title, cards, (shown) => html`<ul class="contact-rows">${repeat(shown, (card) => card.id, row)}</ul>`)}`;
 }
 

@@ -1,6 +1,7 @@
 // Reads vCard 2.1, 3.0 and 4.0 (RFC 2426, RFC 6350) into cards, mostly as RFC 9555 maps them.
 
-import { addEntry, ADDRESS_PARTS, isGroup, makeComponents, parseDate, parseUse, readTitle } from "./cards.js";
+import { addEntry, ADDRESS_PARTS, isGroup, listKept, makeComponents, parseDate, parseUse } from "./cards.js";
+import { readDate, readTitle, writeDate } from "./cards.js";
 import { addEmail, appendNote, listGroupNames } from "./import-result.js";
 
 /** The values of N, in their order. */
@@ -32,20 +33,14 @@ function* unfoldLines(text) {
   }
 }
 
-function decodeQuoted(value, charset) {
-  const octets = value.split(/(=[0-9A-F]{2})/i).flatMap((piece, at) => {
-    return at % 2 ? [parseInt(piece.slice(1), 16)] : [...new TextEncoder().encode(piece)];
-  });
-  const bytes = Uint8Array.from(octets);
-  try {
-    return new TextDecoder(charset || "utf-8", { fatal: true }).decode(bytes);
-  } catch {
-    return new TextDecoder("windows-1252").decode(bytes);
-  }
+/** Return a quoted-printable value as text. Letters that a program has left unquoted are decoded already. */
+function decodeQuoted(value, charset, decode) {
+  const toOctets = (piece, at) => (at % 2 ? [parseInt(piece.slice(1), 16)] : [...new TextEncoder().encode(piece)]);
+  return value.replace(/[\0-\x7f]+/g, (run) => decode(Uint8Array.from(run.split(/(=[0-9A-F]{2})/i).flatMap(toOctets)), charset));
 }
 
 /** Return the property in a line, or null. */
-function parseProperty(text, line) {
+function parseProperty(text, line, decode) {
   const [head, group = "", name, written] = HEAD.exec(text.slice(0, HEAD_MAX)) ?? [];
   if (!head) return null;
   const parameters = new Map();
@@ -58,7 +53,7 @@ function parseProperty(text, line) {
   }
   let value = text.slice(head.length);
   if (/quoted/i.test(parameters.get("encoding") ?? "")) {
-    value = decodeQuoted(value, parameters.get("charset")).replace(/\r\n?/g, "\n");
+    value = decodeQuoted(value, parameters.get("charset") || undefined, decode).replace(/\r\n?/g, "\n");
     parameters.delete("encoding");
   }
   parameters.delete("charset");
@@ -81,13 +76,15 @@ function splitValues(text, separator) {
 
 function readComponents(value, kinds) {
   const values = splitValues(value, ";");
-  return makeComponents(Object.fromEntries(kinds.map((kind, at) => [kind, values[at]])));
+  // A semicolon that should have been escaped makes more values than there are kinds.
+  const read = (at) => (at < kinds.length - 1 ? values[at] : values.slice(at).filter(Boolean).join(" "));
+  return makeComponents(Object.fromEntries(kinds.map((kind, at) => [kind, read(at)])));
 }
 
 /** Return what a property is for. `label` is what Apple and Google write beside it. */
 function readUseOf({ name, parameters }, label = "") {
   const types = parameters.get("type") ?? "";
-  const word = label.replace(/^_\$!<(.*)>!\$_$/, "$1");
+  const word = label.replace(/^_\$!<(.*)>!\$_$/, "$1").replace(/^\*\s*/, "");
   const pref = /\bpref\b/i.test(types) ? 1 : parseInt(parameters.get("pref"), 10);
   return {
     ...parseUse(`${types} ${word}`, name === "TEL"),
@@ -113,7 +110,12 @@ function addProperty(contact, property, use) {
   const { card } = contact;
   const { name, value } = property;
   const text = unescapeText(value);
-  switch (name.replace(/^X-ADDRESSBOOKSERVER-/, "")) {
+  // Outlook, Evolution, Apple, Google and Android each have a name of their own for it.
+  const android = name === "X-ANDROID-CUSTOM" && /^vnd\.android\.cursor\.item\/contact_event;([^;]+);1;/.exec(value)?.[1];
+  const isWedding = /^X-(\w+-)?ANNIVERSARY$/.test(name) || (name === "X-ABDATE" && /^anniversary$/i.test(use.label));
+  if (android || isWedding) return addProperty(contact, { ...property, name: "ANNIVERSARY", value: android || value }, use);
+  const isRepeated = (name === "FN" && card.name?.full && card.name.full !== text) || (name === "N" && card.name?.components);
+  switch (isRepeated ? "" : name.replace(/^X-ADDRESSBOOKSERVER-/, "")) {
     case "FN":
       card.name = { full: text, ...card.name };
       break;
@@ -174,8 +176,9 @@ function addProperty(contact, property, use) {
     case "BDAY":
     case "ANNIVERSARY": {
       const date = parseDate(text);
-      if (date) addEntry(card, "anniversaries", { kind: name === "BDAY" ? "birth" : "wedding", date });
-      else appendNote(card, `${name}: ${text}`);
+      const kind = name === "BDAY" ? "birth" : "wedding";
+      if (!date) appendNote(card, `${name}: ${text}`);
+      else if (writeDate(readDate(card, kind)) !== writeDate(date)) addEntry(card, "anniversaries", { kind, date });
       return date ? "" : "date";
     }
     default: {
@@ -208,8 +211,13 @@ function addContact(result, properties, line) {
   else result.remarks.push({ kind: "nameless", line });
 }
 
-/** Return the contacts of a text whose lines end with LF. @returns {import("./import-result.js").ImportResult} */
-export function readVcards(text) {
+/**
+ * Return the contacts of a text whose lines end with LF.
+ * @param {string} text
+ * @param {(octets: Uint8Array, charset?: string) => string} decode for quoted-printable values
+ * @returns {import("./import-result.js").ImportResult}
+ */
+export function readVcards(text, decode) {
   const result = { contacts: [], remarks: [] };
   let open = null;
   const close = (isComplete) => {
@@ -225,11 +233,12 @@ export function readVcards(text) {
       open = { properties: [], line };
     } else if (/^END:VCARD$/i.test(written)) close(true);
     else {
-      const property = open && parseProperty(written, line);
+      const property = open && parseProperty(written, line, decode);
       if (property) open.properties.push(property);
       else result.remarks.push({ kind: "line", line, value: written });
     }
   }
   close(false);
-  return result;
+  const kept = result.contacts.flatMap(({ card }) => listKept(card).map(([name]) => name.toUpperCase()));
+  return { ...result, unknownNames: [...new Set(kept)] };
 }

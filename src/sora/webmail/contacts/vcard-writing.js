@@ -1,6 +1,7 @@
 // Writes cards as vCard 3.0 (RFC 2426), the version that all address books read.
 
-import { ADDRESS_PARTS, listEntries, readDate, readPart, readPhoto, readStreet, readTitle, writeDate } from "./cards.js";
+import { ADDRESS_PARTS, listEntries, listKept, readDate, readPart, readPhoto, readStreet } from "./cards.js";
+import { readTitle, writeDate } from "./cards.js";
 import { NAME_FIELDS } from "./vcard-reading.js";
 
 const LINE_MAX = 75; // octets
@@ -76,8 +77,7 @@ function listLines(card, groups) {
   const [, type, data] = /^data:image\/(\w+);base64,(.*)/.exec(readPhoto(card) ?? "") ?? [];
   if (data) add(`PHOTO;ENCODING=b;TYPE=${type.toUpperCase()}`, data);
   else add("PHOTO;VALUE=uri", listEntries(card, "media").find((one) => one.kind === "photo")?.uri);
-  // The server does not check this property, which other programs write, too.
-  for (const [name, parameters, , value] of [card.vCardProps ?? []].flat().filter(Array.isArray)) {
+  for (const [name, parameters, , value] of listKept(card)) {
     if (!/^(?!(begin|end|version)$)[\w-]+$/i.test(name) || typeof value !== "string") continue;
     const { "x-label": label, group, ...rest } = parameters ?? {};
     const written = Object.entries(rest).filter(([key]) => /^[\w-]+$/.test(key)).map(([key, given]) => {

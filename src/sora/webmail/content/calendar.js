@@ -7,12 +7,19 @@ import { fromDefinedZone } from "./time-zones.js";
  * @property {Date} date
  * @property {boolean} isWholeDay
  * @property {number} writtenDay when the day begins that the calendar names, as if it were UTC
+ * @property {(day: number) => CalendarTime} moveTo returns the same time of day on another `writtenDay`
  * @property {string} zone the name of a time zone that neither the browser nor the calendar knows, else empty
  *
- * @typedef {{name: string | null, email: string, answer: string}} CalendarPerson `answer` is PARTSTAT in small letters
+ * @typedef {{name: string, parameters: Record<string, string>, value: string, text: string}} CalendarLine
+ *
+ * @typedef {object} CalendarPerson
+ * @property {string | null} name
+ * @property {string} email
+ * @property {string} answer PARTSTAT in small letters
+ * @property {string} sentBy the address of somebody who acts for this person, else empty
  *
  * @typedef {object} CalendarEvent
- * @property {string} source the whole calendar
+ * @property {CalendarLine[]} lines
  * @property {string} uid
  * @property {string} method such as REQUEST, CANCEL or REPLY
  * @property {string} summary
@@ -23,22 +30,46 @@ import { fromDefinedZone } from "./time-zones.js";
  * @property {CalendarTime | null} end
  * @property {boolean} repeats
  * @property {string} rule the value of RRULE
+ * @property {CalendarTime[]} added further dates (RDATE)
+ * @property {CalendarTime[]} excluded (EXDATE)
+ * @property {string} description
+ * @property {string} comment
+ * @property {string[]} links
+ * @property {number} sequence
+ * @property {string} stamp DTSTAMP as it is written
+ * @property {boolean} isOneDate whether it is one date of a series
+ * @property {CalendarTime | null} replaces the start that the series gives to that date
+ * @property {boolean} includesLater whether the following dates change, too
+ * @property {string[]} unread its lines that were not understood
+ * @property {CalendarEvent[]} [changes] the other events with its UID: dates that were moved, changed or cancelled
  */
 
 const TIME = /^(\d{4})(\d\d)(\d\d)(?:T(\d\d)(\d\d)(\d\d)(Z?))?$/;
 /** The escapes in parameters (RFC 6868). */
 const CARETS = { "^n": " ", "^^": "^", "^'": '"' };
 const DAY = 86_400_000;
+const CLOCK = Object.fromEntries(["year", "month", "day", "hour", "minute", "second"].map((part) => [part, "numeric"]));
 const DURATION = /^\+?P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)S)?)?$/;
+/** The properties that an event has at most once. */
+const SINGLE = "UID SEQUENCE STATUS SUMMARY LOCATION ORGANIZER DTSTART DTEND DURATION RRULE RECURRENCE-ID".split(" ");
+const LINKS = ["URL", "CONFERENCE", "ATTACH", "X-GOOGLE-CONFERENCE", "X-MICROSOFT-SKYPETEAMSMEETINGURL"];
+/** The properties that tell a reader nothing about the time, the place or the purpose. */
+const TECHNICAL = /^(X-.*|DTSTAMP|CREATED|LAST-MODIFIED|CLASS|TRANSP|PRIORITY|CATEGORIES|COLOR|GEO|RELATED-TO|REQUEST-STATUS)$/;
 
-/** Return the properties of a text: name, parameters, value and the whole `text` of each line. */
+/** The formats that tell the time of a zone, by its name. Making one takes far longer than using it. */
+const clocks = new Map();
+
+/** Yield the properties of a text. A line that is none has no name. @returns {Generator<CalendarLine>} */
 function* readLines(text) {
   for (const line of text.replace(/\r?\n[ \t]/g, "").split(/[\r\n]+/)) {
     const [, name, rest] = /^([\w-]+)((?:;[\w-]+=(?:"[^"]*"|[^";:,]*)(?:,(?:"[^"]*"|[^";:,]*))*)*:.*)$/.exec(line) ?? [];
-    if (!name) continue;
     const parameters = {};
+    if (!name) {
+      if (line.trim()) yield { name: "", parameters, value: "", text: line };
+      continue;
+    }
     let at = 0;
-    for (const found of rest.matchAll(/;([\w-]+)=("[^"]*"|[^";:]*)/gy)) {
+    for (const found of rest.matchAll(/;([\w-]+)=((?:"[^"]*"|[^";:])*)/gy)) {
       parameters[found[1].toUpperCase()] = found[2].replaceAll('"', "").replace(/\^[n^']/g, (sign) => CARETS[sign]);
       at = found.index + found[0].length;
     }
@@ -52,16 +83,8 @@ function unescape(value) {
 
 /** Return by how many milliseconds the clocks of a time zone are ahead of UTC at a moment. */
 function findOffset(utc, zone) {
-  const parts = new Intl.DateTimeFormat("en-US", {
-    timeZone: zone,
-    hourCycle: "h23",
-    year: "numeric",
-    month: "numeric",
-    day: "numeric",
-    hour: "numeric",
-    minute: "numeric",
-    second: "numeric",
-  }).formatToParts(utc);
+  if (!clocks.has(zone)) clocks.set(zone, new Intl.DateTimeFormat("en-US", { timeZone: zone, hourCycle: "h23", ...CLOCK }));
+  const parts = clocks.get(zone).formatToParts(utc);
   const [month, day, year, hour, minute, second] = parts
     .filter((part) => part.type !== "literal")
     .map((part) => Number(part.value));
@@ -91,10 +114,15 @@ function readZones(text) {
   return zones;
 }
 
-/** @returns {CalendarTime | null} */
-function readTime(line, zones) {
-  const [, year, month, day] = TIME.exec(line.value) ?? [];
-  return year ? { ...readMoment(line, zones), writtenDay: Date.UTC(+year, +month - 1, +day) } : null;
+/** Return the time in a line; null if it has none that exists. @returns {CalendarTime | null} */
+function readTime({ parameters, value: written }, zones) {
+  const value = written.trim();
+  const [, year, month, day, hour, minute] = TIME.exec(value) ?? [];
+  const writtenDay = Date.UTC(+year, +month - 1, +day);
+  if (new Date(writtenDay).getUTCMonth() !== month - 1 || hour > 24 || minute > 59) return null;
+  const writeDay = (other) => new Date(other).toISOString().slice(0, 10).replaceAll("-", "");
+  const moveTo = (other) => readTime({ parameters, value: writeDay(other) + value.slice(8) }, zones);
+  return { ...readMoment({ parameters, value }, zones), writtenDay, moveTo };
 }
 
 function readMoment({ parameters, value }, zones) {
@@ -105,10 +133,11 @@ function readMoment({ parameters, value }, zones) {
   const zone = parameters.TZID ?? "";
   const local = new Date(+year, +month - 1, +day, +hour, +minute, +second);
   try {
-    return { date: zone ? fromZone(utc, zone) : local, isWholeDay: false, zone: "" };
+    // The calendar's own definition of a name comes first (RFC 5545 3.2.19).
+    const date = zone ? (fromDefinedZone(zones.get(zone) ?? [], utc) ?? fromZone(utc, zone)) : local;
+    return { date, isWholeDay: false, zone: "" };
   } catch {
-    const date = fromDefinedZone(zones.get(zone) ?? [], utc);
-    return { date: date ?? local, isWholeDay: false, zone: date ? "" : zone };
+    return { date: local, isWholeDay: false, zone };
   }
 }
 
@@ -119,54 +148,97 @@ function addDuration(start, value) {
   const date = new Date(start.date.getTime() + length + (start.isWholeDay ? 0 : dayCount * DAY));
   // The day on which the clocks change does not have 24 hours.
   if (start.isWholeDay) date.setDate(date.getDate() + dayCount);
-  return { ...start, date };
+  return { ...start, date, writtenDay: start.writtenDay + dayCount * DAY };
 }
 
 function readPerson({ parameters, value }) {
   const email = /^mailto:/i.test(value) ? value.slice("mailto:".length).trim() : (parameters.EMAIL ?? "");
   const name = parameters.CN && parameters.CN !== email ? parameters.CN : null;
-  return { name, email, answer: parameters.PARTSTAT?.toLowerCase() ?? "" };
+  const sentBy = (parameters["SENT-BY"] ?? "").replace(/^mailto:/i, "");
+  return { name, email, answer: parameters.PARTSTAT?.toLowerCase() ?? "", sentBy };
 }
 
-/** Return the method of a calendar, the lines of each of its events, and those of its time zones. */
-export function splitEvents(text) {
-  const [events, zones, inside] = [[], [], []];
+/** Return the method of a calendar, the lines of each of its events, those of its time zones, and what is none of these. */
+function splitEvents(text) {
+  const [events, zones, inside, unread] = [[], [], [], []];
   let method = "";
   for (const line of readLines(text)) {
-    if (line.name === "BEGIN") inside.push(line.value.toUpperCase());
+    if (line.name === "BEGIN") inside.push(line.value.trim().toUpperCase());
     if (inside[1] === "VTIMEZONE") zones.push(line);
     if (line.name === "END") inside.pop();
     else if (line.name === "BEGIN" && inside.at(-1) === "VEVENT") events.push([]);
-    else if (line.name === "METHOD") method = line.value.toUpperCase();
+    else if (line.name === "METHOD") method = line.value.trim().toUpperCase();
     else if (inside.at(-1) === "VEVENT") events.at(-1).push(line);
+    else if (/^V(TODO|JOURNAL|FREEBUSY|POLL)$/.test(inside.at(-1)) && /^(BEGIN|SUMMARY)$/.test(line.name)) unread.push(line.text);
   }
-  return { method, events, zones };
+  return { method, events, zones, unread };
+}
+
+/** Return the event that some lines describe. A line that no property takes is in `unread`. @returns {CalendarEvent} */
+function readEvent(lines, method, zones) {
+  const understood = new Set();
+  /** Return the values of the lines with a name. `read` returns null for a line that it does not understand. */
+  const takeAll = (name, read = (line) => unescape(line.value)) => {
+    const named = lines.filter((line) => line.name === name);
+    return (SINGLE.includes(name) ? named.slice(0, 1) : named).flatMap((line) => {
+      const values = [read(line)].flat();
+      if (!values.includes(null)) understood.add(line);
+      return values.filter((value) => value !== null);
+    });
+  };
+  const take = (name, read) => takeAll(name, read)[0] ?? null;
+  const toTime = (line) => readTime(line, zones);
+  const toTimes = (line) => line.value.split(",").map((value) => toTime({ ...line, value: value.split("/")[0] }));
+  const toLink = ({ value }) => (/^https?:\/\/\S+$/i.test(value) ? value : null);
+  const start = take("DTSTART", toTime);
+  const toEnd = ({ value }) => (!DURATION.test(value) ? null : start ? addDuration(start, value) : []);
+  const recurrence = lines.find((line) => line.name === "RECURRENCE-ID");
+  const [rule, added] = [take("RRULE") ?? "", takeAll("RDATE", toTimes)];
+  const event = {
+    lines,
+    // Some calendars cancel an event by sending it again with this status.
+    method: /^CANCELLED$/i.test(take("STATUS")) && method !== "REPLY" ? "CANCEL" : method,
+    uid: take("UID") ?? "",
+    sequence: Number(take("SEQUENCE")) || 0,
+    stamp: take("DTSTAMP") ?? "",
+    summary: take("SUMMARY") ?? "",
+    location: take("LOCATION") ?? "",
+    description: takeAll("DESCRIPTION").join("\n").trim(),
+    comment: takeAll("COMMENT").join("\n").trim(),
+    links: [...new Set(LINKS.flatMap((name) => takeAll(name, toLink)))],
+    organizer: take("ORGANIZER", readPerson),
+    attendees: takeAll("ATTENDEE", readPerson),
+    start,
+    end: take("DTEND", toTime) ?? take("DURATION", toEnd),
+    repeats: Boolean(rule || added.length),
+    rule,
+    added,
+    excluded: takeAll("EXDATE", toTimes),
+    isOneDate: Boolean(recurrence),
+    replaces: take("RECURRENCE-ID", toTime),
+    includesLater: /^THISANDFUTURE$/i.test(recurrence?.parameters.RANGE),
+  };
+  const isTechnical = ({ name }) => TECHNICAL.test(name) && (name !== "X-ALT-DESC" || event.description);
+  const unread = lines.filter((line) => !understood.has(line) && !isTechnical(line) && (line.value || !line.name));
+  return { ...event, unread: unread.map((line) => line.text) };
 }
 
 /**
- * Return the first event of a text, a series rather than one of its changed dates; null if there is none.
- * @returns {CalendarEvent | null}
+ * Return the events of a text, one for each UID: a series rather than one of its changed dates.
+ * @returns {{events: CalendarEvent[], zones: CalendarLine[], unread: string[]}} `unread`: tasks and other entries
  */
-export function readEvent(text) {
-  const { method, events } = splitEvents(text);
-  const lines = events.find((event) => !event.some((line) => line.name === "RECURRENCE-ID")) ?? events[0];
-  if (!lines) return null;
-  const find = (name) => lines.find((line) => line.name === name);
-  const read = (name) => find(name)?.value ?? "";
-  const zones = readZones(text);
-  const [start, end] = ["DTSTART", "DTEND"].map((name) => (find(name) ? readTime(find(name), zones) : null));
-  return {
-    source: text,
-    // Some calendars cancel an event by sending it again with this status.
-    method: /^CANCELLED$/i.test(read("STATUS")) && method !== "REPLY" ? "CANCEL" : method,
-    uid: read("UID"),
-    summary: unescape(read("SUMMARY")),
-    location: unescape(read("LOCATION")),
-    organizer: find("ORGANIZER") ? readPerson(find("ORGANIZER")) : null,
-    attendees: lines.filter((line) => line.name === "ATTENDEE").map(readPerson),
-    start,
-    end: end ?? (start && read("DURATION") ? addDuration(start, read("DURATION")) : null),
-    repeats: Boolean(find("RRULE") ?? find("RDATE")),
-    rule: read("RRULE"),
+export function readCalendar(text) {
+  const { method, events, zones, unread } = splitEvents(text);
+  const observances = readZones(text);
+  const byUid = new Map();
+  for (const lines of events) {
+    const event = readEvent(lines, method, observances);
+    const key = event.uid || event;
+    (byUid.get(key) ?? byUid.set(key, []).get(key)).push(event);
+  }
+  const join = (all) => {
+    const main = all.find((one) => !one.isOneDate) ?? all[0];
+    return { ...main, changes: all.filter((one) => one !== main) };
   };
+  return { events: [...byUid.values()].map(join), zones, unread };
 }

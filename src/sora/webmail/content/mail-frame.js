@@ -27,7 +27,8 @@ const STYLE = `
   pre { white-space: pre-wrap; }
   a { color: light-dark(#2f6fde, #8ab0f8); }
   blockquote { margin: 0 0 0 .2em; padding-left: .8em; border-left: 2px solid #8886; }
-  summary { width: fit-content; cursor: pointer; color: #777; }
+  summary { display: block; width: fit-content; margin-block: .5em; padding: .1em .75em; border-radius: 99px; cursor: pointer; }
+  summary { background: #8882; color: light-dark(#5d6572, #a3abb8); font: 13px/1.6 system-ui, sans-serif; }
   @media print { html:not(.paper) { color: #000 !important; color-scheme: light !important; } }
 `;
 

@@ -51,8 +51,10 @@ function listOnsets(observance, local) {
 export function fromDefinedZone(observances, local) {
   let [latest, offset] = [-Infinity, NaN];
   for (const observance of observances) {
+    // A time that the change of the clocks skips has the offset from before the change (RFC 5545 3.3.5).
+    const skipped = Math.max(0, readOffset(observance.TZOFFSETTO) - readOffset(observance.TZOFFSETFROM)) || 0;
     for (const onset of listOnsets(observance, local)) {
-      if (onset <= local && onset > latest) [latest, offset] = [onset, readOffset(observance.TZOFFSETTO)];
+      if (onset + skipped <= local && onset > latest) [latest, offset] = [onset, readOffset(observance.TZOFFSETTO)];
     }
   }
   return Number.isNaN(offset) ? null : new Date(local - offset);

@@ -1,6 +1,5 @@
-// Answers an invitation by mail (RFC 5546 3.2.3, RFC 6047).
+// Answers an invitation, or the proposal of another time, by mail (RFC 5546 3.2, RFC 6047).
 
-import { splitEvents } from "../content/calendar.js";
 import { changeEmails } from "../mail/changes.js";
 import { findRecipientIdentity, isOwnAddress, listIdentities } from "../mail/identities.js";
 import { hasRight } from "../mail/mailboxes.js";
@@ -11,9 +10,14 @@ import { sendEmail } from "../writing/sending.js";
 export const ANSWERS = ["accepted", "tentative", "declined"];
 /** What a reply repeats of each event. */
 const REPEATED = ["UID", "SEQUENCE", "RECURRENCE-ID", "ORGANIZER", "DTSTART", "DTEND", "DURATION", "SUMMARY"];
+/** What the update for an accepted proposal repeats. */
+const UPDATED = [...REPEATED.filter((name) => name !== "SEQUENCE"), "LOCATION", "DESCRIPTION", "RRULE"];
 /** The lines of which a time zone consists (RFC 5545 3.6.5). */
 const ZONE_LINE = /^(?:(?:BEGIN|END):(?:VTIMEZONE|STANDARD|DAYLIGHT)$|(?:TZID|TZOFFSET(?:FROM|TO)|DTSTART|RRULE|RDATE)[;:])/i;
 const LINE_MAX = 75; // octets
+const UPDATED_MAX = 30; // attendees to whom the page sends a new time
+
+/** @typedef {import("../content/calendar.js").CalendarEvent} CalendarEvent */
 
 /** Return a line in pieces that a calendar may have, without cutting a character (RFC 5545 3.1). */
 function foldLine(line) {
@@ -27,53 +31,99 @@ function foldLine(line) {
   return `${folded}\r\n`;
 }
 
+/** Return a calendar with the lines that `listLines` returns for an event and for each of its changed dates. */
+function writeCalendar(method, event, zones, listLines) {
+  const stamp = `DTSTAMP:${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`;
+  const events = [event, ...event.changes].flatMap((one) => ["BEGIN:VEVENT", ...listLines(one), stamp, "END:VEVENT"]);
+  const head = ["BEGIN:VCALENDAR", "VERSION:2.0", "PRODID:-//sora//webmail//EN", `METHOD:${method}`];
+  const zoneLines = zones.map((line) => line.text).filter((text) => ZONE_LINE.test(text));
+  return [...head, ...zoneLines, ...events, "END:VCALENDAR"].map(foldLine).join("");
+}
+
+/** Return the first line of each name. The user signs these lines, so they hold only what the page has shown. */
+function repeatLines({ lines }, names) {
+  return names.flatMap((name) => lines.find((line) => line.name === name)?.text ?? []);
+}
+
+function writeAttendee({ name, email }, parameters) {
+  const clean = name?.replace(/[\p{Cc}"]/gu, "");
+  return `ATTENDEE;${parameters}${clean ? `;CN="${clean}"` : ""}:mailto:${email}`;
+}
+
 /**
  * Return the calendar that answers an invitation: for a series, and for each of its changed dates.
- * @param {string} invitation
- * @param {string} uid that of the event which the user has seen
+ * @param {CalendarEvent} event
+ * @param {import("../content/calendar.js").CalendarLine[]} zones
  * @param {import("../jmap/types.js").Address} attendee
  * @param {string} answer one of `ANSWERS`
  */
-export function writeReply(invitation, uid, attendee, answer) {
-  const name = attendee.name?.replace(/[\p{Cc}"]/gu, "");
-  const own = [
-    `DTSTAMP:${new Date().toISOString().replace(/[-:]|\.\d+/g, "")}`,
-    `ATTENDEE;PARTSTAT=${answer.toUpperCase()}${name ? `;CN="${name}"` : ""}:mailto:${attendee.email}`,
-  ];
-  const { events, zones } = splitEvents(invitation);
-  // The user signs this, so it has only what the page has shown: the first line of each name.
-  const answered = events
-    .map((lines) => REPEATED.flatMap((name) => lines.find((line) => line.name === name) ?? []))
-    .filter((lines) => lines.some((line) => line.name === "UID" && line.value === uid))
-    .flatMap((lines) => ["BEGIN:VEVENT", ...lines.map((line) => line.text), ...own, "END:VEVENT"]);
-  const head = ["BEGIN:VCALENDAR", "VERSION:2.0", "PRODID:-//sora//webmail//EN", "METHOD:REPLY"];
-  const zoneLines = zones.map((line) => line.text).filter((text) => ZONE_LINE.test(text));
-  return [...head, ...zoneLines, ...answered, "END:VCALENDAR"].map(foldLine).join("");
+export function writeReply(event, zones, attendee, answer) {
+  const own = writeAttendee(attendee, `PARTSTAT=${answer.toUpperCase()}`);
+  return writeCalendar("REPLY", event, zones, (one) => [...repeatLines(one, REPEATED), own]);
 }
 
-/** Whether the user can answer an event. @param {import("../content/calendar.js").CalendarEvent} event */
-export function canAnswer({ method, uid, organizer }) {
-  return Boolean(method === "REQUEST" && uid && organizer?.email && !isOwnAddress(organizer) && listIdentities().length);
+/** Return the possible answers: to an invitation, or as the organizer to a proposal. @param {CalendarEvent} event */
+export function listAnswers(event) {
+  const { method, uid, organizer, start } = event;
+  if (!uid || !organizer?.email || !listIdentities().length) return [];
+  if (!isOwnAddress(organizer)) return method === "REQUEST" ? ANSWERS : [];
+  const count = listGuests(event).length;
+  return method === "COUNTER" && start && count > 0 && count <= UPDATED_MAX ? ["accepted", "declined"] : [];
 }
 
-/** Return the answer that was given to the invitation in a message; undefined if none was. */
-export function findAnswer(email) {
-  return ANSWERS.find((answer) => email.keywords[`invitation-${answer}`]);
+/** Return the attendees of an event except the user. */
+export function listGuests({ attendees }) {
+  return attendees.filter((one) => one.email && !isOwnAddress(one)).map(({ name, email }) => ({ name, email }));
 }
 
-/** Send an answer to the organizer, and remember it in a keyword of the invitation. */
-export async function answerInvitation(email, event, answer) {
-  await provideTeamSenders();
+/** Return the keyword that remembers an answer. `position` is that of the event among those of its message. */
+function nameKeyword(answer, position) {
+  return `invitation-${answer}${position ? `-${position}` : ""}`;
+}
+
+/** Return the answer that was given to an event of a message; undefined if none was. */
+export function findAnswer(email, position) {
+  return ANSWERS.find((answer) => email.keywords[nameKeyword(answer, position)]);
+}
+
+/** Return the sender, the recipients, the method and the calendar of the answer to an invitation. */
+function prepareReply(email, event, zones, answer) {
   // The organizer knows the user by the invited address. Somebody who was invited through a list is not named.
   const own = event.attendees.filter(isOwnAddress);
   const addressed = findRecipientIdentity(email).email.toLowerCase();
   const invited = own.find((one) => one.email.toLowerCase() === addressed) ?? own[0];
   const identity = findRecipientIdentity(invited ? { to: [invited] } : email);
-  const attendee = { name: identity.name || null, email: invited?.email ?? identity.email };
-  const subject = t(`invitation.subject-${answer}`, { summary: event.summary || t("invitation.unnamed") }).replace(/\s+/g, " ");
-  await sendEmail(identity, {
-    from: [attendee],
-    to: [{ name: event.organizer.name, email: event.organizer.email }],
+  const from = { name: identity.name || null, email: invited?.email ?? identity.email };
+  const to = [{ name: event.organizer.name, email: event.organizer.email }];
+  return { identity, from, to, method: "REPLY", calendar: writeReply(event, zones, from, answer) };
+}
+
+/** Return the same for a proposal: the event with its new time for all attendees, or the refusal for the proposer. */
+function prepareDecision(email, event, zones, answer) {
+  const identity = findRecipientIdentity({ to: [event.organizer] });
+  const isAccepted = answer === "accepted";
+  const [method, to] = isAccepted ? ["REQUEST", listGuests(event)] : ["DECLINECOUNTER", email.from];
+  const attendees = to.map((one) => writeAttendee(one, "RSVP=TRUE"));
+  const listUpdate = (one) => [
+    ...repeatLines(one, UPDATED),
+    ...one.lines.filter(({ name }) => name === "EXDATE" || name === "RDATE").map(({ text }) => text),
+    `SEQUENCE:${one.sequence + 1}`,
+  ];
+  const listLines = (one) => [...(isAccepted ? listUpdate(one) : repeatLines(one, REPEATED)), ...attendees];
+  const from = { name: identity.name || null, email: event.organizer.email };
+  return { identity, from, to, method, calendar: writeCalendar(method, event, zones, listLines) };
+}
+
+/** Send an answer, remember it in a keyword of the message, and return its recipients. */
+export async function answerEvent(email, { event, zones, position }, answer) {
+  await provideTeamSenders();
+  const prepare = event.method === "COUNTER" ? prepareDecision : prepareReply;
+  const { identity, from, to, method, calendar } = prepare(email, event, zones, answer);
+  const key = method === "REQUEST" ? "invitation.subject-updated" : `invitation.subject-${answer}`;
+  const subject = t(key, { summary: event.summary || t("invitation.unnamed") }).replace(/\s+/g, " ");
+  const content = {
+    from: [from],
+    to,
     subject,
     inReplyTo: email.messageId,
     references: email.messageId,
@@ -81,11 +131,13 @@ export async function answerInvitation(email, event, answer) {
       type: "multipart/alternative",
       subParts: [
         { partId: "text", type: "text/plain" },
-        { partId: "calendar", type: "text/calendar; method=REPLY" },
+        { partId: "calendar", type: `text/calendar; method=${method}` },
       ],
     },
-    bodyValues: { text: { value: subject }, calendar: { value: writeReply(event.source, event.uid, attendee, answer) } },
-  });
-  const keywords = Object.fromEntries(ANSWERS.map((one) => [`invitation-${one}`, one === answer || null]));
+    bodyValues: { text: { value: subject }, calendar: { value: calendar } },
+  };
+  await sendEmail(identity, content, email.id);
+  const keywords = Object.fromEntries(ANSWERS.map((one) => [nameKeyword(one, position), one === answer || null]));
   if (hasRight(email, "maySetKeywords")) await changeEmails([email.id], { keywords });
+  return to;
 }

@@ -25,7 +25,7 @@ const CAPABILITIES = {
   EmailSubmission: SUBMISSION,
   Identity: SUBMISSION,
   Mailbox: [MAIL, SHARE],
-  MDN: "urn:ietf:params:jmap:mdn",
+  MDN: [MAIL, "urn:ietf:params:jmap:mdn"],
   Password: ACCOUNT,
   Principal: "urn:ietf:params:jmap:principals",
   PushSubscription: CORE,

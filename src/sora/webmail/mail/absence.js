@@ -2,7 +2,7 @@
 
 import { call } from "../jmap/connection.js";
 import { changed, state } from "../store.js";
-import { onNews } from "./live.js";
+import { onNews } from "./news.js";
 
 /** Return the answer that senders get while the user is away (RFC 8621 8), and remember whether they get it now. */
 export async function loadAbsence() {

@@ -1,8 +1,9 @@
 // Conversations: which Emails an action is for, and what a list tells of them.
 
 import { state } from "../store.js";
+import { t } from "../texts/texts.js";
 import { listThread, listWholeThread } from "./emails.js";
-import { isOwnAddress } from "./identities.js";
+import { isOwnAddress, isPersonalAddress } from "./identities.js";
 import { openMailbox } from "./mailboxes.js";
 import { mainConditions } from "./search.js";
 
@@ -75,6 +76,7 @@ export function summarize(email) {
     isFlagged: emails.some((one) => one.keywords.$flagged),
     isAnswered: Boolean(email.keywords.$answered),
     hasDraft: emails.some((one) => one.keywords.$draft),
+    emails,
     people: listPeople(emails, email),
   };
 }
@@ -92,9 +94,9 @@ function listPeople(emails, email) {
   return [...known.values()];
 }
 
-/** Return the names of people in one line. */
-export function joinNames(people) {
-  const names = people.map((one) => one.name || one.email);
+/** Return the names of people in one line. `me` stands for the user. */
+export function joinNames(people, me = t("list.me")) {
+  const names = people.map((one) => (isPersonalAddress(one) ? me : one.name || one.email));
   // A name such as "Doe, Jane" must not read as two people.
   return names.join(names.some((name) => name.includes(",")) ? "; " : ", ");
 }

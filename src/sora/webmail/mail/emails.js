@@ -20,6 +20,8 @@ export const LIST_PROPERTIES = [
 ];
 /** What a list shows of the other Emails of a conversation. */
 export const MEMBER_PROPERTIES = ["threadId", "mailboxIds", "keywords", "receivedAt", "from"];
+/** The addresses that ask for a read receipt (RFC 8098 2.1). */
+export const RECEIPT_FIELD = "header:Disposition-Notification-To:asAddresses";
 const BODY_PROPERTIES = [
   ...LIST_PROPERTIES,
   "blobId",
@@ -37,6 +39,7 @@ const BODY_PROPERTIES = [
   "header:List-Unsubscribe:asURLs",
   "header:List-Unsubscribe-Post:asText",
   "header:List-Id:asText",
+  RECEIPT_FIELD,
   "header:Authentication-Results:asText:all",
   "header:X-Spamd-Result:asText:all",
 ];

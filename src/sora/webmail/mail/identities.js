@@ -4,7 +4,7 @@ import { call, offers } from "../jmap/connection.js";
 import { toHtml } from "../content/parse-html.js";
 import { SIGNATURE } from "../content/simple-html.js";
 import { changed, state } from "../store.js";
-import { onNews } from "./live.js";
+import { onNews } from "./news.js";
 import { isOfOthers, ownerName } from "./mailboxes.js";
 
 /**
@@ -70,6 +70,12 @@ function withoutDetail(address) {
 /** Whether an address is one of the user's. */
 export function isOwnAddress({ email }) {
   const own = [state.address, ...identities.map((identity) => identity.email)];
+  return own.some((address) => withoutDetail(address) === withoutDetail(email));
+}
+
+/** Whether an address belongs to the user alone, and is not that of a team for which the user writes. */
+export function isPersonalAddress({ email }) {
+  const own = [state.address, ...identities.filter((one) => !one.mayDelete).map((one) => one.email)];
   return own.some((address) => withoutDetail(address) === withoutDetail(email));
 }
 

@@ -8,6 +8,7 @@ import { changeCount, waitForChanges } from "./changes.js";
 import { learnEmails, learnThreads, LIST_PROPERTIES } from "./emails.js";
 import { findLoneEmailId, makeLoneThreadId } from "./list-options.js";
 import { applyRefresh, findListAccount, forgetLists, refreshCalls, retryList, waitForNewLists } from "./lists.js";
+import { spreadNews } from "./news.js";
 import { announceArrivals } from "./notifications.js";
 import { loadMailboxes } from "./mailboxes.js";
 
@@ -39,14 +40,6 @@ let retryAfter = RETRY_MIN;
 let isRunning = false;
 /** The accounts whose changes are to be read. @type {Set<string>} */
 const wanted = new Set();
-
-/** Called with the new states by type, such as `{ Email: "…" }`. */
-const followers = new Set();
-
-/** Call a function whenever the server tells of new states of some types. */
-export function onNews(follower) {
-  followers.add(follower);
-}
 
 /** Begin to listen: to the server, or to the tab that does. */
 export function listen() {
@@ -84,7 +77,7 @@ function tell(news) {
 
 function hear(news) {
   if (state.access !== "signed-in") return;
-  for (const follower of followers) follower(news[accountId()] ?? {});
+  spreadNews(news[accountId()] ?? {});
   synchronize(Object.keys(news));
 }
 

@@ -1,5 +1,6 @@
 // What is searched: words, and filters such as `from:bob`, as they stand in the search field.
 
+import { findKeyword } from "./labels.js";
 import { findRole, isOfOthers, listAllMailboxes, mailboxName, mailboxPath } from "./mailboxes.js";
 import { readAge, readPeriod } from "./search-dates.js";
 import { readClauses } from "./search-terms.js";
@@ -71,6 +72,7 @@ const READERS = new Map(
     body: readText("body"),
     filename: readText("attachmentName"),
     in: readMailbox,
+    label: ({ value }) => ({ hasKeyword: findKeyword(value) }),
     is: ({ value }) => STATES.get(value.toLowerCase()) ?? "unknown",
     has: ({ value }) => (/^attachments?$/i.test(value) ? { hasAttachment: true } : "unknown"),
     larger: readSize("minSize"),

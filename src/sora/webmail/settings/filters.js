@@ -1,15 +1,18 @@
 // Filters for new mail, as rules. Scripts of other programs are shown, and run with the rules or instead of them.
 
 import { html, live, nothing } from "../templates.js";
+import { describeKeyword } from "../mail/labels.js";
 import { mailboxName } from "../mail/mailboxes.js";
 import { notify } from "../notices.js";
 import { go } from "../routes.js";
 import { changed, state } from "../store.js";
 import { locale, t } from "../texts/texts.js";
 import { icon } from "../views/icons.js";
+import { setBlocked } from "./blocking.js";
+import { askToApply, canApply } from "./rule-applying.js";
 import { ruleForm } from "./rule-form.js";
 import { makeRule } from "./rules.js";
-import { activateScript, listExtensions, readScripts, storeRules } from "./scripts.js";
+import { activateScript, listExtensions, planFirstScript, readScripts, storeRules } from "./scripts.js";
 import { attempt, Source } from "./section.js";
 
 /** @typedef {import("./rules.js").Rule} Rule */
@@ -27,10 +30,11 @@ let storing = Promise.resolve(true);
 
 /** Show rules at once, store them, and return whether that was done. */
 function store(rules, also, activates) {
+  const { blocked } = source.value;
   source.value = { ...source.value, rules, also };
   changed();
   storing = storing.then(async () => {
-    const isDone = await attempt(() => storeRules(source.value, rules, also, activates), t("settings.saved"));
+    const isDone = await attempt(() => storeRules({ ...source.value, blocked }, rules, also, activates), t("settings.saved"));
     await source.load();
     return isDone;
   });
@@ -39,12 +43,18 @@ function store(rules, also, activates) {
 
 /** Store changed rules. What filters new mail stays as the user has chosen. @param {Rule[]} rules */
 function change(rules) {
-  const { own, others, also } = source.value;
-  if (own) return store(rules, also, own.isActive);
-  // The first rule does not switch off what has filtered mail before.
-  const active = others.find((one) => one.isActive);
-  const isPossible = !active || listExtensions().includes("include");
-  return store(rules, active && isPossible ? active.name : "", isPossible);
+  const { own } = source.value;
+  const { also, activates } = own ? { also: source.value.also, activates: own.isActive } : planFirstScript(source.value);
+  return store(rules, also, activates);
+}
+
+async function unblock(address) {
+  await attempt(async () => (source.value = await setBlocked(source.value, address, false)));
+  await change(source.value.rules);
+}
+
+function apply(rule) {
+  askToApply(rule, describeActions({ ...rule, forwardTo: "" }));
 }
 
 /** Return the place of the edited rule; another device may have moved it. @param {Rule[]} rules */
@@ -53,13 +63,13 @@ function findEdited(rules) {
   return at < 0 ? rules.length : at;
 }
 
-async function save(rule) {
+async function save(rule, appliesNow) {
   const form = edited;
   const rules = source.value.rules.slice();
   rules[findEdited(rules)] = rule;
   edited = null;
-  if (await change(rules)) return;
-  edited = form;
+  if (!(await change(rules))) edited = form;
+  else if (appliesNow && canApply(rule)) apply(rule);
   changed();
 }
 
@@ -106,6 +116,7 @@ function describeActions(rule) {
     rule.mailbox && t("rule.moves", { mailbox: mailbox ? mailboxName(mailbox) : rule.mailbox.name }),
     rule.isRead && t("action.mark-read"),
     rule.isStarred && t("action.star"),
+    rule.label && t("rule.labels", { name: describeKeyword(rule.label).name }),
     rule.forwardTo && t("rule.forwards", { address: rule.forwardTo }),
   ].filter(Boolean);
   return told.join(" · ") || t("rule.stays");
@@ -129,14 +140,30 @@ function ruleRow(rule, at, all) {
           button("rule.later", "down", () => move(at, 1), at < all.length - 1),
         ]
       : nothing}
+    ${button("applying.title", "inbox", () => apply(rule), canApply(rule))}
     ${button("action.delete", "trash", () => remove(at))}
   </li>`;
 }
 
+function blockedSenders({ blocked: { senders } }) {
+  if (!senders.length) return nothing;
+  const row = (address) => html`<li>
+    <span class="what">${address}</span>
+    <button type="button" class="named" @click=${() => unblock(address)}>
+      ${t("blocking.unblock")}<span class="spoken">: ${address}</span>
+    </button>
+  </li>`;
+  return html`<section aria-labelledby="blocked">
+    <h3 id="blocked">${t("blocking.title")}</h3>
+    <p class="about">${t("blocking.about")}</p>
+    <ul class="things blocked">${senders.map(row)}</ul>
+  </section>`;
+}
+
 /** Return the choice of what filters new mail, if there is more than the rules. */
-function otherScripts({ own, others, also, rules }) {
+function otherScripts({ own, others, also, rules, blocked }) {
   const active = others.find((one) => one.isActive);
-  if (!others.length && (own?.isActive || !rules.length)) return nothing;
+  if (!others.length && (own?.isActive || !(rules.length || blocked.senders.length))) return nothing;
   const option = (isChosen, text, act) => html`<label class="choice">
     <input type="radio" name="active" .checked=${live(isChosen)} @change=${act}> ${text}
   </label>`;
@@ -180,7 +207,7 @@ function view(scripts) {
     });
   return html`<p class="about">${t("filters.about")}</p>
     ${isChanged ? html`<p class="warning">${t("filters.changed")}</p>` : nothing}
-    ${rules.length && !own?.isActive
+    ${(rules.length || scripts.blocked.senders.length) && !own?.isActive
       ? html`<p class="warning">${active ? t("filters.replaced", { name: active.name }) : t("filters.off")}</p>`
       : nothing}
     <ol class="things rules">${rules.map(draw)}</ol>
@@ -189,7 +216,7 @@ function view(scripts) {
       : html`<button type="button" class="named add" @click=${() => editNew(FIRST)}>
           ${icon("plus")}${t("filters.add")}
         </button>`}
-    ${otherScripts(scripts)}`;
+    ${blockedSenders(scripts)} ${otherScripts(scripts)}`;
 }
 
 /** Begin a rule for messages of which a part contains some text, such as the sender's address. */

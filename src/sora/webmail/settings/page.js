@@ -5,6 +5,7 @@ import { address, go, onRoute } from "../routes.js";
 import { state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { icon } from "../views/icons.js";
+import { jobProgress } from "../views/list-head.js";
 import { menuOpener } from "../views/menu.js";
 import { absence } from "./absence.js";
 import { access } from "./access.js";
@@ -12,6 +13,7 @@ import { deletedMail } from "./deleted-mail.js";
 import { display } from "./display.js";
 import { filters } from "./filters.js";
 import { forwarding } from "./forwarding.js";
+import { labels } from "./labels.js";
 import { mailboxes } from "./mailboxes.js";
 import { names } from "./names.js";
 
@@ -24,7 +26,7 @@ import { names } from "./names.js";
  */
 
 /** @type {Section[]} */
-const SECTIONS = [absence, forwarding, filters, names, mailboxes, deletedMail, access, display];
+const SECTIONS = [absence, forwarding, filters, names, mailboxes, labels, deletedMail, access, display];
 
 /** The address of the section that was opened last. */
 let shown = "";
@@ -68,7 +70,7 @@ export function settingsPage() {
     </nav>
     <section aria-labelledby="section-title">
       <h2 id="section-title" tabindex="-1">${t(`settings.${section.name}`)}</h2>
-      ${section.view()}
+      ${state.job ? jobProgress(state.job) : nothing} ${section.view()}
     </section>
   </main>`;
 }

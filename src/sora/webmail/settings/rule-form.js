@@ -1,6 +1,7 @@
 // The form for one rule.
 
 import { html, keyed, nothing, repeat } from "../templates.js";
+import { listLabels } from "../mail/labels.js";
 import { findRole, listMailboxTree, mailboxLabel, mailboxPath } from "../mail/mailboxes.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -75,9 +76,23 @@ function mailboxField(rule) {
       <option value="" ?selected=${!rule.mailbox}>${t("rule.stays")}</option>
       ${isGone ? html`<option value=${rule.mailbox.id} selected>${rule.mailbox.name}</option>` : nothing}
       ${trash ? option(trash, t("rule.deletes")) : nothing}
-      <optgroup label=${t("chooser.title")}>
+      <optgroup label=${t("menu.title")}>
         ${others.map(({ mailbox }) => option(mailbox, mailboxLabel(mailbox)))}
       </optgroup>
+    </select>
+  </label>`;
+}
+
+/** Return the choice of a label, if the user has any. @param {Rule} rule */
+function labelField(rule) {
+  const labels = listLabels(rule.label ? [{ keywords: { [rule.label]: true } }] : []);
+  if (!labels.length) return nothing;
+  const option = ({ keyword, name }) => html`<option value=${keyword} ?selected=${keyword === rule.label}>${name}</option>`;
+  return html`<label>
+    ${t("rule.label")}
+    <select name="label" @change=${(event) => (rule.label = event.target.value)}>
+      <option value="">${t("rule.no-label")}</option>
+      ${labels.map(option)}
     </select>
   </label>`;
 }
@@ -85,14 +100,14 @@ function mailboxField(rule) {
 /**
  * Return the form for a rule, which it changes.
  * @param {Rule} rule
- * @param {(rule: Rule) => unknown} save
+ * @param {(rule: Rule, appliesNow: boolean) => unknown} save
  * @param {() => unknown} cancel
  */
 export function ruleForm(rule, save, cancel) {
   const submit = (event) => {
     event.preventDefault();
     for (const one of rule.conditions) one.value = one.value.trim();
-    save(rule);
+    save(rule, event.target.elements.existing.checked);
   };
   const add = () => {
     rule.conditions.push({ part: "subject", test: "contains", value: "" });
@@ -122,7 +137,7 @@ export function ruleForm(rule, save, cancel) {
     </fieldset>
     <fieldset>
       <legend>${t("rule.then")}</legend>
-      ${mailboxField(rule)} ${check("isRead", "action.mark-read")} ${check("isStarred", "action.star")}
+      ${mailboxField(rule)} ${labelField(rule)} ${check("isRead", "action.mark-read")} ${check("isStarred", "action.star")}
       <label>
         ${t("rule.forward")}
         <input type="email" autocomplete="off" .value=${rule.forwardTo}
@@ -130,6 +145,7 @@ export function ruleForm(rule, save, cancel) {
       </label>
       ${check("stops", "rule.stops")}
     </fieldset>
+    <label class="choice"><input type="checkbox" name="existing"> ${t("rule.existing")}</label>
     <div class="buttons">
       <button type="button" class="named" @click=${cancel}>${t("cancel")}</button>
       <button class="primary">${t("settings.save")}</button>

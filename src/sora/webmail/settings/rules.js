@@ -15,8 +15,11 @@
  * @property {{id: string, name: string} | null} mailbox where messages go, with its whole name; null: they stay
  * @property {boolean} isRead whether messages are marked as read
  * @property {boolean} isStarred
+ * @property {string} [label] the keyword that messages get
  * @property {string} forwardTo the address that gets a copy; empty: nobody
  * @property {boolean} stops whether no further rules apply
+ *
+ * @typedef {{senders: string[], mailbox: Rule["mailbox"]}} Blocked The senders whose mail goes to a mailbox before any rule.
  */
 
 /** A rule without conditions that does nothing. @type {Rule} */
@@ -35,12 +38,18 @@ const TITLE = "# The rules of the webmail page. Change them there: it does not r
 const SUM = "# sum ";
 const RULE = "# rule ";
 const ALSO = "# also ";
+const BLOCKED = "# blocked ";
 const HEADERS = { from: `"from"`, to: `["to", "cc"]`, subject: `"subject"`, list: `"list-id"` };
 const KILOBYTES = 1024; // of a megabyte
 
 /** Return a new rule. @param {Partial<Rule>} [given] @returns {Rule} */
 export function makeRule(given = {}) {
   return { ...structuredClone(EMPTY), ...given };
+}
+
+/** Return the size of a condition as its script has it. */
+export function countKilobytes(megabytes) {
+  return Math.round(Number(megabytes) * KILOBYTES);
 }
 
 /** Return a text as Sieve writes it. Control characters, which no header field contains, become spaces. */
@@ -73,13 +82,14 @@ class ScriptWriter {
 
   /** @param {Condition} condition */
   writeCondition({ part, test, value }) {
-    if (part === "size") return `size :${test === "below" ? "under" : "over"} ${Math.round(Number(value) * KILOBYTES)}K`;
+    if (part === "size") return `size :${test === "below" ? "under" : "over"} ${countKilobytes(value)}K`;
     // By default Sieve knows the small letters of English only.
     const isForeign = /[^\x00-\x7f]/.test(value) && this.use("comparator-i;unicode-casemap");
     const comparator = isForeign ? ` :comparator "i;unicode-casemap"` : "";
     const isAddress = test === "is" && (part === "from" || part === "to");
+    const values = Array.isArray(value) ? `[${value.map(quote).join(", ")}]` : quote(value);
     const found = `${isAddress ? "address" : "header"} :${test === "is" ? "is" : "contains"}${comparator}`;
-    return `${test === "lacks" ? "not " : ""}${found} ${HEADERS[part]} ${quote(value)}`;
+    return `${test === "lacks" ? "not " : ""}${found} ${HEADERS[part]} ${values}`;
   }
 
   /** @param {Rule} rule */
@@ -87,7 +97,7 @@ class ScriptWriter {
     const conditions = rule.conditions.map((one) => this.writeCondition(one));
     const joined = `${rule.needsAll ? "allof" : "anyof"} (\n    ${conditions.join(",\n    ")}\n)`;
     const actions = [];
-    const flags = [rule.isRead && `"\\\\Seen"`, rule.isStarred && `"\\\\Flagged"`].filter(Boolean);
+    const flags = [rule.isRead && "\\Seen", rule.isStarred && "\\Flagged", rule.label].filter(Boolean).map(quote);
     if (flags.length) {
       this.used.add("imap4flags");
       actions.push(`addflag [${flags.join(", ")}];`);
@@ -113,10 +123,15 @@ class ScriptWriter {
  * @param {Rule[]} rules
  * @param {string} also the name of another script that runs after them; empty: none
  * @param {string[]} extensions those that the server has
+ * @param {Blocked} [blocked]
  */
-export function writeScript(rules, also, extensions) {
+export function writeScript(rules, also, extensions, blocked = undefined) {
   const writer = new ScriptWriter(extensions);
   const parts = rules.map((rule) => `${RULE}${JSON.stringify(rule)}\n${rule.isOn ? `${writer.writeRule(rule)}\n` : ""}`);
+  if (blocked?.senders.length) {
+    const rule = makeRule({ conditions: [{ part: "from", test: "is", value: blocked.senders }], mailbox: blocked.mailbox });
+    parts.unshift(`${BLOCKED}${JSON.stringify(blocked)}\n${writer.writeRule(rule)}\n`);
+  }
   if (also) {
     writer.used.add("include");
     parts.push(`${ALSO}${JSON.stringify(also)}\ninclude :personal :optional ${quote(also)};\n`);
@@ -129,7 +144,7 @@ export function writeScript(rules, also, extensions) {
 /**
  * Return what a script was written from; null if it is not one of the webmail. `isChanged`: somebody has edited it since.
  * @param {string} text
- * @returns {{rules: Rule[], also: string, isChanged: boolean} | null}
+ * @returns {{rules: Rule[], also: string, isChanged: boolean, blocked?: Blocked} | null}
  */
 export function readScript(text) {
   const lines = text.replaceAll("\r\n", "\n").split("\n");
@@ -138,6 +153,10 @@ export function readScript(text) {
   for (const line of lines) {
     try {
       if (line.startsWith(RULE)) read.rules.push(makeRule(JSON.parse(line.slice(RULE.length))));
+      if (line.startsWith(BLOCKED)) {
+        const { senders, mailbox } = JSON.parse(line.slice(BLOCKED.length));
+        read.blocked = { senders: senders.map(String), mailbox };
+      }
       if (line.startsWith(ALSO)) read.also = String(JSON.parse(line.slice(ALSO.length)));
     } catch {
       read.isChanged = true;

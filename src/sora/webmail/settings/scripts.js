@@ -18,6 +18,7 @@ const NAME = "webmail";
  * @property {Script[]} others
  * @property {import("./rules.js").Rule[]} rules
  * @property {string} also the name of the script that runs after the rules; empty: none
+ * @property {import("./rules.js").Blocked} blocked
  * @property {boolean} isChanged whether another program has changed our script
  */
 
@@ -36,7 +37,7 @@ export async function readScripts() {
   const found = scripts.list.map((one) => ({ ...one, text: texts.get(one.blobId) ?? "" }));
   const own = found.find((one) => readScript(one.text)) ?? null;
   const read = own ? readScript(own.text) : { rules: [], also: "", isChanged: false };
-  return { own, others: found.filter((one) => one !== own), ...read };
+  return { own, others: found.filter((one) => one !== own), blocked: { senders: [], mailbox: null }, ...read };
 }
 
 /** Throw a `MethodError` if another device has changed the rules since they were read. @param {Script | null} own */
@@ -53,16 +54,23 @@ function findFreeName(others) {
   return name;
 }
 
+/** Return how the first script of the rules is stored. It does not switch off what has filtered mail before. */
+export function planFirstScript({ others }) {
+  const active = others.find((one) => one.isActive);
+  const activates = !active || listExtensions().includes("include");
+  return { also: active && activates ? active.name : "", activates };
+}
+
 /**
- * Store rules.
+ * Store rules, and the blocked senders of `scripts`.
  * @param {Scripts} scripts
  * @param {import("./rules.js").Rule[]} rules
  * @param {string} also the name of the script that runs after them
  * @param {boolean} activates whether they filter new mail from now on
  */
-export async function storeRules({ own, others }, rules, also, activates) {
+export async function storeRules({ own, others, blocked }, rules, also, activates) {
   await checkUnchanged(own);
-  const text = writeScript(rules, also, listExtensions());
+  const text = writeScript(rules, also, listExtensions(), blocked);
   const change = own
     ? { update: { [own.id]: { blobId: "#text" } } }
     : { create: { rules: { name: findFreeName(others), blobId: "#text" } } };

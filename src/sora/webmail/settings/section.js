@@ -2,7 +2,7 @@
 
 import { html } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
-import { onNews } from "../mail/live.js";
+import { onNews } from "../mail/news.js";
 import { notify } from "../notices.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";

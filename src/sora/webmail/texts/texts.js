@@ -4,7 +4,6 @@
 const LANGUAGES = document.querySelector("meta[name=languages]").content.split(" ");
 /** The languages in which new texts are written. All others are translated from English by a machine. */
 const ORIGINALS = ["en", "de"];
-const AREAS = ["common", "lists", "reading", "writing", "contacts", "settings"];
 const STORED = "language";
 
 let texts = {};
@@ -31,8 +30,8 @@ export function findLanguage(preferred) {
 /** Load the texts of `findLanguage`. */
 export async function loadTexts(preferred = readLanguage()) {
   const language = findLanguage(preferred);
-  const areas = await Promise.all(AREAS.map((area) => import(`./${language}/${area}.js`)));
-  useTexts(language, Object.assign({}, ...areas.map((area) => area.default)));
+  // The server joins the files of a language.
+  useTexts(language, (await import(`./${language}.js`)).default);
 }
 
 /** Use the texts of a language from now on. The admin page brings its own. */

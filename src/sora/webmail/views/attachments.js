@@ -1,7 +1,7 @@
 // The attachments of a message.
 
 import { listContentIds } from "../content/content-ids.js";
-import { ask, call } from "../jmap/connection.js";
+import { ask, call, MethodError } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { listFiles, listShownParts, loadAttachedEmail, partUrl } from "../mail/emails.js";
@@ -13,6 +13,7 @@ import { formatSize, fullDate } from "../times.js";
 import { canShow, isPicture, showPart } from "./attachment-viewer.js";
 import { dialog, openDialog } from "./dialog.js";
 import { icon } from "./icons.js";
+import { listCalendarParts } from "./invitation.js";
 import { messageContent } from "./message-content.js";
 
 const THUMBNAIL_MAX = 10_000_000; // octets of a picture that is shown small
@@ -30,7 +31,22 @@ const KINDS = [
   [/^image\/(png|jpeg|gif|webp|avif|bmp)$/, "picture", "$1"],
   [/^(?:application|text)\/(pdf|zip|html|csv)$/, "unnamed", "$1"],
   [/^text\/plain$/, "unnamed", "txt"],
+  [/^text\/calendar$/, "unnamed", "ics"],
+  [/^text\/(x-)?vcard$/, "unnamed", "vcf"],
 ];
+/** The drawings of files, by their types or the ends of their names. */
+const DRAWINGS = {
+  pdf: /\bpdf$/,
+  user: /vcard$|\.vcf$/,
+  calendar: /calendar$|\.ics$/,
+  sheet: /spreadsheet|ms-excel|[./](xls[xm]?|ods|[ct]sv|numbers)$/,
+  slides: /presentation|powerpoint|\.(pp[ts]x?|odp)$/,
+  text: /^text\/|wordprocessing|msword|\.(docx?|odt|rtf|txt|md|pages)$/,
+  archive: /[./-](zip|gz|gzip|tar|7z|rar|xz|bz2)$/,
+  pictures: /^image\/|\.(jpe?g|png|heic|tiff?|svg)$/,
+  sound: /^audio\//,
+  film: /^video\//,
+};
 
 /** The subjects of attached messages, by their blob ids. @type {Map<string, string>} */
 const subjects = new Map();
@@ -42,9 +58,10 @@ function listAttachments(email) {
   const shown = listShownParts(email);
   const cids = listContentIds(shown.map((part) => email.bodyValues?.[part.partId]?.value ?? "").join(" "));
   const pictures = new Set(shown.filter(isPicture).map((part) => part.blobId));
+  // An attached message has no cards for its calendars.
+  const calendars = new Set(email.threadId ? listCalendarParts(email).filter((part) => !part.name) : []);
   return listFiles(email).filter(
-    (part) =>
-      !(isPicture(part) && (cids.has(part.cid) || pictures.has(part.blobId))) && !(part.type === "text/calendar" && !part.name),
+    (part) => !(isPicture(part) && (cids.has(part.cid) || pictures.has(part.blobId))) && !calendars.has(part),
   );
 }
 
@@ -54,6 +71,25 @@ function isMessage(part) {
 
 function isPdf(part) {
   return part.type === "application/pdf" || /\.pdf$/i.test(part.name ?? "");
+}
+
+function findDrawing(part) {
+  if (isMessage(part)) return "unread";
+  const find = (text) => Object.keys(DRAWINGS).find((name) => DRAWINGS[name].test(text));
+  return find(/\.\w+$/.exec(part.name ?? "")?.[0].toLowerCase() ?? "") ?? find(part.type) ?? "file";
+}
+
+const hasThumbnail = (part) => isPicture(part) && part.size <= THUMBNAIL_MAX;
+
+/** Show the preview with which a file of contacts is imported. */
+async function importContacts(url, name) {
+  try {
+    const [{ importFile }, answer] = await Promise.all([import("../contacts/import-dialog.js"), ask(url)]);
+    if (!answer.ok) throw new MethodError("notFound");
+    await importFile(new File([await answer.blob()], name));
+  } catch (error) {
+    notify({ text: describeFailure(error) });
+  }
 }
 
 /** Return what a part is called on the page, and as a file. */
@@ -126,19 +162,20 @@ async function saveAll(email, parts) {
 function attachment(part) {
   const { name, file } = nameAttachment(part);
   const url = partUrl({ ...part, name: file });
+  const drawing = findDrawing(part);
   const show = (event) => {
-    if (!isMessage(part) && !canShow(part)) return;
+    if (!isMessage(part) && !canShow(part) && drawing !== "user") return;
     event.preventDefault();
     if (isMessage(part)) showMessage(part);
+    else if (drawing === "user") importContacts(url, file);
     else showPart(part, { name, file });
   };
-  const isThumbnail = isPicture(part) && part.size <= THUMBNAIL_MAX;
-  const face = html`${isThumbnail ? html`<img src=${url} alt="" loading="lazy">` : icon(isMessage(part) ? "unread" : "file")}
+  const face = html`${hasThumbnail(part) ? html`<img src=${url} alt="" loading="lazy">` : icon(drawing)}
     <span class="name" dir="auto">${name}</span>
-    <span class="size">${formatSize(part.size)}</span>`;
+    <span class="size">${drawing === "user" ? t("attachment.import") : formatSize(part.size)}</span>`;
   // Telephones show a PDF only in a tab of its own.
   const viewerUrl = `${partUrl({ ...part, name: file }, "application/pdf")}&inline=true`;
-  return html`<li>
+  return html`<li class=${hasThumbnail(part) ? "photo" : nothing} data-kind=${drawing}>
     ${isPdf(part)
       ? html`<a href=${viewerUrl} target="_blank" rel="noopener" title=${name}>${face}</a>`
       : html`<a href=${url} download=${file} title=${name} @click=${show}>${face}</a>`}
@@ -158,9 +195,10 @@ export function attachments(email) {
     unfolded.add(email.blobId);
     changed();
   };
+  const ordered = [...parts.filter(hasThumbnail), ...parts.filter((part) => !hasThumbnail(part))];
   return html`<div class="attachment-area">
     <ul class="attachments" aria-label=${t("attachment.list", { count: parts.length })}>
-      ${(isFolded ? parts.slice(0, SHOWN_MAX) : parts).map(attachment)}
+      ${(isFolded ? ordered.slice(0, SHOWN_MAX) : ordered).map(attachment)}
     </ul>
     ${isFolded
       ? html`<button type="button" class="named" @click=${unfold}>${t("attachment.show-all", { number: parts.length })}</button>`

@@ -1,5 +1,6 @@
 // The initials of a person on a colour of their own.
 
+import { removeHonorifics } from "../content/honorifics.js";
 import { html } from "../templates.js";
 
 const HUES = 12;
@@ -9,7 +10,7 @@ const SINGLE = /[\p{sc=Han}\p{sc=Hangul}\p{sc=Hiragana}\p{sc=Katakana}\p{sc=Arab
 
 /** Return the first letter of each word, without remarks in brackets and without the domain of an address. */
 function listFirstLetters(text) {
-  const name = text.slice(0, READ_MAX).replace(/\([^)]*\)|\[[^\]]*\]|[@+]\S*/g, "");
+  const name = removeHonorifics(text.slice(0, READ_MAX).replace(/\([^)]*\)|\[[^\]]*\]|[@+]\S*/g, "").trim());
   const [family, given] = name.split(",");
   const words = (given ? `${given} ${family}` : name).split(/[\s._]+/);
   return words.map((word) => /[\p{L}\p{N}]\p{M}{0,2}/u.exec(word)?.[0]).filter(Boolean);

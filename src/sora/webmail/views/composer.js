@@ -3,7 +3,7 @@
 import { QUOTATION, SIGNATURE } from "../content/simple-html.js";
 import { html, live, nothing, ref } from "../templates.js";
 import { findIdentity, listIdentities } from "../mail/identities.js";
-import { changed, onChange, state } from "../store.js";
+import { afterDrawing, changed, onChange, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { formatSize } from "../times.js";
 import { changeSender, QUOTATION_START, removeQuotation, togglePlain } from "../writing/draft.js";
@@ -23,6 +23,8 @@ const COVERING = "(width < 45rem)";
 
 /** Drafts whose fields for copies are shown though they are empty. @type {WeakSet<Draft>} */
 const withCopies = new WeakSet();
+/** Answers of which the user has asked to see all fields, and those with the whole quotation. @type {WeakSet<Draft>[]} */
+const [withAllFields, withQuotation] = [new WeakSet(), new WeakSet()];
 /** The size that the user has chosen for an editor. @type {WeakMap<Draft, "small" | "large">} */
 const sizes = new WeakMap();
 let isDropping = false;
@@ -35,7 +37,7 @@ function senderField(draft) {
     changeSender(draft, findIdentity(event.target.value));
     touchDraft(draft);
   };
-  return html`<div class="field">
+  return html`<div class="field sender-field">
     <label for="write-from">${t("message.from")}</label>
     <select id="write-from" @change=${choose}>
       ${identities.map(
@@ -49,24 +51,29 @@ function senderField(draft) {
 
 /** @param {Draft} draft */
 function fields(draft) {
-  const hasCopies = draft.cc.length > 0 || draft.bcc.length > 0 || withCopies.has(draft);
+  // An answer shows only who gets it, and its sender if that is not the usual one.
+  const isShort = draft.isReply && !withAllFields.has(draft) && !draft.bcc.length;
+  const hasCopies = !isShort && (draft.cc.length > 0 || draft.bcc.length > 0 || withCopies.has(draft));
   const showCopies = () => {
     withCopies.add(draft);
-    changed();
+    withAllFields.add(draft);
+    afterDrawing(() => document.querySelector("#write-cc")?.focus());
   };
   const write = (event) => {
     draft.subject = event.target.value;
     touchDraft(draft);
   };
-  return html`<div class="fields">
+  const more = html`<button type="button" class="copies" @click=${showCopies}>
+    ${t(isShort ? "write.all-fields" : "write.copies")}
+  </button>`;
+  return html`<div class="fields ${isShort ? "short" : ""} ${draft.identityId === findIdentity().id ? "usual-sender" : ""}">
     ${senderField(draft)}
     <div class="recipient-fields">
-      ${addressField(draft, "to")}
-      ${hasCopies
-        ? [addressField(draft, "cc"), addressField(draft, "bcc")]
-        : html`<button type="button" class="copies" @click=${showCopies}>${t("write.copies")}</button>`}
+      ${addressField(draft, "to")}${hasCopies ? nothing : more}
     </div>
-    <div class="field">
+    ${hasCopies || draft.cc.length ? addressField(draft, "cc") : nothing}
+    ${hasCopies ? addressField(draft, "bcc") : nothing}
+    <div class="field subject-field">
       <label for="write-subject">${t("write.subject")}</label>
       <input id="write-subject" dir="auto" autocomplete="off" .value=${live(draft.subject)} @input=${write}>
     </div>
@@ -113,6 +120,15 @@ function buttons(draft) {
     ...times,
     { text: t("write.choose-time"), icon: "calendar", act: askForSendTime },
     ...(isQuoting ? [{ text: t("write.leave-out"), icon: "quote", act: leaveOut }] : []),
+    {
+      text: t("write.ask-receipt"),
+      icon: draft.asksForReceipt ? "check" : "read",
+      isOn: Boolean(draft.asksForReceipt),
+      act: () => {
+        draft.asksForReceipt = !draft.asksForReceipt;
+        touchDraft(draft);
+      },
+    },
     {
       text: t(draft.isPlain ? "write.formatted" : "write.plain"),
       icon: "plain",
@@ -217,6 +233,21 @@ function sizeButton(draft, size, drawing, drawingBack) {
   </button>`;
 }
 
+/** Whether the editor shows only the first lines of the quotation. It shows all as soon as the cursor is in it. */
+function isQuotationShort(draft) {
+  return Boolean(draft.isReply) && !draft.isPlain && !withQuotation.has(draft) && draft.html.includes(`class="${QUOTATION}"`);
+}
+
+function showQuotation() {
+  withQuotation.add(state.draft);
+  changed();
+}
+
+document.addEventListener("selectionchange", () => {
+  const quotation = document.querySelector(`.short-quotation .${QUOTATION}`);
+  if (quotation && state.draft && getSelection().containsNode(quotation, true)) showQuotation();
+});
+
 /** Whether the message that is being written belongs to the open conversation, which then draws its editor. */
 export function isBelowConversation() {
   const { draft, route } = state;
@@ -240,12 +271,18 @@ export function composer({ isBelow = false } = {}) {
       </button>
     </header>
     ${draft.failure ? html`<p class="complaint" role="alert">${draft.failure}</p>` : nothing}
-    <div class="writing">
+    ${draft.rivalIds.length ? html`<p class="hint" role="status">${t("write.rival")}</p>` : nothing}
+    ${draft.isRepetition ? html`<p class="hint" role="status">${t("write.earlier-sent")}</p>` : nothing}
+    <div class="writing ${isQuotationShort(draft) ? "short-quotation" : ""}">
       ${nameQuestion(draft)} ${fields(draft)}
       <ul class="files">
         ${draft.attachments.filter((one) => !one.cid || !one.blobId).map((one) => attachmentRow(draft, one))}
       </ul>
+      ${draft.asksForReceipt ? html`<p class="about">${t("write.receipt-asked")}</p>` : nothing}
       ${editor(draft)}
+      ${isQuotationShort(draft)
+        ? html`<button type="button" class="unfold" @click=${showQuotation}>${t("write.show-quotation")}</button>`
+        : nothing}
     </div>
     ${buttons(draft)}
   </section>`;

@@ -1,19 +1,25 @@
 // The open conversation: its messages, the oldest first.
 
+import { findAction } from "../actions/actions.js";
 import { markRead } from "../actions/marking.js";
 import { html, nothing, repeat } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { findOpenRow } from "../mail/conversations.js";
 import { listThread, isThreadLoaded, loadThread } from "../mail/emails.js";
+import { showsConversations } from "../mail/list-options.js";
+import { mailboxName, openMailbox } from "../mail/mailboxes.js";
 import { loadSnippets } from "../mail/snippets.js";
 import { onRoute } from "../routes.js";
 import { afterDrawing, changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
 import { actionButton } from "./action-button.js";
 import { composer, isBelowConversation } from "./composer.js";
+import { icon } from "./icons.js";
+import { conversationLabels } from "./labels.js";
 import { message } from "./message.js";
 
-const ACTIONS = ["archive", "not-junk", "junk", "delete", "destroy", "move", "mark-unread", "star"];
+const ACTIONS = ["archive", "not-junk", "junk", "delete", "destroy", "move", "label", "mark-unread", "star"];
+const FOLDED_MAX = 4; // messages in a row that are shown folded; of more, only the first and the last one are
 
 /** What the view remembers of the open conversation. */
 function remember(thread) {
@@ -22,6 +28,8 @@ function remember(thread) {
     /** The ids of messages whose text has been there. */
     loaded: new Set(),
     unfolded: new Set(),
+    /** The ids of folded messages that the user has brought into sight. */
+    listed: new Set(),
     isLoading: false,
     failure: "",
     /** The ids of the messages when they were loaded last. @type {string[] | null | undefined} */
@@ -77,8 +85,9 @@ async function unfoldMatches(opened, emails) {
 /** Scroll to the first unfolded message: what was read before is above. */
 function revealUnread() {
   const first = document.querySelector(".message:not(.folded)");
-  if (first?.previousElementSibling?.matches(".message")) first.scrollIntoView({ block: "start" });
-  else document.querySelector(".scroller")?.scrollTo(0, 0);
+  const scroller = document.querySelector(".scroller");
+  scroller?.scrollTo(0, 0);
+  if (first && first.offsetTop > scroller.clientHeight / 2) first.scrollIntoView({ block: "start" });
 }
 
 /** Load the conversation after the open one, which is the likeliest to be opened next. */
@@ -91,6 +100,7 @@ function prefetchNext(thread) {
 }
 
 function toggle(email) {
+  shown.listed.add(email.id);
   if (!shown.unfolded.delete(email.id)) shown.unfolded.add(email.id);
   changed();
 }
@@ -109,15 +119,47 @@ function answerButtons(emails) {
   return html`<div class="answering">${names.map((name) => actionButton(name, { isNamed: true, email }))}</div>`;
 }
 
+/** Return the Emails of a conversation, with a list in the place of each long run of folded ones. */
+function gatherFolded(emails) {
+  const runs = [[]];
+  for (const email of emails) {
+    if (shown.unfolded.has(email.id) || shown.listed.has(email.id) || email.keywords.$draft) runs.push([email], []);
+    else runs.at(-1).push(email);
+  }
+  return runs.flatMap((run) => (run.length > FOLDED_MAX ? [run[0], run.slice(1, -1), run.at(-1)] : run));
+}
+
+function gatheredButton(emails) {
+  const list = (event) => {
+    const above = event.currentTarget.previousElementSibling;
+    for (const { id } of emails) shown.listed.add(id);
+    afterDrawing(() => above.nextElementSibling.querySelector("button").focus());
+  };
+  return html`<button type="button" class="gathered" aria-expanded="false" @click=${list}>
+    <span>${t("reader.more", { count: emails.length })}</span>
+  </button>`;
+}
+
+function emptyReader() {
+  const mailbox = openMailbox();
+  const count = mailbox?.[showsConversations() ? "unreadThreads" : "unreadEmails"];
+  return html`<section class="reader nothing" aria-label=${t("reader.title")}>
+    <span class="emblem">${icon(count ? "unread" : "read")}</span>
+    ${count ? html`<p class="state">${t("reader.unread", { count, mailbox: mailboxName(mailbox) })}</p>` : nothing}
+    <p>${t("reader.nothing")}</p>
+    <dl class="keys">${["write", "search", "help"].map(keyHint)}</dl>
+  </section>`;
+}
+
+function keyHint(name) {
+  return html`<div><dt><kbd>${findAction(name).keys[0]}</kbd></dt><dd>${t(`action.${name}`)}</dd></div>`;
+}
+
 export function conversation() {
   const { thread } = state.route;
   // All of it may have been deleted meanwhile.
   const isGone = shown.tried === undefined && !shown.failure && !state.threads.has(thread);
-  if (!thread || isGone) {
-    return html`<section class="reader nothing" aria-label=${t("reader.title")}>
-      <p class="empty">${t("reader.nothing")}</p>
-    </section>`;
-  }
+  if (!thread || isGone) return emptyReader();
   const emails = listThread(thread);
   const isReady = isThreadLoaded(thread);
   // An answer has arrived, or the server is back.
@@ -130,11 +172,12 @@ export function conversation() {
     </div>
     <div class="scroller" tabindex="-1">
       <h1 class="subject" dir="auto">${emails.length ? emails[0].subject || t("no-subject") : nothing}</h1>
+      ${conversationLabels(emails)}
       ${shown.failure ? html`<p class="complaint" role="alert">${shown.failure}</p>` : nothing}
       ${repeat(
-        emails.filter((email) => email.bodyValues && !isBeingWritten(email)),
-        (email) => email.id,
-        (email) => message(email, shown.unfolded.has(email.id), () => toggle(email)),
+        gatherFolded(emails.filter((email) => email.bodyValues && !isBeingWritten(email))),
+        (one) => one.id ?? `from ${one[0].id}`,
+        (one) => (one.id ? message(one, shown.unfolded.has(one.id), () => toggle(one)) : gatheredButton(one)),
       )}
       ${answerButtons(emails)} ${composer({ isBelow: true })}
     </div>

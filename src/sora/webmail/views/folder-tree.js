@@ -9,6 +9,7 @@ import { changed, state } from "../store.js";
 import { locale, t } from "../texts/texts.js";
 import { dragOut, dragOver, dropInto } from "./dragging.js";
 import { icon } from "./icons.js";
+import { labelLines, starredLine } from "./labels.js";
 
 const STORED = "folded";
 const UNFOLDED_MAX = 20; // folders of an account up to which all are unfolded at first
@@ -54,7 +55,7 @@ function omitUnsubscribed(tree) {
 }
 
 /** Return the lines of a tree that are in sight. A folded one also counts what is unread below it. */
-function foldTree(tree) {
+function foldTree(tree, total) {
   const lines = [];
   tree.forEach(({ mailbox, depth }, at) => {
     const last = lines.at(-1);
@@ -63,7 +64,7 @@ function foldTree(tree) {
       return;
     }
     const hasChildren = tree[at + 1]?.depth > depth;
-    const isFolded = hasChildren && (choices[mailbox.id] ?? tree.length > UNFOLDED_MAX);
+    const isFolded = hasChildren && (choices[mailbox.id] ?? total > UNFOLDED_MAX);
     lines.push({ mailbox, depth, hasChildren, isFolded, count: countOf(mailbox) });
   });
   return lines;
@@ -89,7 +90,7 @@ function folderLine({ mailbox, depth, hasChildren, isFolded, count }) {
   </li>`;
 }
 
-const drawLines = (tree) => repeat(foldTree(tree), ({ mailbox }) => mailbox.id, folderLine);
+const drawLines = (tree, total = tree.length) => repeat(foldTree(tree, total), ({ mailbox }) => mailbox.id, folderLine);
 
 function sharedAccount({ id, name }) {
   const tree = listMailboxTree(id);
@@ -119,14 +120,19 @@ export function folderTree() {
   const count = all.length - subscribed.length;
   const others = listAccounts().filter(({ id }) => id !== accountId());
   const isNested = [...state.mailboxes.values()].some((mailbox) => mailbox.parentId);
+  const shown = showsUnsubscribed ? all : subscribed;
+  // The inbox comes first, with the folders below it.
+  const second = shown.findIndex(({ depth }, at) => at > 0 && depth === 0);
+  const [inbox, rest] = second < 0 ? [shown, []] : [shown.slice(0, second), shown.slice(second)];
   return html`<ul class="mailboxes ${isNested ? "nested" : ""}">
-    ${drawLines(showsUnsubscribed ? all : subscribed)}
+    ${drawLines(inbox, shown.length)}${starredLine()}${drawLines(rest, shown.length)}
     ${count
       ? html`<li><button type="button" class="named add" aria-expanded=${showsUnsubscribed} @click=${toggleUnsubscribed}>
           ${icon(showsUnsubscribed ? "up" : "down")}${t(showsUnsubscribed ? "folders.fewer" : "folders.more", { count })}
         </button></li>`
       : nothing}
     <li><button type="button" class="named add" @click=${addMailbox}>${icon("plus")}${t("mailboxes.add")}</button></li>
+    ${labelLines()}
     ${repeat(others, ({ id }) => id, sharedAccount)}
   </ul>`;
 }

@@ -1,34 +1,53 @@
-// Finds the invitation in a message, and loads what shows it.
+// Finds the calendars in a message, and loads what shows them.
 
+import { listWholeThread } from "../mail/emails.js";
 import { nothing } from "../templates.js";
 import { changed } from "../store.js";
 import { readText } from "./message-source.js";
 
 const SIZE_MAX = 1_000_000; // octets
+const PARTS_MAX = 10; // of a message that are read
 const TYPES = ["text/calendar", "application/ics"];
 
-/** The views of events by the blobs in which they are; null: there is none, or it is still being read. */
-const cards = new Map();
+/** What was read, by blob ids; null: it is still being read. */
+const calendars = new Map();
+/** The module that shows calendars, once it is loaded. */
+let cards = null;
 
-async function loadCard(part) {
-  cards.set(part.blobId, null);
+async function loadCalendar(part) {
+  calendars.set(part.blobId, null);
   // A calendar is UTF-8 unless it says otherwise, but the server names us-ascii for all texts that declare nothing.
   const charset = part.charset === "us-ascii" ? "utf-8" : part.charset;
   try {
-    const [{ prepareCard }, text] = await Promise.all([import("../invitations/card.js"), readText(part.blobId, charset)]);
-    cards.set(part.blobId, prepareCard(part, text));
+    const modules = [import("../invitations/card.js"), import("../content/calendar.js")];
+    const [module, { readCalendar }, text] = await Promise.all([...modules, readText(part.blobId, charset)]);
+    cards = module;
+    calendars.set(part.blobId, readCalendar(text));
     changed();
   } catch {
-    cards.delete(part.blobId);
+    calendars.delete(part.blobId);
   }
 }
 
-/** Return the event of a message. */
+/** Return the parts of a message that are shown as calendars. Further and larger ones are attachments like any other. */
+export function listCalendarParts(email) {
+  const isCalendar = (part) => TYPES.includes(part.type) || /\.ics$/i.test(part.name ?? "");
+  return (email.attachments ?? []).filter((part) => isCalendar(part) && part.size <= SIZE_MAX).slice(0, PARTS_MAX);
+}
+
+/** Return the calendars of a message that have been read, and begin to read the others. */
+function listCalendars(email) {
+  const parts = listCalendarParts(email);
+  for (const part of parts) if (!calendars.has(part.blobId)) loadCalendar(part);
+  return parts.map((part) => ({ email, part, calendar: calendars.get(part.blobId) }));
+}
+
+/** Return the events of a message. */
 export function invitations(email) {
-  // Many programs send the same event twice, as a part of the text and as a file.
-  const part = (email.attachments ?? []).find(
-    (one) => (TYPES.includes(one.type) || /\.ics$/i.test(one.name ?? "")) && one.size <= SIZE_MAX,
-  );
-  if (part && !cards.has(part.blobId)) loadCard(part);
-  return cards.get(part?.blobId)?.(email) ?? nothing;
+  const own = listCalendars(email);
+  if (!own.length) return nothing;
+  const others = listWholeThread(email.threadId).filter(({ id }) => id !== email.id).flatMap(listCalendars);
+  // An event's keyword depends on its position among all events of the message.
+  if (!own.every(({ calendar }) => calendar)) return nothing;
+  return cards.calendarCards(email, own, others.filter(({ calendar }) => calendar));
 }

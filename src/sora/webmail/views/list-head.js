@@ -15,9 +15,10 @@ import { changed, state } from "../store.js";
 import { locale, t } from "../texts/texts.js";
 import { actionButton } from "./action-button.js";
 import { dropMenu } from "./drop-menu.js";
+import { nameSearch } from "./labels.js";
 import { menuOpener } from "./menu.js";
 
-const FOR_SELECTED = ["archive", "not-junk", "junk", "delete", "destroy", "move", "mark-read", "mark-unread", "star"];
+const FOR_SELECTED = ["archive", "not-junk", "junk", "delete", "destroy", "move", "label", "mark-read", "mark-unread", "star"];
 
 /** Mark all messages of the list as read: those of a mailbox, or those that a search has found. */
 function markAllRead(source) {
@@ -69,7 +70,7 @@ function viewMenu() {
 }
 
 function titleBar(mailbox) {
-  const title = mailbox ? mailboxName(mailbox) : t("search.title");
+  const title = mailbox ? mailboxName(mailbox) : nameSearch() || t("search.title");
   if (state.selected.size) {
     return html`<div class="bar for-selected">
       <h1 class="spoken">${title}</h1>
@@ -108,7 +109,7 @@ function selectionBar(mailbox) {
 }
 
 /** @param {import("../mail/bulk.js").Job} job */
-function progress(job) {
+export function jobProgress(job) {
   const stop = () => {
     job.isStopped = true;
     changed();
@@ -126,5 +127,5 @@ function progress(job) {
 
 export function listHead() {
   const mailbox = openMailbox();
-  return html`${titleBar(mailbox)}${state.job ? progress(state.job) : selectionBar(mailbox)}`;
+  return html`${titleBar(mailbox)}${state.job ? jobProgress(state.job) : selectionBar(mailbox)}`;
 }

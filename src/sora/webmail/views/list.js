@@ -14,6 +14,7 @@ import { actionButton } from "./action-button.js";
 import { avatar } from "./avatar.js";
 import { startDragging, stopDragging } from "./dragging.js";
 import { icon } from "./icons.js";
+import { rowLabels } from "./labels.js";
 import { findDays, findPosition, findTop } from "./list-days.js";
 import { listHead } from "./list-head.js";
 import { searchForm } from "./search.js";
@@ -138,6 +139,7 @@ function row(email, position, isStop) {
       </span>
       <span class="line">
         <span class="subject" dir="auto">${marked(found?.subject) ?? (email.subject || t("no-subject"))}</span>
+        ${rowLabels(told.emails)}
         ${page === "search" ? folders(email) : nothing}
         ${told.hasDraft ? html`<span class="draft">${t("list.draft")}</span>` : nothing}
         ${told.isAnswered ? mark("reply", "list.answered") : nothing}

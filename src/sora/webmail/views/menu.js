@@ -51,8 +51,7 @@ export function menu() {
           ${icon("calendar")}<span class="name">${t("absence.active")}</span>
         </a>`
       : nothing}
-    <a href=${address({ page: "contacts" })} aria-current=${state.route.page === "contacts" ? "page" : nothing}
-      .style=${"--depth: 0"}>
+    <a href=${address({ page: "contacts" })} aria-current=${state.route.page === "contacts" ? "page" : nothing}>
       ${icon("people")}<span class="name">${t("contacts.title")}</span>
     </a>
     <footer>

@@ -3,9 +3,11 @@
 import { listMessageItems } from "../actions/one-message.js";
 import { findAction } from "../actions/actions.js";
 import { editDraft } from "../actions/writing.js";
-import { downloadUrl } from "../jmap/connection.js";
+import { downloadUrl, offers } from "../jmap/connection.js";
 import { html, nothing } from "../templates.js";
 import { joinNames, shortPreview } from "../mail/conversations.js";
+import { isOwnAddress } from "../mail/identities.js";
+import { isOfOthers } from "../mail/mailboxes.js";
 import { findUnwrapped, isEncrypted } from "../mail/wrapped.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -19,6 +21,7 @@ import { icon } from "./icons.js";
 import { invitations } from "./invitation.js";
 import { messageContent } from "./message-content.js";
 import { showSource } from "./message-source.js";
+import { receiptQuestion } from "./receipts.js";
 import { senderWarnings } from "./sender-warnings.js";
 import { unsubscribeLink } from "./unsubscribing.js";
 
@@ -78,6 +81,14 @@ async function addSender(email) {
   await (await import("../contacts/page.js")).openPerson(email.from[0]);
 }
 
+/** Return the item that blocks the sender. A block concerns only the user's own new mail. */
+function listBlockItems(email) {
+  const [sender] = email.from ?? [];
+  if (!sender?.email.includes("@") || isOwnAddress(sender) || isOfOthers(email) || !offers("sieve")) return [];
+  const act = async () => (await import("../settings/blocking.js")).blockSender(sender.email);
+  return [{ text: t("blocking.do"), icon: "block", act }];
+}
+
 function moreMenu(email) {
   const name = `${email.subject || t("no-subject")}.eml`;
   const forward = {
@@ -90,6 +101,7 @@ function moreMenu(email) {
     ...listMessageItems(email),
     ...(email.from?.[0]?.email ? [{ text: t("message.add-sender"), icon: "user", act: () => addSender(email) }] : []),
     { text: t("filters.like"), icon: "filter", act: () => filterLike(email) },
+    ...listBlockItems(email),
     { text: t("message.print"), icon: "print", act: () => print() },
     { text: t("message.source"), icon: "code", act: () => showSource(email) },
     { text: t("message.save"), icon: "download", href: downloadUrl(email.blobId, name, "message/rfc822"), name },
@@ -103,7 +115,8 @@ export function message(email, isUnfolded, onToggle) {
   const date = html`<time datetime=${email.receivedAt} title=${fullDate(email.receivedAt)}>
     ${isUnfolded ? mediumDate(email.receivedAt) : shortDate(email.receivedAt)}
   </time>`;
-  const name = html`<bdi class="sender">${sender?.name || sender?.email || t("nobody")}</bdi>`;
+  const shownName = sender?.name || joinNames(sender ? [sender] : []) || t("nobody");
+  const name = html`<bdi class="sender">${shownName}</bdi>`;
   if (!isUnfolded) {
     return html`<article class="message folded">
       <button type="button" aria-expanded="false" @click=${onToggle}>
@@ -112,11 +125,12 @@ export function message(email, isUnfolded, onToggle) {
     </article>`;
   }
   const whole = findUnwrapped(email);
+  const names = joinNames([...(email.to ?? []), ...(email.cc ?? [])], t("message.me")) || t("nobody");
   return html`<article class="message">
     <header>
       ${avatar(sender)}
       <button type="button" class="heading" aria-expanded="true" @click=${onToggle}>
-        ${name} ${sender?.name ? html`<span class="address">${sender.email}</span>` : nothing}
+        ${name} ${sender && shownName !== sender.email ? html`<span class="address">${sender.email}</span>` : nothing}
       </button>
       ${date}
       <span class="actions">
@@ -125,13 +139,13 @@ export function message(email, isUnfolded, onToggle) {
       </span>
       <div class="under">
         <button type="button" class="recipients" aria-expanded=${hasDetails} @click=${() => toggle(withDetails, email.id)}>
-          <span>${t("message.recipients", { names: joinNames([...(email.to ?? []), ...(email.cc ?? [])]) || t("nobody") })}</span>
+          <span>${t("message.recipients", { names })}</span>
           ${icon(hasDetails ? "up" : "down")}
         </button>
         ${unsubscribeLink(email)}
       </div>
     </header>
     ${hasDetails ? details(email) : nothing} ${senderWarnings(email)} ${draftNotice(email)} ${protectionNotice(whole)}
-    ${invitations(whole)} ${attachments(whole)} ${messageContent(whole)}
+    ${receiptQuestion(email)} ${invitations(whole)} ${attachments(whole)} ${messageContent(whole)}
   </article>`;
 }

@@ -4,7 +4,7 @@ import { inlineStyles } from "../content/mail-styles.js";
 import { FORWARD } from "../content/outlook-quotes.js";
 import { parseHtml, toHtml } from "../content/parse-html.js";
 import { LINE_BREAK, QUOTATION, simplify, toText } from "../content/simple-html.js";
-import { listFiles, listShownParts, listWholeThread, loadWholeTexts, partUrl } from "../mail/emails.js";
+import { listFiles, listShownParts, listWholeThread, loadWholeTexts, partUrl, RECEIPT_FIELD } from "../mail/emails.js";
 import { findRecipientIdentity, findSenderIdentity, isOwnAddress, signatureOf } from "../mail/identities.js";
 import { isOfOthers } from "../mail/mailboxes.js";
 import { loadUnwrapped } from "../mail/wrapped.js";
@@ -177,6 +177,7 @@ export async function answerEmail(email, { toAll = false } = {}) {
     to,
     cc: toAll ? others : [],
     inReplyTo: email.messageId,
+    isReply: true,
     origin: { emailId: email.id, keyword: "$answered" },
   });
 }
@@ -224,6 +225,7 @@ export async function openSavedDraft(saved) {
     bcc: email.bcc ?? [],
     replyTo: describePeople(email.replyTo) === describePeople(identity.replyTo) ? null : email.replyTo,
     subject: email.subject ?? "",
+    asksForReceipt: Boolean(email[RECEIPT_FIELD]?.length),
     isPlain: !html,
     text: html ? "" : text.replaceAll("\r\n", "\n"),
     html: prepared,

@@ -4,6 +4,7 @@ import { accountId } from "../jmap/connection.js";
 import { listContentIds } from "../content/content-ids.js";
 import { parseHtml, prepareParser, toHtml } from "../content/parse-html.js";
 import { QUOTATION, restorePictures, SIGNATURE, toText } from "../content/simple-html.js";
+import { RECEIPT_FIELD } from "../mail/emails.js";
 import { findIdentity, signatureOf } from "../mail/identities.js";
 import { changed, state } from "../store.js";
 
@@ -31,6 +32,10 @@ const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaa
  * @property {boolean} isUncertain whether the server may have saved a version whose id never arrived here
  * @property {boolean} [isDiscarded] whether the user has deleted it, so that it must be neither saved nor sent
  * @property {boolean} [isReminded] whether the user wants to send it without a subject or a file
+ * @property {boolean} [isRepetition] whether another version was sent, and the user has not agreed to send this one, too
+ * @property {string[]} rivalIds the Emails that another tab or program has saved as versions of the same message
+ * @property {boolean} [asksForReceipt] whether recipients are asked to confirm that they have read it
+ * @property {boolean} [isReply] whether it has just been begun as an answer, so that the editor shows only what is needed
  * @property {string} identityId
  * @property {import("../jmap/types.js").Address[]} to
  * @property {import("../jmap/types.js").Address[]} cc
@@ -80,6 +85,7 @@ export function makeDraft(given = {}) {
     emailId: null,
     messageId: makeMessageId(identity),
     isUncertain: false,
+    rivalIds: [],
     identityId: identity.id,
     to: [],
     cc: [],
@@ -260,6 +266,7 @@ export function toEmail(draft, mailboxId) {
     inReplyTo: draft.inReplyTo,
     references: draft.references,
     ...(draft.sentAt ? { sentAt: draft.sentAt } : {}),
+    ...(draft.asksForReceipt ? { [RECEIPT_FIELD]: [{ name: null, email: identity.email }] } : {}),
     textBody: [{ partId: "text", type: "text/plain" }],
   };
   if (draft.isPlain) {
@@ -306,6 +313,6 @@ export async function restoreCopy() {
   await prepareParser();
   // Pages of earlier versions kept the quotation apart.
   const { quotation = "", ...kept } = copy.draft;
-  state.draft = makeDraft({ ...kept, html: kept.html + quotation, isUncertain: true });
+  state.draft = makeDraft({ ...kept, html: kept.html + quotation, isUncertain: true, isReply: false });
   changed();
 }

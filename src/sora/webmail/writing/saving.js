@@ -84,16 +84,37 @@ async function findVersions(draft, mailboxId) {
   return answer.ids;
 }
 
+/** Return the Emails that have the Message-ID of a draft and are no drafts. */
+async function findSentVersions({ messageId }) {
+  const [answer] = await call(["Email/query", { filter: { header: ["Message-ID", messageId], notKeyword: "$draft" } }]);
+  return answer.ids;
+}
+
 /**
- * Return whether the saved Email of a draft was sent: by another tab, or by a request whose answer was lost. It keeps
- * its id then, and must be neither replaced nor sent again. If it is gone, another tab may have sent a later version.
+ * Return what other tabs, other programs or a request whose answer was lost have done to a draft:
+ *
+ * - "sent": its saved Email was sent, or was replaced by a version that was sent. A sent Email keeps its id, and must be
+ *   neither replaced nor sent again.
+ * - "other-sent": its saved Email is still a draft, but another version was sent. Only `isThorough` looks for that.
+ * - "gone": its saved Email was replaced or deleted.
+ * - an empty text: nothing.
  */
-export async function isSent({ emailId, messageId }) {
-  if (!emailId) return false;
-  const [{ list }] = await call(["Email/get", { ids: [emailId], properties: ["keywords"] }]);
-  if (list.length) return !list[0].keywords.$draft;
-  const sent = findRole("sent");
-  return Boolean(sent) && (await findVersions({ messageId }, sent.id)).length > 0;
+export async function readFate(draft, { isThorough = false } = {}) {
+  if (!draft.emailId) return "";
+  const [{ list }] = await call(["Email/get", { ids: [draft.emailId], properties: ["keywords"] }]);
+  if (list.length && !list[0].keywords.$draft) return "sent";
+  if (list.length && !isThorough) return "";
+  const isSent = (await findSentVersions(draft)).length > 0;
+  if (list.length) return isSent ? "other-sent" : "";
+  return isSent ? "sent" : "gone";
+}
+
+/** Make a new message of a draft of which a version was sent. It leaves only after the user has agreed. */
+export function beginAnew(draft, fate) {
+  // Programs of recipients hide a second message with the same Message-ID.
+  draft.messageId = makeMessageId(findIdentity(draft.identityId));
+  if (fate === "sent") draft.emailId = null;
+  Object.assign(draft, { isRepetition: true, rivalIds: [], isUncertain: false, savedVersion: -1 });
 }
 
 async function store(draft) {
@@ -103,14 +124,14 @@ async function store(draft) {
   changed();
   try {
     const drafts = await provideRole("drafts");
-    if (await isSent(draft)) {
-      // Programs of recipients hide a second message with the same Message-ID.
-      Object.assign(draft, { emailId: null, messageId: makeMessageId(findIdentity(draft.identityId)) });
-      notify({ text: t("write.earlier-sent") });
-    }
+    const fate = await readFate(draft);
+    if (fate === "sent") beginAnew(draft, fate);
+    // Both versions stay, and keep one Message-ID, by which the second one to be sent is recognized.
+    else if (fate === "gone" && !draft.isUncertain) draft.rivalIds = await findVersions(draft, drafts.id);
     const { version, emailId, isUncertain } = draft;
     const email = toEmail(draft, drafts.id);
-    const replaced = draft.isUncertain ? await findVersions(draft, drafts.id) : [emailId].filter(Boolean);
+    const versions = draft.isUncertain ? await findVersions(draft, drafts.id) : [emailId];
+    const replaced = versions.filter((id) => id && !draft.rivalIds.includes(id));
     draft.isUncertain = true;
     const [answer] = await call(["Email/set", { create: { draft: email }, destroy: replaced }]);
     const refused = answer.notCreated?.draft;
@@ -172,7 +193,7 @@ export async function discardDraft() {
     },
   });
   try {
-    await queueWork(async () => !(await isSent(draft)) && draft.emailId && destroyEmails([draft.emailId]));
+    await queueWork(async () => (await readFate(draft)) !== "sent" && draft.emailId && destroyEmails([draft.emailId]));
   } catch (error) {
     notify({ text: describeFailure(error) });
   }

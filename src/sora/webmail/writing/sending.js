@@ -4,7 +4,7 @@ import { call, changeObjects, from, MethodError, offers, Unreachable } from "../
 import { changeEmails, describeFailure, destroyEmails } from "../mail/changes.js";
 import { learnThreads, loadThread } from "../mail/emails.js";
 import { findIdentity } from "../mail/identities.js";
-import { onNews } from "../mail/live.js";
+import { onNews } from "../mail/news.js";
 import { closeNotice, notify } from "../notices.js";
 import { changed, state } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -14,7 +14,8 @@ import { openSavedDraft } from "./answering.js";
 import { forgetCopy, listRecipients } from "./draft.js";
 import { rememberRecipients } from "./people.js";
 import { findReminder } from "./reminders.js";
-import { finishUploads, isSent, provideRole, queueWork, saveDraft } from "./saving.js";
+import { beginAnew, finishUploads, provideRole, queueWork, readFate, saveDraft } from "./saving.js";
+import { copyToTeam, removeTeamCopies } from "./team-copies.js";
 
 const ADDRESS = /^("[^"]+"|[^\s@"<>,;]+)@[^\s@"<>,;()]+$/;
 const DATE_AGE_MAX = 60_000; // milliseconds that the Date field may lie before the sending
@@ -64,8 +65,13 @@ export async function sendDraft(sendAt = null) {
   changed();
   try {
     if (!(await finishUploads(draft))) draft.failure = t("write.not-uploaded");
-    else if (draft.version === draft.savedVersion && (await isSent(draft))) closeSent(draft);
-    else await saveAndSubmit(draft, sendAt);
+    else {
+      await sendOnce(draft, sendAt);
+      if (state.draft === draft && draft.isRepetition && (await askToConfirm(t("write.send-again"), t("write.send-anyway")))) {
+        draft.isRepetition = false;
+        await sendOnce(draft, sendAt);
+      }
+    }
   } catch (error) {
     // Without an answer, the server may have accepted the message.
     if (error instanceof Unreachable) draft.failure = t("write.perhaps-sent");
@@ -75,6 +81,18 @@ export async function sendDraft(sendAt = null) {
     draft.activity = "";
     changed();
   }
+}
+
+/** Send a draft unless one of its versions was sent. Then it is closed if it has nothing new, else it is a repetition. */
+function sendOnce(draft, sendAt) {
+  const send = async () => {
+    const fate = await queueWork(() => readFate(draft, { isThorough: true }));
+    if (fate === "sent" && draft.version === draft.savedVersion && !draft.rivalIds.length) return closeSent(draft);
+    if (fate === "sent" || fate === "other-sent") beginAnew(draft, fate);
+    return saveAndSubmit(draft, sendAt);
+  };
+  // Otherwise two tabs could both find that nothing was sent.
+  return navigator.locks ? navigator.locks.request(`sending ${draft.messageId}`, send) : send();
 }
 
 /** Close a draft that turns out to be sent already. */
@@ -109,7 +127,7 @@ function describeFiling(drafts, sent) {
 }
 
 /** Send at once a message that the page has written itself. If the server refuses, no draft remains. */
-export async function sendEmail(identity, content) {
+export async function sendEmail(identity, content, originId = "") {
   const [sent, drafts] = [await provideRole("sent"), await provideRole("drafts")];
   const email = { ...content, mailboxIds: { [drafts.id]: true }, keywords: { $draft: true, $seen: true } };
   const [{ created }] = await changeObjects(["Email/set", { create: { email } }]);
@@ -120,11 +138,12 @@ export async function sendEmail(identity, content) {
     if (error instanceof MethodError) await destroyEmails([created.email.id]);
     throw error;
   }
+  await copyToTeam(created.email.id, identity, { originId });
 }
 
 async function submit(draft, sendAt) {
   const [sent, drafts] = [await provideRole("sent"), await provideRole("drafts")];
-  if (draft.isDiscarded) return;
+  if (draft.isDiscarded || draft.isRepetition) return;
   if (draft.version !== draft.savedVersion) {
     // The saved message would leave without the change, but to the changed recipients.
     draft.failure = t("write.changed-meanwhile");
@@ -154,12 +173,10 @@ async function submit(draft, sendAt) {
   forgetCopy();
   rememberRecipients(listRecipients(draft));
   const { id } = answer.created.sending;
-  const { origin } = draft;
-  notify({
-    text: sendAt ? t("write.scheduled", { date: mediumDate(sendAt.toISOString()) }) : t("write.sent"),
-    label: t("action.undo"),
-    act: () => takeBack(id, emailId, origin),
-  });
+  const { origin, inReplyTo } = draft;
+  const text = sendAt ? t("write.scheduled", { date: mediumDate(sendAt.toISOString()) }) : t("write.sent");
+  const remark = await copyToTeam(emailId, findIdentity(draft.identityId), { originId: origin?.emailId, inReplyTo });
+  notify({ text: `${text} ${remark}`.trim(), label: t("action.undo"), act: () => takeBack(id, emailId, origin) });
   markOrigin(draft);
 }
 
@@ -190,6 +207,7 @@ async function takeBack(id, emailId, origin = null) {
     await loadThread(email.threadId);
     state.draft ??= await openSavedDraft(state.emails.get(emailId));
     changed();
+    if (!(await removeTeamCopies(state.emails.get(emailId)))) notify({ text: t("write.team-copy-stays"), isLasting: true });
   } catch (error) {
     notify({ text: describeFailure(error) });
   }

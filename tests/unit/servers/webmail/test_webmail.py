@@ -215,7 +215,9 @@ class WebmailTests(JmapTestCase):
         self.assertEqual((page.status, page.headers["cache-control"]), (200, "no-cache"))
         self.assertEqual(self.ask("GET", "/", if_none_match=page.headers["etag"]).status, 304)
         addresses = re.findall(r'(?:href|src)="([^"]+)"', page.body.decode())
-        self.assertGreater(len(addresses), 10)
+        self.assertEqual(
+            sorted(one.rpartition(".")[2] for one in addresses), ["css", "js", "png", "svg", "webmanifest"]
+        )
         for address in addresses:
             answer = self.ask("GET", f"/{address}")
             self.assertEqual((answer.status, answer.headers["x-content-type-options"]), (200, "nosniff"), address)

@@ -41,7 +41,7 @@ export default {
 
   "search.filters": "Filter für die Suche",
   "search.no-mailbox": "Es gibt keinen Ordner „{name}“.",
-  "search.unknown": "„{term}“ ist unbekannt. In Anführungszeichen wird es als Text gesucht. Filter: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "„{term}“ ist unbekannt. In Anführungszeichen wird es als Text gesucht. Filter: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "„{term}“ ist unvollständig.",
   "search.date": "„{term}“ enthält kein gültiges Datum. Beispiel: 31.01.2027.",
   "search.ambiguous": "In „{term}“ könnten Tag und Monat vertauscht sein. Eindeutig ist 31.01.2027.",
@@ -80,6 +80,7 @@ export default {
     one: "Die Nachricht in {mailbox} endgültig löschen?",
     other: "Alle {count} Nachrichten in {mailbox} endgültig löschen?",
   },
+  "list.me": "ich",
 
   "order.newest": "Neueste zuerst",
   "order.oldest": "Älteste zuerst",
@@ -167,4 +168,21 @@ export default {
   "action.move": "Verschieben nach …",
   "action.undo": "Rückgängig machen",
   "action.help": "Tastenkürzel",
+  "action.label": "Labels …",
+  "action.go-starred": "Zu den markierten Nachrichten",
+
+  "labels.title": "Labels",
+  "labels.add": "Neues Label",
+  "labels.apply": "Anwenden",
+  "labels.edit": "Label bearbeiten",
+  "labels.taken": "Ein anderes Label hat diesen Namen.",
+  "labels.colour-number": "Farbe {number}",
+  "labels.confirm-delete": "Das Label „{name}“ löschen? Die Nachrichten bleiben erhalten.",
+  "labels.about": "Eine Nachricht kann mehrere Labels haben und bleibt in ihrem Ordner. Andere Mailprogramme zeigen Labels als Schlagwörter.",
+
+  "standard-label.1": "Wichtig",
+  "standard-label.2": "Dienstlich",
+  "standard-label.3": "Persönlich",
+  "standard-label.4": "Zu erledigen",
+  "standard-label.5": "Später",
 };

@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Gelöschte E-Mails",
   "settings.access": "Passwörter und Geräte",
   "settings.display": "Sprache und Anzeige",
+  "settings.labels": "Labels",
 
   "absence.about": "Wer Ihnen schreibt, bekommt diese Antwort einmal in der Woche. Verteiler und Spam bekommen keine.",
   "absence.answer": "Automatisch antworten",
@@ -76,9 +77,13 @@ export default {
   "rule.add": "Bedingung hinzufügen",
   "rule.remove": "Bedingung entfernen",
   "rule.then": "Dann",
-  "rule.place": "Wohin sie kommt",
+  "rule.place": "Verschieben nach",
   "rule.forward": "Eine Kopie senden an",
   "rule.stops": "Keine weiteren Regeln anwenden",
+  "rule.label": "Label hinzufügen",
+  "rule.no-label": "Kein Label",
+  "rule.labels": "Label „{name}“",
+  "rule.existing": "Auch auf vorhandene Nachrichten anwenden",
 
   "scripts.title": "Skripte anderer Programme",
   "scripts.about": "Auch andere Programme haben Filter gespeichert. Sie werden hier nicht geändert.",
@@ -90,15 +95,15 @@ export default {
   "scripts.show": "„{name}“ zeigen",
 
   "deleted.about": "Was endgültig gelöscht wurde, wird hier noch eine Weile aufbewahrt.",
-  "deleted.find": "Endgültig gelöschte E-Mails zurückholen",
+  "deleted.find": "Endgültig gelöschte E-Mails wiederherstellen",
   "deleted.from": "Gelöscht aus {mailbox}, {date}",
   "deleted.drafts": { one: "{count} Fassung eines Entwurfs zeigen", other: "{count} Fassungen von Entwürfen zeigen" },
   "deleted.all": "Alle auswählen",
-  "deleted.restore": "Zurückholen",
-  "deleted.restored": { one: "{count} Nachricht ist wieder da.", other: "{count} Nachrichten sind wieder da." },
-  "deleted.mailbox-restored": "„{name}“ ist wieder da.",
+  "deleted.restore": "Wiederherstellen",
+  "deleted.restored": { one: "{count} Nachricht wiederhergestellt.", other: "{count} Nachrichten wiederhergestellt." },
+  "deleted.mailbox-restored": "„{name}“ wiederhergestellt.",
   "deleted.more": "Mehr zeigen",
-  "deleted.none": "Es gibt nichts zurückzuholen.",
+  "deleted.none": "Es gibt nichts wiederherzustellen.",
 
   "factor.title": "Zweiter Faktor",
   "factor.hint":
@@ -183,4 +188,17 @@ export default {
   "notified.off": "Dieses Gerät meldet keine neuen E-Mails.",
   "notified.on": "Dieses Gerät meldet neue E-Mails im Posteingang, solange diese Seite offen ist.",
   "notified.pushed": "Dieses Gerät meldet neue E-Mails im Posteingang, auch wenn diese Seite geschlossen ist.",
+
+  "applying.title": "Auf vorhandene Nachrichten anwenden",
+  "applying.mailbox": "Ordner",
+  "applying.count": { one: "{count} Nachricht passt.", other: "{count} Nachrichten passen." },
+  "applying.no-forwards": "Vorhandene Nachrichten werden nicht weitergeleitet.",
+
+  "blocking.do": "Absender blockieren",
+  "blocking.done": "{address} ist blockiert. Neue Nachrichten von dieser Adresse kommen in den Spam.",
+  "blocking.ended": "{address} ist nicht mehr blockiert.",
+  "blocking.impossible": "Nichts wurde geändert: Ihre Filter sind aus, oder ein anderes Programm hat sie bearbeitet.",
+  "blocking.title": "Blockierte Absender",
+  "blocking.about": "Neue Nachrichten von diesen Adressen kommen in den Spam.",
+  "blocking.unblock": "Blockierung aufheben",
 };

@@ -29,11 +29,11 @@ export default {
     one: "Conversation moved to {mailbox}.",
     other: "{count} conversations moved to {mailbox}.",
   },
-  "notice.destroyed": { one: "Conversation deleted for good.", other: "{count} conversations deleted for good." },
+  "notice.destroyed": { one: "Conversation permanently deleted.", other: "{count} conversations permanently deleted." },
 
   "confirm.destroy": {
-    one: "Delete this conversation for good?",
-    other: "Delete {count} conversations for good?",
+    one: "Permanently delete this conversation?",
+    other: "Permanently delete {count} conversations?",
   },
 
   "chooser.title": "Move to",
@@ -41,7 +41,7 @@ export default {
 
   "search.filters": "Filters for the search",
   "search.no-mailbox": "There is no folder “{name}”.",
-  "search.unknown": "“{term}” is not understood. Put it in quotation marks to search for it as text. Filters: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "“{term}” is not understood. Put it in quotation marks to search for it as text. Filters: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "“{term}” is incomplete.",
   "search.date": "“{term}” has no valid date. Write it like 2027-01-31.",
   "search.ambiguous": "In “{term}”, day and month could be swapped. Write the date like 2027-01-31.",
@@ -77,9 +77,10 @@ export default {
   "list.empty-trash": "Empty trash",
   "list.empty-junk": "Empty spam",
   "list.confirm-empty": {
-    one: "Delete the message in {mailbox} for good?",
-    other: "Delete all {count} messages in {mailbox} for good?",
+    one: "Permanently delete the message in {mailbox}?",
+    other: "Permanently delete all {count} messages in {mailbox}?",
   },
+  "list.me": "me",
 
   "order.newest": "Newest first",
   "order.oldest": "Oldest first",
@@ -88,8 +89,8 @@ export default {
   "order.size": "Largest first",
 
   "notice.moved-messages": { one: "Message moved to {mailbox}.", other: "{count} messages moved to {mailbox}." },
-  "notice.destroyed-messages": { one: "Message deleted for good.", other: "{count} messages deleted for good." },
-  "confirm.destroy-messages": { one: "Delete this message for good?", other: "Delete {count} messages for good?" },
+  "notice.destroyed-messages": { one: "Message permanently deleted.", other: "{count} messages permanently deleted." },
+  "confirm.destroy-messages": { one: "Permanently delete this message?", other: "Permanently delete {count} messages?" },
 
   "many.working": "Working …",
   "many.undoing": "Undoing …",
@@ -149,13 +150,30 @@ export default {
   "action.mark-unread": "Mark as unread",
   "action.star": "Star",
   "action.select": "Select",
-  "action.select-none": "Select nothing",
+  "action.select-none": "Clear the selection",
   "action.archive": "Archive",
   "action.junk": "Report spam",
   "action.not-junk": "Not spam",
   "action.delete": "Delete",
-  "action.destroy": "Delete for good",
+  "action.destroy": "Delete permanently",
   "action.move": "Move to …",
   "action.undo": "Undo",
   "action.help": "Keyboard shortcuts",
+  "action.label": "Labels …",
+  "action.go-starred": "Go to starred mail",
+
+  "labels.title": "Labels",
+  "labels.add": "New label",
+  "labels.apply": "Apply",
+  "labels.edit": "Edit label",
+  "labels.taken": "Another label has this name.",
+  "labels.colour-number": "Colour {number}",
+  "labels.confirm-delete": "Delete the label “{name}”? The messages stay.",
+  "labels.about": "A message can have several labels, and stays in its folder. Other mail programs show labels as tags or keywords.",
+
+  "standard-label.1": "Important",
+  "standard-label.2": "Work",
+  "standard-label.3": "Personal",
+  "standard-label.4": "To do",
+  "standard-label.5": "Later",
 };

@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Deleted mail",
   "settings.access": "Passwords and devices",
   "settings.display": "Language and display",
+  "settings.labels": "Labels",
 
   "absence.about": "Everybody who writes to you gets this answer once a week. Mailing lists and spam get none.",
   "absence.answer": "Answer automatically",
@@ -75,9 +76,13 @@ export default {
   "rule.add": "Add a condition",
   "rule.remove": "Remove the condition",
   "rule.then": "Then",
-  "rule.place": "Where it goes",
+  "rule.place": "Move to",
   "rule.forward": "Send a copy to",
   "rule.stops": "Apply no further rules",
+  "rule.label": "Add the label",
+  "rule.no-label": "No label",
+  "rule.labels": "Label “{name}”",
+  "rule.existing": "Also apply to existing messages",
 
   "scripts.title": "Scripts of other programs",
   "scripts.about": "Other programs have stored filters, too. They are not changed here.",
@@ -88,16 +93,16 @@ export default {
   "scripts.none": "Nothing",
   "scripts.show": "Show “{name}”",
 
-  "deleted.about": "What was deleted for good is kept here for a while.",
-  "deleted.find": "Bring back mail that was deleted for good",
+  "deleted.about": "Permanently deleted mail is kept here for a while.",
+  "deleted.find": "Restore permanently deleted mail",
   "deleted.from": "Deleted from {mailbox}, {date}",
   "deleted.drafts": { one: "Show {count} version of a draft", other: "Show {count} versions of drafts" },
   "deleted.all": "Select all",
-  "deleted.restore": "Bring back",
-  "deleted.restored": { one: "{count} message is back.", other: "{count} messages are back." },
-  "deleted.mailbox-restored": "“{name}” is back.",
+  "deleted.restore": "Restore",
+  "deleted.restored": { one: "{count} message restored.", other: "{count} messages restored." },
+  "deleted.mailbox-restored": "“{name}” restored.",
   "deleted.more": "Show more",
-  "deleted.none": "There is nothing to bring back.",
+  "deleted.none": "There is nothing to restore.",
 
   "factor.title": "Second factor",
   "factor.hint":
@@ -175,4 +180,17 @@ export default {
   "notified.off": "This device does not tell you of new mail.",
   "notified.on": "This device tells you of new mail in the inbox while this page is open.",
   "notified.pushed": "This device tells you of new mail in the inbox, also while this page is closed.",
+
+  "applying.title": "Apply to existing messages",
+  "applying.mailbox": "Folder",
+  "applying.count": { one: "{count} message matches.", other: "{count} messages match." },
+  "applying.no-forwards": "Existing messages are not forwarded.",
+
+  "blocking.do": "Block this sender",
+  "blocking.done": "{address} is blocked. New mail from this address goes to spam.",
+  "blocking.ended": "{address} is no longer blocked.",
+  "blocking.impossible": "Nothing was changed: your filters are off, or another program has edited them.",
+  "blocking.title": "Blocked senders",
+  "blocking.about": "New mail from these addresses goes to spam.",
+  "blocking.unblock": "Unblock",
 };

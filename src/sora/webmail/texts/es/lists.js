@@ -41,7 +41,7 @@ export default {
 
   "search.filters": "Filtros de búsqueda",
   "search.no-mailbox": "No existe la carpeta «{name}».",
-  "search.unknown": "No se entiende «{term}». Entre comillas se busca como texto. Filtros: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "No se entiende «{term}». Entre comillas se busca como texto. Filtros: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "«{term}» está incompleto.",
   "search.date": "«{term}» no tiene una fecha válida. Ejemplo: 2027-01-31.",
   "search.ambiguous": "En «{term}» se pueden confundir el día y el mes. Ejemplo sin ambigüedad: 2027-01-31.",
@@ -80,6 +80,7 @@ export default {
     one: "¿Eliminar definitivamente el mensaje de {mailbox}?",
     other: "¿Eliminar definitivamente los {count} mensajes de {mailbox}?",
   },
+  "list.me": "yo",
 
   "order.newest": "Más recientes primero",
   "order.oldest": "Más antiguos primero",
@@ -164,4 +165,21 @@ export default {
   "action.move": "Mover a…",
   "action.undo": "Deshacer",
   "action.help": "Atajos de teclado",
+  "action.label": "Etiquetas …",
+  "action.go-starred": "Ir a los destacados",
+
+  "labels.title": "Etiquetas",
+  "labels.add": "Nueva etiqueta",
+  "labels.apply": "Aplicar",
+  "labels.edit": "Editar etiqueta",
+  "labels.taken": "Otra etiqueta tiene este nombre.",
+  "labels.colour-number": "Color {number}",
+  "labels.confirm-delete": "¿Eliminar la etiqueta «{name}»? Los mensajes se conservan.",
+  "labels.about": "Un mensaje puede tener varias etiquetas y sigue en su carpeta. Otros programas las muestran como etiquetas o palabras clave.",
+
+  "standard-label.1": "Importante",
+  "standard-label.2": "Trabajo",
+  "standard-label.3": "Personal",
+  "standard-label.4": "Por hacer",
+  "standard-label.5": "Más tarde",
 };

@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Correo eliminado",
   "settings.access": "Contraseñas y dispositivos",
   "settings.display": "Idioma y apariencia",
+  "settings.labels": "Etiquetas",
 
   "absence.about": "Quien le escriba recibirá esta respuesta una vez por semana. Las listas de correo y el spam no la reciben.",
   "absence.answer": "Responder automáticamente",
@@ -75,9 +76,13 @@ export default {
   "rule.add": "Añadir una condición",
   "rule.remove": "Quitar la condición",
   "rule.then": "Entonces",
-  "rule.place": "Destino",
+  "rule.place": "Mover a",
   "rule.forward": "Enviar una copia a",
   "rule.stops": "No aplicar más reglas",
+  "rule.label": "Añadir la etiqueta",
+  "rule.no-label": "Sin etiqueta",
+  "rule.labels": "Etiqueta «{name}»",
+  "rule.existing": "Aplicar también a los mensajes existentes",
 
   "scripts.title": "Scripts de otros programas",
   "scripts.about": "Otros programas también guardaron filtros. Aquí no se modifican.",
@@ -89,15 +94,15 @@ export default {
   "scripts.show": "Mostrar «{name}»",
 
   "deleted.about": "Lo que se eliminó definitivamente se conserva aquí durante un tiempo.",
-  "deleted.find": "Recuperar correo eliminado definitivamente",
+  "deleted.find": "Restaurar correo eliminado definitivamente",
   "deleted.from": "Eliminado de {mailbox}, {date}",
   "deleted.drafts": { one: "Mostrar {count} versión de un borrador", other: "Mostrar {count} versiones de borradores" },
   "deleted.all": "Seleccionar todo",
-  "deleted.restore": "Recuperar",
-  "deleted.restored": { one: "Se recuperó {count} mensaje.", other: "Se recuperaron {count} mensajes." },
-  "deleted.mailbox-restored": "Se recuperó «{name}».",
+  "deleted.restore": "Restaurar",
+  "deleted.restored": { one: "Se restauró {count} mensaje.", other: "Se restauraron {count} mensajes." },
+  "deleted.mailbox-restored": "Se restauró «{name}».",
   "deleted.more": "Mostrar más",
-  "deleted.none": "No hay nada que recuperar.",
+  "deleted.none": "No hay nada que restaurar.",
 
   "factor.title": "Segundo factor",
   "factor.hint":
@@ -179,4 +184,17 @@ export default {
   "notified.off": "Este dispositivo no le avisa del correo nuevo.",
   "notified.on": "Este dispositivo le avisa del correo nuevo en Recibidos mientras esta página esté abierta.",
   "notified.pushed": "Este dispositivo le avisa del correo nuevo en Recibidos, incluso con esta página cerrada.",
+
+  "applying.title": "Aplicar a los mensajes existentes",
+  "applying.mailbox": "Carpeta",
+  "applying.count": { one: "Coincide {count} mensaje.", other: "Coinciden {count} mensajes." },
+  "applying.no-forwards": "Los mensajes existentes no se reenvían.",
+
+  "blocking.do": "Bloquear al remitente",
+  "blocking.done": "{address} está bloqueado. Su correo nuevo irá a spam.",
+  "blocking.ended": "{address} ya no está bloqueado.",
+  "blocking.impossible": "No se cambió nada: los filtros están desactivados u otro programa los editó.",
+  "blocking.title": "Remitentes bloqueados",
+  "blocking.about": "El correo nuevo de estas direcciones va a spam.",
+  "blocking.unblock": "Desbloquear",
 };

@@ -41,7 +41,7 @@ export default {
 
   "search.filters": "Filtres de recherche",
   "search.no-mailbox": "Le dossier « {name} » n’existe pas.",
-  "search.unknown": "« {term} » n’est pas compris. Entre guillemets, il est recherché comme texte. Filtres : from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "« {term} » n’est pas compris. Entre guillemets, il est recherché comme texte. Filtres : from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "« {term} » est incomplet.",
   "search.date": "« {term} » ne contient pas de date valide. Exemple : 2027-01-31.",
   "search.ambiguous": "Dans « {term} », le jour et le mois peuvent être confondus. Écrivez la date comme 2027-01-31.",
@@ -80,6 +80,7 @@ export default {
     one: "Supprimer définitivement le message du dossier {mailbox} ?",
     other: "Supprimer définitivement les {count} messages du dossier {mailbox} ?",
   },
+  "list.me": "moi",
 
   "order.newest": "Plus récents d’abord",
   "order.oldest": "Plus anciens d’abord",
@@ -161,4 +162,21 @@ export default {
   "action.move": "Déplacer vers…",
   "action.undo": "Annuler",
   "action.help": "Raccourcis clavier",
+  "action.label": "Libellés …",
+  "action.go-starred": "Aller aux messages suivis",
+
+  "labels.title": "Libellés",
+  "labels.add": "Nouveau libellé",
+  "labels.apply": "Appliquer",
+  "labels.edit": "Modifier le libellé",
+  "labels.taken": "Un autre libellé porte ce nom.",
+  "labels.colour-number": "Couleur {number}",
+  "labels.confirm-delete": "Supprimer le libellé « {name} » ? Les messages sont conservés.",
+  "labels.about": "Un message peut avoir plusieurs libellés et reste dans son dossier. Les autres logiciels les affichent comme étiquettes ou mots-clés.",
+
+  "standard-label.1": "Important",
+  "standard-label.2": "Travail",
+  "standard-label.3": "Personnel",
+  "standard-label.4": "À faire",
+  "standard-label.5": "Plus tard",
 };

@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Messages supprimés",
   "settings.access": "Mots de passe et appareils",
   "settings.display": "Langue et affichage",
+  "settings.labels": "Libellés",
 
   "absence.about":
     "Toute personne qui vous écrit reçoit cette réponse une fois par semaine, sauf les listes de diffusion et le spam.",
@@ -76,9 +77,13 @@ export default {
   "rule.add": "Ajouter une condition",
   "rule.remove": "Retirer la condition",
   "rule.then": "Alors",
-  "rule.place": "Destination",
+  "rule.place": "Déplacer vers",
   "rule.forward": "Envoyer une copie à",
   "rule.stops": "Ne pas appliquer d’autres règles",
+  "rule.label": "Ajouter le libellé",
+  "rule.no-label": "Aucun libellé",
+  "rule.labels": "Libellé « {name} »",
+  "rule.existing": "Appliquer aussi aux messages existants",
 
   "scripts.title": "Scripts d’autres logiciels",
   "scripts.about": "D’autres logiciels ont aussi enregistré des filtres. Ils ne sont pas modifiés ici.",
@@ -182,4 +187,17 @@ export default {
   "notified.off": "Cet appareil ne vous avertit pas des nouveaux messages.",
   "notified.on": "Cet appareil vous avertit des nouveaux messages de la boîte de réception tant que cette page est ouverte.",
   "notified.pushed": "Cet appareil vous avertit des nouveaux messages de la boîte de réception, même si cette page est fermée.",
+
+  "applying.title": "Appliquer aux messages existants",
+  "applying.mailbox": "Dossier",
+  "applying.count": { one: "{count} message correspond.", other: "{count} messages correspondent." },
+  "applying.no-forwards": "Les messages existants ne sont pas transférés.",
+
+  "blocking.do": "Bloquer l’expéditeur",
+  "blocking.done": "{address} est bloqué. Ses nouveaux messages iront dans le spam.",
+  "blocking.ended": "{address} n’est plus bloqué.",
+  "blocking.impossible": "Rien n’a été modifié : vos filtres sont désactivés, ou un autre logiciel les a modifiés.",
+  "blocking.title": "Expéditeurs bloqués",
+  "blocking.about": "Les nouveaux messages de ces adresses vont dans le spam.",
+  "blocking.unblock": "Débloquer",
 };

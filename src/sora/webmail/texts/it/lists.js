@@ -41,7 +41,7 @@ export default {
 
   "search.filters": "Filtri di ricerca",
   "search.no-mailbox": "La cartella «{name}» non esiste.",
-  "search.unknown": "«{term}» non è riconosciuto. Tra virgolette viene cercato come testo. Filtri: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "«{term}» non è riconosciuto. Tra virgolette viene cercato come testo. Filtri: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "«{term}» è incompleto.",
   "search.date": "«{term}» non contiene una data valida. Esempio: 2027-01-31.",
   "search.ambiguous": "In «{term}» giorno e mese possono essere confusi. Esempio non ambiguo: 2027-01-31.",
@@ -80,6 +80,7 @@ export default {
     one: "Eliminare definitivamente il messaggio in {mailbox}?",
     other: "Eliminare definitivamente tutti i messaggi ({count}) in {mailbox}?",
   },
+  "list.me": "io",
 
   "order.newest": "Prima i più recenti",
   "order.oldest": "Prima i meno recenti",
@@ -164,4 +165,21 @@ export default {
   "action.move": "Sposta in…",
   "action.undo": "Annulla",
   "action.help": "Scorciatoie da tastiera",
+  "action.label": "Etichette …",
+  "action.go-starred": "Vai ai messaggi speciali",
+
+  "labels.title": "Etichette",
+  "labels.add": "Nuova etichetta",
+  "labels.apply": "Applica",
+  "labels.edit": "Modifica etichetta",
+  "labels.taken": "Un’altra etichetta ha questo nome.",
+  "labels.colour-number": "Colore {number}",
+  "labels.confirm-delete": "Eliminare l’etichetta «{name}»? I messaggi restano.",
+  "labels.about": "Un messaggio può avere più etichette e resta nella sua cartella. Altri programmi le mostrano come tag o parole chiave.",
+
+  "standard-label.1": "Importante",
+  "standard-label.2": "Lavoro",
+  "standard-label.3": "Personale",
+  "standard-label.4": "Da fare",
+  "standard-label.5": "Più tardi",
 };

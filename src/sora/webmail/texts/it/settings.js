@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Posta eliminata",
   "settings.access": "Password e dispositivi",
   "settings.display": "Lingua e aspetto",
+  "settings.labels": "Etichette",
 
   "absence.about": "Ogni mittente riceve questa risposta una volta alla settimana. Le mailing list e lo spam non la ricevono.",
   "absence.answer": "Rispondi automaticamente",
@@ -75,9 +76,13 @@ export default {
   "rule.add": "Aggiungi una condizione",
   "rule.remove": "Rimuovi la condizione",
   "rule.then": "Allora",
-  "rule.place": "Destinazione",
+  "rule.place": "Sposta in",
   "rule.forward": "Invia una copia a",
   "rule.stops": "Non applicare altre regole",
+  "rule.label": "Aggiungi l’etichetta",
+  "rule.no-label": "Nessuna etichetta",
+  "rule.labels": "Etichetta «{name}»",
+  "rule.existing": "Applica anche ai messaggi esistenti",
 
   "scripts.title": "Script di altri programmi",
   "scripts.about": "Anche altri programmi hanno salvato dei filtri. Qui non vengono modificati.",
@@ -179,4 +184,17 @@ export default {
   "notified.off": "Questo dispositivo non segnala la nuova posta.",
   "notified.on": "Questo dispositivo segnala la nuova posta in arrivo finché questa pagina è aperta.",
   "notified.pushed": "Questo dispositivo segnala la nuova posta in arrivo anche quando questa pagina è chiusa.",
+
+  "applying.title": "Applica ai messaggi esistenti",
+  "applying.mailbox": "Cartella",
+  "applying.count": { one: "{count} messaggio corrisponde.", other: "{count} messaggi corrispondono." },
+  "applying.no-forwards": "I messaggi esistenti non vengono inoltrati.",
+
+  "blocking.do": "Blocca il mittente",
+  "blocking.done": "{address} è bloccato. I suoi nuovi messaggi finiranno nello spam.",
+  "blocking.ended": "{address} non è più bloccato.",
+  "blocking.impossible": "Nessuna modifica: i filtri sono disattivati o un altro programma li ha modificati.",
+  "blocking.title": "Mittenti bloccati",
+  "blocking.about": "I nuovi messaggi da questi indirizzi finiscono nello spam.",
+  "blocking.unblock": "Sblocca",
 };

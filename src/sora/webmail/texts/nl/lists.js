@@ -35,7 +35,7 @@ export default {
 
   "search.filters": "Zoekfilters",
   "search.no-mailbox": "Er is geen map ‘{name}’.",
-  "search.unknown": "‘{term}’ wordt niet begrepen. Tussen aanhalingstekens wordt het als tekst gezocht. Filters: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "‘{term}’ wordt niet begrepen. Tussen aanhalingstekens wordt het als tekst gezocht. Filters: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "‘{term}’ is onvolledig.",
   "search.date": "‘{term}’ bevat geen geldige datum. Voorbeeld: 2027-01-31.",
   "search.ambiguous": "In ‘{term}’ kunnen dag en maand verwisseld zijn. Schrijf de datum als 2027-01-31.",
@@ -74,6 +74,7 @@ export default {
     one: "Het bericht in {mailbox} definitief verwijderen?",
     other: "Alle {count} berichten in {mailbox} definitief verwijderen?",
   },
+  "list.me": "ik",
 
   "order.newest": "Nieuwste eerst",
   "order.oldest": "Oudste eerst",
@@ -152,4 +153,21 @@ export default {
   "action.move": "Verplaatsen naar…",
   "action.undo": "Ongedaan maken",
   "action.help": "Sneltoetsen",
+  "action.label": "Labels …",
+  "action.go-starred": "Naar berichten met ster",
+
+  "labels.title": "Labels",
+  "labels.add": "Nieuw label",
+  "labels.apply": "Toepassen",
+  "labels.edit": "Label bewerken",
+  "labels.taken": "Een ander label heeft deze naam.",
+  "labels.colour-number": "Kleur {number}",
+  "labels.confirm-delete": "Het label ‘{name}’ verwijderen? De berichten blijven bewaard.",
+  "labels.about": "Een bericht kan meerdere labels hebben en blijft in zijn map. Andere mailprogramma’s tonen ze als tags of trefwoorden.",
+
+  "standard-label.1": "Belangrijk",
+  "standard-label.2": "Werk",
+  "standard-label.3": "Persoonlijk",
+  "standard-label.4": "Te doen",
+  "standard-label.5": "Later",
 };

@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Verwijderde e-mail",
   "settings.access": "Wachtwoorden en apparaten",
   "settings.display": "Taal en weergave",
+  "settings.labels": "Labels",
 
   "absence.about": "Iedereen die u schrijft, krijgt dit antwoord eenmaal per week. Mailinglijsten en spam krijgen het niet.",
   "absence.answer": "Automatisch antwoorden",
@@ -76,9 +77,13 @@ export default {
   "rule.add": "Voorwaarde toevoegen",
   "rule.remove": "Voorwaarde verwijderen",
   "rule.then": "Dan",
-  "rule.place": "Bestemming",
+  "rule.place": "Verplaatsen naar",
   "rule.forward": "Kopie sturen naar",
   "rule.stops": "Geen verdere regels toepassen",
+  "rule.label": "Label toevoegen",
+  "rule.no-label": "Geen label",
+  "rule.labels": "Label ‘{name}’",
+  "rule.existing": "Ook op bestaande berichten toepassen",
 
   "scripts.title": "Scripts van andere programma’s",
   "scripts.about": "Andere programma’s hebben ook filters opgeslagen. Die worden hier niet gewijzigd.",
@@ -178,4 +183,17 @@ export default {
   "notified.off": "Dit apparaat meldt geen nieuwe e-mail.",
   "notified.on": "Dit apparaat meldt nieuwe e-mail in Postvak IN zolang deze pagina open is.",
   "notified.pushed": "Dit apparaat meldt nieuwe e-mail in Postvak IN, ook als deze pagina gesloten is.",
+
+  "applying.title": "Op bestaande berichten toepassen",
+  "applying.mailbox": "Map",
+  "applying.count": { one: "{count} bericht voldoet.", other: "{count} berichten voldoen." },
+  "applying.no-forwards": "Bestaande berichten worden niet doorgestuurd.",
+
+  "blocking.do": "Afzender blokkeren",
+  "blocking.done": "{address} is geblokkeerd. Nieuwe berichten van dit adres gaan naar spam.",
+  "blocking.ended": "{address} is niet meer geblokkeerd.",
+  "blocking.impossible": "Er is niets gewijzigd: de filters staan uit, of een ander programma heeft ze bewerkt.",
+  "blocking.title": "Geblokkeerde afzenders",
+  "blocking.about": "Nieuwe berichten van deze adressen gaan naar spam.",
+  "blocking.unblock": "Deblokkeren",
 };

@@ -50,7 +50,7 @@ export default {
 
   "search.filters": "Filtry wyszukiwania",
   "search.no-mailbox": "Nie ma folderu „{name}”.",
-  "search.unknown": "Nie rozpoznano „{term}”. W cudzysłowie zostanie wyszukane jako tekst. Filtry: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "Nie rozpoznano „{term}”. W cudzysłowie zostanie wyszukane jako tekst. Filtry: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "Wyrażenie „{term}” jest niepełne.",
   "search.date": "„{term}” nie zawiera prawidłowej daty. Przykład: 2027-01-31.",
   "search.ambiguous": "W „{term}” można pomylić dzień z miesiącem. Wpisz datę jak 2027-01-31.",
@@ -96,6 +96,7 @@ export default {
     many: "Trwale usunąć wszystkie wiadomości ({count}) z folderu {mailbox}?",
     other: "Trwale usunąć wszystkie wiadomości ({count}) z folderu {mailbox}?",
   },
+  "list.me": "ja",
 
   "order.newest": "Od najnowszych",
   "order.oldest": "Od najstarszych",
@@ -209,4 +210,21 @@ export default {
   "action.move": "Przenieś do…",
   "action.undo": "Cofnij",
   "action.help": "Skróty klawiszowe",
+  "action.label": "Etykiety …",
+  "action.go-starred": "Przejdź do oznaczonych gwiazdką",
+
+  "labels.title": "Etykiety",
+  "labels.add": "Nowa etykieta",
+  "labels.apply": "Zastosuj",
+  "labels.edit": "Edytuj etykietę",
+  "labels.taken": "Inna etykieta ma tę nazwę.",
+  "labels.colour-number": "Kolor {number}",
+  "labels.confirm-delete": "Usunąć etykietę „{name}”? Wiadomości pozostaną.",
+  "labels.about": "Wiadomość może mieć kilka etykiet i pozostaje w swoim folderze. Inne programy pokazują je jako tagi lub słowa kluczowe.",
+
+  "standard-label.1": "Ważne",
+  "standard-label.2": "Praca",
+  "standard-label.3": "Osobiste",
+  "standard-label.4": "Do zrobienia",
+  "standard-label.5": "Później",
 };

@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Usunięta poczta",
   "settings.access": "Hasła i urządzenia",
   "settings.display": "Język i wygląd",
+  "settings.labels": "Etykiety",
 
   "absence.about":
     "Każdy, kto do Ciebie napisze, otrzyma tę odpowiedź raz w tygodniu. Nie dotyczy to list mailingowych ani spamu.",
@@ -76,9 +77,13 @@ export default {
   "rule.add": "Dodaj warunek",
   "rule.remove": "Usuń warunek",
   "rule.then": "Wtedy",
-  "rule.place": "Miejsce docelowe",
+  "rule.place": "Przenieś do",
   "rule.forward": "Wyślij kopię na adres",
   "rule.stops": "Nie stosuj kolejnych reguł",
+  "rule.label": "Dodaj etykietę",
+  "rule.no-label": "Bez etykiety",
+  "rule.labels": "Etykieta „{name}”",
+  "rule.existing": "Zastosuj także do istniejących wiadomości",
 
   "scripts.title": "Skrypty innych programów",
   "scripts.about": "Inne programy też zapisały filtry. Nie są one tu zmieniane.",
@@ -189,4 +194,22 @@ export default {
   "notified.off": "To urządzenie nie powiadamia o nowej poczcie.",
   "notified.on": "To urządzenie powiadamia o nowej poczcie w odebranych, gdy ta strona jest otwarta.",
   "notified.pushed": "To urządzenie powiadamia o nowej poczcie w odebranych także wtedy, gdy ta strona jest zamknięta.",
+
+  "applying.title": "Zastosuj do istniejących wiadomości",
+  "applying.mailbox": "Folder",
+  "applying.count": {
+    one: "Pasuje {count} wiadomość.",
+    few: "Pasują {count} wiadomości.",
+    many: "Pasuje {count} wiadomości.",
+    other: "Pasuje {count} wiadomości.",
+  },
+  "applying.no-forwards": "Istniejące wiadomości nie są przekazywane.",
+
+  "blocking.do": "Zablokuj nadawcę",
+  "blocking.done": "Zablokowano {address}. Nowe wiadomości z tego adresu trafią do spamu.",
+  "blocking.ended": "Odblokowano {address}.",
+  "blocking.impossible": "Nic nie zmieniono: filtry są wyłączone albo zmienił je inny program.",
+  "blocking.title": "Zablokowani nadawcy",
+  "blocking.about": "Nowe wiadomości z tych adresów trafiają do spamu.",
+  "blocking.unblock": "Odblokuj",
 };

@@ -35,7 +35,7 @@ export default {
 
   "search.filters": "Filtros de pesquisa",
   "search.no-mailbox": "A pasta “{name}” não existe.",
-  "search.unknown": "“{term}” não foi entendido. Entre aspas, é pesquisado como texto. Filtros: from:, to:, subject:, in:, is:unread, has:attachment, filename:, larger:, before:, after:",
+  "search.unknown": "“{term}” não foi entendido. Entre aspas, é pesquisado como texto. Filtros: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "“{term}” está incompleto.",
   "search.date": "“{term}” não tem uma data válida. Exemplo: 2027-01-31.",
   "search.ambiguous": "Em “{term}”, dia e mês podem ser confundidos. Escreva a data como 2027-01-31.",
@@ -74,6 +74,7 @@ export default {
     one: "Eliminar definitivamente a mensagem em {mailbox}?",
     other: "Eliminar definitivamente as {count} mensagens em {mailbox}?",
   },
+  "list.me": "eu",
 
   "order.newest": "Mais recentes primeiro",
   "order.oldest": "Mais antigas primeiro",
@@ -158,4 +159,21 @@ export default {
   "action.move": "Mover para…",
   "action.undo": "Desfazer",
   "action.help": "Atalhos de teclado",
+  "action.label": "Etiquetas …",
+  "action.go-starred": "Ir para as mensagens com estrela",
+
+  "labels.title": "Etiquetas",
+  "labels.add": "Nova etiqueta",
+  "labels.apply": "Aplicar",
+  "labels.edit": "Editar etiqueta",
+  "labels.taken": "Outra etiqueta tem este nome.",
+  "labels.colour-number": "Cor {number}",
+  "labels.confirm-delete": "Eliminar a etiqueta “{name}”? As mensagens ficam.",
+  "labels.about": "Uma mensagem pode ter várias etiquetas e fica na sua pasta. Outros programas mostram-nas como tags ou palavras-chave.",
+
+  "standard-label.1": "Importante",
+  "standard-label.2": "Trabalho",
+  "standard-label.3": "Pessoal",
+  "standard-label.4": "A fazer",
+  "standard-label.5": "Mais tarde",
 };

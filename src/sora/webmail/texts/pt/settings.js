@@ -25,6 +25,7 @@ export default {
   "settings.deleted": "Mensagens eliminadas",
   "settings.access": "Senhas e dispositivos",
   "settings.display": "Idioma e aparência",
+  "settings.labels": "Etiquetas",
 
   "absence.about": "Quem lhe escrever recebe esta resposta uma vez por semana. As listas de e-mail e o spam não a recebem.",
   "absence.answer": "Responder automaticamente",
@@ -75,9 +76,13 @@ export default {
   "rule.add": "Adicionar uma condição",
   "rule.remove": "Remover a condição",
   "rule.then": "Então",
-  "rule.place": "Destino",
+  "rule.place": "Mover para",
   "rule.forward": "Enviar uma cópia para",
   "rule.stops": "Não aplicar mais regras",
+  "rule.label": "Adicionar a etiqueta",
+  "rule.no-label": "Sem etiqueta",
+  "rule.labels": "Etiqueta “{name}”",
+  "rule.existing": "Aplicar também às mensagens existentes",
 
   "scripts.title": "Scripts de outros programas",
   "scripts.about": "Outros programas também guardaram filtros. Eles não são alterados aqui.",
@@ -89,15 +94,15 @@ export default {
   "scripts.show": "Mostrar “{name}”",
 
   "deleted.about": "O que foi eliminado definitivamente fica aqui durante algum tempo.",
-  "deleted.find": "Recuperar mensagens eliminadas definitivamente",
+  "deleted.find": "Restaurar mensagens eliminadas definitivamente",
   "deleted.from": "Eliminada de {mailbox}, {date}",
   "deleted.drafts": { one: "Mostrar {count} versão de um rascunho", other: "Mostrar {count} versões de rascunhos" },
   "deleted.all": "Selecionar tudo",
-  "deleted.restore": "Recuperar",
-  "deleted.restored": { one: "{count} mensagem recuperada.", other: "{count} mensagens recuperadas." },
-  "deleted.mailbox-restored": "Pasta “{name}” recuperada.",
+  "deleted.restore": "Restaurar",
+  "deleted.restored": { one: "{count} mensagem restaurada.", other: "{count} mensagens restauradas." },
+  "deleted.mailbox-restored": "Pasta “{name}” restaurada.",
   "deleted.more": "Mostrar mais",
-  "deleted.none": "Não há nada para recuperar.",
+  "deleted.none": "Não há nada para restaurar.",
 
   "factor.title": "Segundo fator",
   "factor.hint":
@@ -177,4 +182,17 @@ export default {
   "notified.off": "Este dispositivo não avisa sobre novas mensagens.",
   "notified.on": "Este dispositivo avisa sobre novas mensagens na caixa de entrada enquanto esta página estiver aberta.",
   "notified.pushed": "Este dispositivo avisa sobre novas mensagens na caixa de entrada, mesmo com esta página fechada.",
+
+  "applying.title": "Aplicar às mensagens existentes",
+  "applying.mailbox": "Pasta",
+  "applying.count": { one: "{count} mensagem corresponde.", other: "{count} mensagens correspondem." },
+  "applying.no-forwards": "As mensagens existentes não são encaminhadas.",
+
+  "blocking.do": "Bloquear o remetente",
+  "blocking.done": "{address} está bloqueado. As novas mensagens deste endereço vão para o spam.",
+  "blocking.ended": "{address} já não está bloqueado.",
+  "blocking.impossible": "Nada foi alterado: os filtros estão desativados ou outro programa editou-os.",
+  "blocking.title": "Remetentes bloqueados",
+  "blocking.about": "As novas mensagens destes endereços vão para o spam.",
+  "blocking.unblock": "Desbloquear",
 };

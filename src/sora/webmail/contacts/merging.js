@@ -1,0 +1,150 @@
+// Compares contacts and joins them. Nothing here needs the page or the server.
+
+import { addEntry, foldText, listAddresses, listEntries, listKept, NAME_PARTS } from "./cards.js";
+import { readDate, readName, readPart, readTitle } from "./cards.js";
+
+/** The properties that describe the stored card and not the person. */
+const TECHNICAL = ["@type", "version", "id", "uid", "addressBookIds", "created", "updated", "prodId", "kind", "name"];
+
+const listWords = (text) => foldText(text ?? "").match(/[\p{L}\p{N}]+/gu) ?? [];
+/** Return a text as two programs agree on it: without case, accents, spaces and punctuation. */
+const squash = (text) => listWords(text).join("") || (text ?? "").trim();
+const listAddressWords = ({ full, components = [] }) => [full, ...components.map((one) => one.value)].flatMap(listWords);
+const listNameWords = (card) => NAME_PARTS.flatMap((kind) => listWords(readPart(card.name, kind)));
+const writeDay = (date) => date.utc?.slice(0, 10).split("-").map(Number).join() ?? [date.year, date.month, date.day].join();
+
+/** By a property with entries: what an entry says, as texts that are the same however a file has written them. */
+const FACTS = {
+  emails: ({ address }) => [address.toLowerCase()],
+  phones: ({ number }) => [squash(number)],
+  links: ({ uri }) => [uri],
+  onlineServices: ({ uri, user }) => [squash(uri ?? user)],
+  nicknames: ({ name }) => [squash(name)],
+  titles: ({ name }) => [squash(name)],
+  organizations: ({ name, units = [] }) => [name, ...units.map((unit) => unit.name)].filter(Boolean).map(squash),
+  anniversaries: ({ kind, date }) => [`${kind} ${writeDay(date)}`],
+  media: ({ kind, uri, blobId }) => [`${kind} ${uri?.replace(/^data:[^,]*,/, "") ?? blobId}`],
+};
+
+/** What a card says, for the question whether another card says more. */
+export class CardKnowledge {
+  constructor(card) {
+    this.facts = new Map(Object.entries(FACTS).map(([name, list]) => [name, new Set(listEntries(card, name).flatMap(list))]));
+    const nicknames = listEntries(card, "nicknames").map((one) => one.name);
+    this.nameWords = new Set([...[readTitle(card), ...nicknames].flatMap(listWords), ...listNameWords(card)]);
+    this.title = squash(readTitle(card));
+    this.addresses = listEntries(card, "addresses").map((one) => new Set(listAddressWords(one)));
+    this.noteLines = new Set(listEntries(card, "notes").flatMap(({ note }) => note.split("\n").map(squash)));
+    this.kept = new Set(listKept(card).map(([name, , , value]) => `${name} ${squash(String(value))}`));
+  }
+
+  hasAddress(words) {
+    return this.addresses.some((known) => words.every((word) => known.has(word)));
+  }
+
+  hasEntry(property, entry) {
+    if (property === "addresses") return this.hasAddress(listAddressWords(entry));
+    return FACTS[property](entry).every((fact) => this.facts.get(property).has(fact));
+  }
+
+  /** A table for Outlook has in its notes what its columns have no room for. */
+  hasNoteLine(line) {
+    const [text, words] = [squash(line), listWords(line)];
+    const isValue = [["emails", line.trim().toLowerCase()], ["phones", text], ["links", line.trim()]].some(([name, fact]) =>
+      this.facts.get(name).has(fact),
+    );
+    return !text || this.noteLines.has(text) || isValue || (words.length > 0 && this.hasAddress(words));
+  }
+
+  hasKept([name, , , value]) {
+    const text = squash(String(value));
+    return this.kept.has(`${name} ${text}`) || (name === "impp" && this.facts.get("onlineServices").has(text));
+  }
+
+  hasName(card) {
+    // A vCard needs a name, so a contact without one is written with its number.
+    if (squash(readName(card)) === this.title && !card.name?.components) return true;
+    return [...listWords(readName(card)), ...listNameWords(card)].every((word) => this.nameWords.has(word));
+  }
+
+  /** Whether a card that was read from a file adds nothing. */
+  covers(card) {
+    const hasEntries = (property) => listEntries(card, property).every((entry) => this.hasEntry(property, entry));
+    return (
+      this.hasName(card) &&
+      [...Object.keys(FACTS), "addresses"].every(hasEntries) &&
+      listEntries(card, "notes").every(({ note }) => note.split("\n").every((line) => this.hasNoteLine(line))) &&
+      listKept(card).every((one) => this.hasKept(one))
+    );
+  }
+}
+
+/** Return the forms in which files write the name of a card. */
+export function listNameKeys(card) {
+  // A card with nothing but a phone number is called by that, with or without spaces.
+  if (!/\p{L}/u.test(readTitle(card))) return [squash(readTitle(card))];
+  const keys = [listWords(readTitle(card)), listNameWords(card)].map((words) => words.sort().join(" "));
+  return [...new Set(keys.filter(Boolean))];
+}
+
+/** Return the email addresses and phone numbers of a card, for comparisons. */
+export function listWays(card) {
+  return ["emails", "phones"].flatMap((property) => listEntries(card, property).flatMap(FACTS[property]));
+}
+
+export function shareAddress(card, other) {
+  const addresses = new Set(listAddresses(card).map((one) => one.toLowerCase()));
+  return listAddresses(other).some((one) => addresses.has(one.toLowerCase()));
+}
+
+/** Whether two cards cannot be of one person, such as a father and a son with one name and one telephone. */
+export function haveOtherBirthdays(card, other) {
+  const [a, b] = [card, other].map((one) => readDate(one, "birth"));
+  return Boolean(a && b) && ["year", "month", "day"].some((part) => a[part] && b[part] && a[part] !== b[part]);
+}
+
+function addNoteLines(card, lines) {
+  const [first] = listEntries(card, "notes");
+  if (first) first.note = [first.note, ...lines].join("\n");
+  else addEntry(card, "notes", { note: lines.join("\n") });
+}
+
+/**
+ * Return a card with all that it says, and all that other cards add. Their other names become nicknames.
+ * @returns {{card: object, dropped: string[]}} `dropped`: unknown properties in which the cards differ; the first value stays
+ */
+export function mergeCards(first, others) {
+  const [card, dropped] = [structuredClone(first), new Set()];
+  for (const other of structuredClone(others)) {
+    if (!readName(card) && other.name) card.name = other.name;
+    const known = new CardKnowledge(card);
+    if (!known.hasName(other)) {
+      const parts = NAME_PARTS.map((kind) => readPart(other.name, kind)).filter(Boolean).join(" ");
+      const names = new Set([readName(other), parts].filter((full) => !known.hasName({ name: { full } })));
+      for (const name of names) addEntry(card, "nicknames", { name });
+    }
+    for (const [property, value] of Object.entries(other).filter(([name]) => !TECHNICAL.includes(name))) {
+      if (property in FACTS || property === "addresses") {
+        // The key of an organization is another one in the joined card.
+        const entries = listEntries(other, property).map(({ organizationId, pref, ...entry }) => entry);
+        for (const entry of entries) if (!known.hasEntry(property, entry)) addEntry(card, property, entry);
+      } else if (property === "notes") {
+        const lines = listEntries(other, property).flatMap(({ note }) => note.split("\n"));
+        const added = lines.filter((line) => !line || !known.hasNoteLine(line));
+        if (added.some(Boolean)) addNoteLines(card, added);
+      } else if (property === "vCardProps") {
+        card.vCardProps = [...listKept(card), ...listKept(other).filter((one) => !known.hasKept(one))];
+      } else if (property === "keywords") card.keywords = { ...value, ...card.keywords };
+      else if (!(property in card)) card[property] = value;
+      else if (JSON.stringify(card[property]) !== JSON.stringify(value)) dropped.add(property);
+    }
+  }
+  return { card, dropped: [...dropped] };
+}
+
+/** Return the patch of ContactCard/set that turns one version of a card into another. */
+export function makeCardPatch(before, after) {
+  const names = [...new Set([...Object.keys(before), ...Object.keys(after)])];
+  const differing = names.filter((name) => JSON.stringify(before[name]) !== JSON.stringify(after[name]));
+  return Object.fromEntries(differing.map((name) => [name, after[name] ?? null]));
+}

@@ -1,0 +1,69 @@
+// Puts a copy of what the user sends in the name of a team into the team's mailboxes, where colleagues can read it.
+
+import { accountId, accountOf, call, changeObjects, listAccounts } from "../jmap/connection.js";
+import { readPlaces } from "../mail/changes.js";
+import { isPersonalAddress } from "../mail/identities.js";
+import { findRole, mailboxLabel } from "../mail/mailboxes.js";
+import { state } from "../store.js";
+import { t } from "../texts/texts.js";
+
+const listSharedAccounts = () => listAccounts().filter(({ id }) => id !== accountId());
+
+async function findByMessageId(account, messageId) {
+  const [answer] = await call(["Email/query", { accountId: account, filter: { header: ["Message-ID", messageId] } }]);
+  return answer.ids;
+}
+
+/** Return the account of the team with an address, and the message there that is answered; each may be undefined. */
+async function findTeam(address, { originId, inReplyTo }) {
+  const named = (name) => listSharedAccounts().find((one) => one.name.toLowerCase() === name.toLowerCase())?.id;
+  const owner = named(address);
+  const origin = originId && accountOf(originId) !== accountId() ? accountOf(originId) : undefined;
+  if (origin && (owner ?? origin) === origin) return { account: origin, answeredId: originId };
+  // A draft that was opened again knows only the Message-ID. Mailboxes of a whole domain have the domain as their owner.
+  const account = owner ?? named(address.split("@").at(-1));
+  const [answeredId] = account && inReplyTo?.[0] ? await findByMessageId(account, inReplyTo[0]) : [];
+  return { account: answeredId ? account : owner, answeredId };
+}
+
+/** Return the team's mailbox for sent mail, or else that of the answered message, if the user may add to it. */
+async function findTeamMailbox(account, answeredId) {
+  const places = answeredId ? (await readPlaces([answeredId])).get(answeredId) : {};
+  const mailboxes = [findRole("sent", account), ...Object.keys(places ?? {}).map((id) => state.mailboxes.get(id))];
+  return mailboxes.find((one) => one?.myRights.mayAddItems);
+}
+
+/**
+ * Copy a sent Email if its sender is a team. Returns what the user is told of that; the message has left in any case.
+ * @param {string} emailId
+ * @param {import("../mail/identities.js").Identity} identity
+ * @param {{originId?: string, inReplyTo?: string[] | null}} answered the Email that it answers or forwards
+ */
+export async function copyToTeam(emailId, identity, answered) {
+  if (isPersonalAddress(identity)) return "";
+  try {
+    const { account, answeredId } = await findTeam(identity.email, answered);
+    if (!account) return "";
+    const mailbox = await findTeamMailbox(account, answeredId);
+    if (!mailbox) return t("write.no-team-copy");
+    const copy = { id: emailId, mailboxIds: { [mailbox.id]: true }, keywords: { $seen: true } };
+    await changeObjects(["Email/copy", { fromAccountId: accountId(), accountId: account, create: { copy } }]);
+    return t("write.team-copy", { mailbox: mailboxLabel(mailbox) });
+  } catch {
+    return t("write.no-team-copy");
+  }
+}
+
+/** Delete the copies of a message whose sending was cancelled. Returns whether none is left. */
+export async function removeTeamCopies({ from, messageId }) {
+  if (!messageId || !from || from.some(isPersonalAddress)) return true;
+  try {
+    for (const { id } of listSharedAccounts()) {
+      const destroy = await findByMessageId(id, messageId[0]);
+      if (destroy.length) await changeObjects(["Email/set", { destroy }]);
+    }
+    return true;
+  } catch {
+    return false;
+  }
+}

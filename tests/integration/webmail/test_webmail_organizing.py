@@ -1,0 +1,240 @@
+"""The webmail in a browser: labels, starred mail, blocked senders, rules for existing mail, receipts and teams."""
+
+import json
+from email import message_from_bytes, policy
+from typing import Any
+
+from tests.integration.serving import ANNA, fetched
+from tests.integration.webmail.test_webmail import ONE, make_message
+from tests.integration.webmail.test_webmail_lists import REPLY, TEAM, FolderTests
+from tests.integration.webmail.webmail_user import WebmailUser, write_import
+
+REQUESTS_MAX = 10
+"""Requests of a returning visitor before the inbox appears, with the page itself and all cached files."""
+COUNT_REQUESTS = """new MutationObserver(() => {
+  if (document.querySelector(".row .subject")) window.shownAt ??= performance.now();
+}).observe(document, { childList: true, subtree: true })"""
+ASKING = "Disposition-Notification-To: bob@example.net\r\n"
+MATCHES = """%s.then(({ matchesRule }) => %s.map(([part, test, value]) => matchesRule(
+  { from: [{ name: "Bob Müller", email: "bob@example.net" }], to: null, cc: [{ email: "a@b" }], size: 2048 },
+  { conditions: [{ part, test, value }], needsAll: true })))"""
+CONDITIONS = {
+    ("from", "contains", "MÜL"): True,
+    ("from", "is", "BOB@example.net"): True,
+    ("from", "is", "bob@example"): False,
+    ("to", "lacks", "a@b"): False,
+    ("list", "lacks", "club"): True,
+    ("size", "above", "0.001"): True,
+    ("size", "below", "0.002"): False,
+}
+
+
+class OrganizingTests(FolderTests):
+    """A user who sorts mail, and answers it for a team."""
+
+    def read_messages(self, mailbox: str) -> list[Any]:
+        """Return the user's messages in a mailbox."""
+        with self.connect() as client:
+            client.select(mailbox, readonly=True)
+            return [message_from_bytes(one, policy=policy.default) for one in fetched(client)]
+
+    def use_labels(self, user: WebmailUser) -> None:
+        """A label is a keyword, has a list of its own, and keeps its messages when it is renamed."""
+        user.open_message("Offer")
+        user.browser.press("s")
+        user.browser.press("l")
+        self.type_into(user, ".label-chooser [name=name]", "Büro Plan")
+        user.click("Apply")
+        self.wait_for_count("INBOX", 1, "KEYWORD b=c3=bcro_plan")
+        for name in ("Starred", "Büro Plan"):
+            self.open_folder(user, name)
+            user.wait(f"document.querySelector('.list .title').innerText.trim() === '{name}'")
+            user.wait_for_subjects("Offer")
+        user.browser.run("location.hash = '#/settings/labels'")
+        user.click("Edit label")
+        self.type_into(user, "dialog [name=name]", "Office")
+        user.click("Save")
+        self.open_folder(user, "Office")
+        user.browser.ask("Page.reload")
+        user.wait("document.querySelector('.row .label').innerText === 'Office'")
+        user.browser.run("location.hash = '#/settings/labels'")
+        user.click("Delete")
+        self.confirm(user, "Delete the label “Office”? The messages stay.")
+        user.wait_for_text("“Office” deleted.")
+        self.wait_for_count("INBOX", 0, "KEYWORD b=c3=bcro_plan")
+        user.click("Undo")
+        user.wait("document.querySelector('.things .label').innerText === 'Office'")
+        self.wait_for_count("INBOX", 1, "KEYWORD b=c3=bcro_plan")
+        user.wait_for_text("Undone.")
+
+    def apply_rule(self, user: WebmailUser) -> None:
+        """A new rule moves the messages that it would have moved, after it has counted them."""
+        user.click("Filters")
+        user.click("Add a rule")
+        self.type_into(user, ".conditions .value", "ARL@")
+        archive = user.browser.run(
+            "[...document.querySelectorAll('.rule option')].find((o) => o.text === 'Archive').value"
+        )
+        self.type_into(user, ".rule label select", archive)
+        self.type_into(user, ".rule [name=label]", "b=c3=bcro_plan")
+        user.click("Also apply to existing messages")
+        user.click("Save")
+        user.wait_for_text("1 message matches.")
+        user.click("Apply")
+        user.wait_for_text("1 message updated.")
+        self.answers.deliver(make_message("Later").replace(b"bob@", b"carl@"))
+        self.wait_for_count("Archive", 2, "KEYWORD b=c3=bcro_plan")
+        found = user.browser.run(MATCHES % (write_import("settings/rule-applying.js"), json.dumps(list(CONDITIONS))))
+        self.assertEqual(dict(zip(CONDITIONS, found, strict=True)), CONDITIONS)
+
+    def block_sender(self, user: WebmailUser) -> None:
+        """New mail of a blocked sender goes to spam, until the block ends. The rules stay."""
+        self.open_folder(user, "Inbox")
+        user.open_message("Offer")
+        user.click("More")
+        user.click("Block this sender")
+        user.wait_for_text("bob@example.net is blocked.")
+        self.answers.deliver(make_message("Blocked").replace(b"bob@", b"BOB@"))
+        self.answers.deliver(make_message("Other").replace(b"bob@", b"carl@"))
+        self.wait_for_count("Junk", 1)
+        self.wait_for_count("Archive", 3)
+        user.browser.run("location.hash = '#/settings/filters'")
+        user.wait("document.querySelector('.blocked button')")
+        user.browser.run("document.querySelector('.blocked button').click()")
+        user.wait_for_text("Saved.")
+        self.answers.deliver(make_message("Welcome"))
+        self.wait_for_count("INBOX", 2)
+
+    async def test_webmail_user_can_label_mail_apply_a_new_rule_and_block_a_sender(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", make_message("Offer"), make_message("News").replace(b"bob@", b"carl@"))
+            user.sign_in()
+            self.use_labels(user)
+            self.apply_rule(user)
+            self.block_sender(user)
+
+        await self.visit(visit)
+
+    async def test_returning_visitor_sees_the_inbox_after_few_requests_and_a_long_conversation_folded(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            own = make_message("Re: Plan", more=REPLY).replace(b"Bob <bob@example.net>", ANNA.encode())
+            replies = [make_message("Re: Plan", f"Text {number}", more=REPLY) for number in range(6)]
+            self.append("INBOX", make_message("Plan", more=ONE), *replies, own)
+            with self.connect() as client:
+                client.select()
+                client.store("1:*", "+FLAGS", r"\Seen")
+            user.sign_in()
+            user.wait("document.querySelector('.row .people').innerText === 'Bob, me'")
+            user.browser.ask("Page.addScriptToEvaluateOnNewDocument", source=COUNT_REQUESTS)
+            user.browser.ask("Page.reload")
+            user.wait("window.shownAt")
+            user.browser.run("document.querySelector('.row a').click()")
+            user.click("5 more messages")
+            user.wait("document.querySelectorAll('.message').length === 8")
+            begun = "performance.getEntriesByType('resource').filter((one) => one.startTime < window.shownAt)"
+            addresses = [user.url, *user.browser.run(f"{begun}.map((one) => one.name)")]
+            self.assertLessEqual(len(addresses), REQUESTS_MAX, addresses)
+
+        await self.visit(visit)
+
+    def exchange_receipts(self, user: WebmailUser) -> None:
+        """A receipt is sent or refused once, and a request for one stays in a saved draft."""
+        for subject, answer in (("Contract", "Send receipt"), ("Advert", "Ignore")):
+            user.open_message(subject)
+            user.wait_for_text("bob@example.net asks for a read receipt.")
+            user.click(answer)
+            user.wait("!document.querySelector('.receipt')")
+        self.wait_for_count("INBOX", 2, "KEYWORD $mdnsent")
+        self.wait_until(lambda: self.sink.taken == {"Read: Contract": 1}, "the receipt has not arrived")
+        user.click("Reply")
+        user.wait(
+            "document.querySelector('.short-quotation') && !document.querySelector('#write-subject').offsetParent"
+        )
+        user.click("More fields")
+        user.click("Show the quoted text")
+        user.wait(
+            "!document.querySelector('.short-quotation') && document.querySelector('#write-subject').offsetParent"
+        )
+        user.click("More ways to send")
+        user.click("Request a read receipt")
+        user.click("Close and keep the draft")
+        user.click("Continue writing")
+        user.wait_for_text("A read receipt is requested.")
+        user.click("Send")
+        user.wait_for_text("Message sent.")
+        self.assertEqual([one["Disposition-Notification-To"] for one in self.read_messages("Sent")], [ANNA])
+
+    def answer_as_team(self, user: WebmailUser) -> None:
+        """The team's copy is beside the question, or in the team's Sent if that is shared. "Undo" removes it."""
+        self.open_folder(user, "Sales")
+        user.open_message("Order")
+        user.click("Reply")
+        user.click("Send")
+        user.wait_for_text(f"The team has a copy in {TEAM} / Sales.")
+        self.wait_for_count("Sales", 1, f"FROM {TEAM} UNDRAFT", address=TEAM)
+        user.click("Undo")
+        self.wait_for_count("Sales", 0, f"FROM {TEAM}", address=TEAM)
+        with self.connect(TEAM) as client:
+            client.setacl("Sent", ANNA, "lrswite")
+        user.wait("[...document.querySelectorAll('.mailboxes .name')].filter((one) => one.innerText === 'Sent')[1]")
+        user.click("Send")
+        self.wait_for_count("Sent", 1, f"FROM {TEAM}", address=TEAM)
+        self.wait_for_count("Sales", 1, address=TEAM)
+        user.wait("!document.querySelector('.composer')")
+
+    async def test_webmail_exchanges_read_receipts_and_shows_the_team_an_answer_from_its_address(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            self.append("INBOX", make_message("Contract", more=ASKING), make_message("Advert", more=ASKING + REPLY))
+            self.append("Sales", make_message("Order", more=ONE).replace(ANNA.encode(), TEAM.encode()), address=TEAM)
+            with self.connect(TEAM) as client:
+                client.setacl("Sales", ANNA, "lrswite")
+            user.sign_in()
+            self.exchange_receipts(user)
+            self.answer_as_team(user)
+
+        await self.create_team()
+        await self.visit(visit)
+
+    async def test_draft_that_was_changed_in_two_tabs_is_sent_again_only_after_a_question(self) -> None:
+        def change_draft(user: WebmailUser, text: str) -> None:
+            self.type_into(user, "textarea.text", text)
+            user.browser.run(
+                f"Promise.all([{write_import('writing/saving.js')}, {write_import('store.js')}])"
+                ".then(([saving, store]) => saving.saveDraft(store.state.draft))"
+            )
+
+        def open_draft(user: WebmailUser) -> None:
+            self.open_folder(user, "Drafts")
+            user.open_message("Offer")
+            user.click("Continue writing")
+            user.wait("document.querySelector('textarea.text')")
+
+        def visit(user: WebmailUser) -> None:
+            draft = make_message("Offer", more=ONE).replace(b"Bob <bob@example.net>", ANNA.encode())
+            user.sign_in()
+            with self.connect() as client:
+                client.append("Drafts", r"(\Draft \Seen)", "", draft)
+            open_draft(user)
+            first = user.browser.open_tab()
+            user.browser.set_screen(1_280, 800)
+            user.browser.go(user.url)
+            open_draft(user)
+            change_draft(user, "200")
+            second = user.browser.get_tab()
+            user.browser.use_tab(first)
+            change_draft(user, "100")
+            user.wait_for_text("Both versions are kept in Drafts.")
+            user.click("Send")
+            user.wait_for_text("Message sent.")
+            user.browser.use_tab(second)
+            user.click("Send")
+            user.click("Cancel")
+            user.wait_for_text("An earlier version was sent already.")
+            self.assertEqual([one.get_content().strip() for one in self.read_messages("Drafts")], ["200"])
+            user.click("Send")
+            self.confirm(user, "Another version of this message was sent already. Send this one, too?")
+            user.wait_for_text("Message sent.")
+            self.assertEqual(len({one["Message-ID"] for one in self.read_messages("Sent")}), 2)
+
+        await self.create_team()
+        await self.visit(visit)
