@@ -5,9 +5,8 @@ batches are then stored one after the other. So UIDs ascend, and the last record
 """
 
 from collections import deque
-from collections.abc import AsyncIterator, Iterator, Sequence
+from collections.abc import AsyncIterator, Sequence
 from datetime import datetime
-from functools import cache, partial
 from operator import itemgetter
 from typing import Final
 
@@ -18,6 +17,7 @@ from sora import aio
 from sora.admin.migration.batches import raise_over_quota, split_batches
 from sora.admin.migration.bulk_run import AccountReport, BlockingRunner, BulkRun
 from sora.admin.migration.maildir import file_names, unique_ids
+from sora.admin.migration.maildir.flag_changes import find_flag_changes
 from sora.admin.migration.maildir.folders import MESSAGE_FOLDERS, MaildirFolder
 from sora.admin.migration.maildir.reading import (
     NEW_FOLDER,
@@ -38,7 +38,6 @@ from sora.admin.migration.maildir.state_database import (
     PendingMessage,
 )
 from sora.core.errors import OverQuota, SoraError
-from sora.core.flags import FlagChangeMode
 from sora.core.mailbox.names import INBOX
 from sora.mail.importing import (
     IMPORT_ACTOR,
@@ -48,7 +47,7 @@ from sora.mail.importing import (
     MessageFingerprint,
     StorableMessage,
 )
-from sora.storage.interfaces.model import FlagChange, InsertedMessage, MailboxRow, NewBody
+from sora.storage.interfaces.model import InsertedMessage, MailboxRow, NewBody
 
 PROCESSES_FROM_MESSAGES: Final = 1_000
 """With fewer new messages no processes are started: a start takes as long as some hundred messages."""
@@ -157,14 +156,7 @@ class MailboxImport:
         `row` is the mailbox if the account has it already.
         """
         run, options, state = self._run, self._options, self._state
-        mailbox_record = None if options.again else state.find_mailbox(self._name)
-        if mailbox_record is not None and not _is_same_mailbox(mailbox_record, row) and not options.is_after_move:
-            # The mailbox was deleted here or the database was restored, so the recorded state is no longer valid.
-            mailbox_record = None
-        if mailbox_record is None and not options.dry_run:
-            state.forget_mailbox(self._name)
-        if mailbox_record is not None and row is not None:
-            await self._record_pending(row, mailbox_record.uid_next)
+        mailbox_record = await self._find_record(row)
         now = await run.threads.run(make_signature, self._root, self._folder.path)
         imported = state.list_messages(self._name) if mailbox_record is not None else {}
         if mailbox_record is not None and now and now == mailbox_record.signature:
@@ -210,6 +202,19 @@ class MailboxImport:
             await self._importer.number_mailbox(mailbox, MailboxNumbering(numbers.uid_validity, numbers.uid_next))
         self._record_mailbox(mailbox, now if covers_all_dates and len(self._report.problems) == problems else "")
         state.commit()
+
+    async def _find_record(self, row: MailboxRow | None) -> ImportedMailbox | None:
+        """Return the record of the last run, or delete one that is no longer valid."""
+        options = self._options
+        record = None if options.again else self._state.find_mailbox(self._name)
+        if record is not None and not _is_same_mailbox(record, row) and not options.is_after_move:
+            # The mailbox was deleted here or the database was restored.
+            record = None
+        if record is None and not options.dry_run:
+            self._state.forget_mailbox(self._name)
+        if record is not None and row is not None:
+            await self._record_pending(row, record.uid_next)
+        return record
 
     async def _record_pending(self, row: MailboxRow, uid_from: int) -> None:
         """Record the messages that a killed run has stored, so that later changes of their files count."""
@@ -440,42 +445,14 @@ class MailboxImport:
         During a move only Dovecot changes flags. So they are compared with those here instead of the recorded ones,
         which a killed run may have left behind.
         """
-        parse = cache(partial(file_names.parse_letters, keywords=self._files.keywords))
-        stored: dict[int, tuple[int, tuple[str, ...]]] = {}
+        stored = {}
         if self._options.is_part_of_move:
             imported, stored = self._state.list_messages(self._name), await self._importer.read_flags(mailbox)
-        changes: dict[tuple[FlagChangeMode, int, tuple[str, ...]], list[int]] = {}
-        letters = []
-        for file in self._files.files:
-            name, now = file_names.strip_flags(file.name), file_names.read_letters(file.name)
-            if (done := imported.get(name)) is None:
-                continue
-            if done.letters != now:
-                letters.append((name, now))
-            before = parse(done.letters)
-            if done.uid in stored:
-                # Keywords for which the Maildir has no letter stay.
-                known = {word.lower() for word in (*self._files.keywords.values(), *before[1], *parse(now)[1])}
-                bits, words = stored[done.uid]
-                before = bits, tuple(word for word in words if word.lower() in known)
-            for change in _compare_flags(before, parse(now)):
-                changes.setdefault(change, []).append(done.uid)
+        changes, letters = find_flag_changes(self._files, imported, stored)
         if changes:
-            flag_changes = [FlagChange(tuple(sorted(uids)), *change) for change, uids in changes.items()]
-            await self._messages.store_flags(mailbox.id, flag_changes)
-            self._report.flagged += len(set().union(*changes.values()))
+            await self._messages.store_flags(mailbox.id, changes)
+            self._report.flagged += len({uid for change in changes for uid in change.uids})
         self._state.record_flags(self._name, letters)
-
-
-def _compare_flags(
-    before: tuple[int, tuple[str, ...]], after: tuple[int, tuple[str, ...]]
-) -> Iterator[tuple[FlagChangeMode, int, tuple[str, ...]]]:
-    """Yield the changes that lead from some system flags and keywords to others."""
-    for mode, one, other in ((FlagChangeMode.REMOVE, before, after), (FlagChangeMode.ADD, after, before)):
-        bits = one[0] & ~other[0]
-        words = tuple(word for word in one[1] if word.lower() not in map(str.lower, other[1]))
-        if bits or words:
-            yield mode, bits, words
 
 
 def _is_same_mailbox(record: ImportedMailbox, row: MailboxRow | None) -> bool:
