@@ -298,6 +298,24 @@ class OutageTests(TextPackCase):
             await self.settle()
         self.assertEqual(self.sql("SELECT object_key FROM discarded_objects"), [tuple(await self.list_packs())])
 
+    async def test_pack_that_is_written_after_the_collector_has_forgotten_it_is_deleted_later(self) -> None:
+        await self.add(self.inbox, make_numbered_mail(2), packed=True)
+        put, late = self.objects.put, list[tuple[str]]()
+
+        def put_late(key: str, *rest: object) -> object:
+            if key.startswith("texts/") and not late:
+                late.append((key,))
+                self.sql("DELETE FROM discarded_objects")
+            return put(key, *rest)
+
+        self.patch(self.objects, "put", put_late)
+        await self.settle()
+        self.assertIn(late[0], self.sql("SELECT object_key FROM discarded_objects"))
+
+    async def test_late_pack_of_bodies_is_deleted_later(self) -> None:
+        self.assertEqual(self.sql("SELECT record_pack('pack/aa/late', '{}', '{}', '{}', NULL, 0)"), [(0,)])
+        self.assertEqual(self.sql("SELECT object_key FROM discarded_objects"), [("pack/aa/late",)])
+
 
 class PackingTests(TextPackCase):
     async def test_text_of_new_mail_is_added_to_an_existing_small_text_pack(self) -> None:

@@ -18,6 +18,8 @@ BEGIN
     PERFORM set_config('synchronous_commit', 'off', true);
     PERFORM FROM discarded_objects WHERE object_key = pack AND since > now() FOR UPDATE;
     IF NOT FOUND THEN
+        -- The collector may have been quicker than the writer of the pack.
+        INSERT INTO discarded_objects (object_key) SELECT pack WHERE NOT has_packed_bodies(pack) ON CONFLICT DO NOTHING;
         RETURN 0;
     END IF;
     WITH placed AS (

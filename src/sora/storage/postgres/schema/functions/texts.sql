@@ -44,6 +44,15 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION mark_text_garbage IS 'Take bodies out of their text packs, which the job then writes again.';
 
+CREATE OR REPLACE FUNCTION refuse_text_pack(key text) RETURNS boolean LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO discarded_objects (object_key) SELECT key WHERE NOT EXISTS (SELECT FROM text_packs WHERE object_key = key)
+        ON CONFLICT DO NOTHING;
+    RETURN false;
+END $$;
+COMMENT ON FUNCTION refuse_text_pack IS
+    'Have an unused pack deleted, also if the collector has been quicker than its writer. Returns false.';
+
 CREATE OR REPLACE FUNCTION record_text_pack(
     account bigint, key text, headers_octets integer, octets integer, hashes bytea[], written integer, ids bigint[],
     versions integer[], summaries bytea[], former bigint, former_key text, patience double precision
@@ -56,13 +65,13 @@ BEGIN
     IF former IS NOT NULL THEN
         PERFORM FROM text_packs WHERE id = former AND object_key = former_key FOR UPDATE;
         IF NOT FOUND THEN
-            RETURN false;
+            RETURN refuse_text_pack(key);
         END IF;
     END IF;
     -- The collector may be deleting an object that is due.
     DELETE FROM discarded_objects WHERE object_key = key AND since > now();
     IF NOT FOUND THEN
-        RETURN false;
+        RETURN refuse_text_pack(key);
     END IF;
     IF former IS NULL THEN
         INSERT INTO text_packs (account_id, object_key, headers_size, size, headers_hash, bodies_hash, bodies)
