@@ -192,7 +192,8 @@ def restore_everything(world: World) -> None:
             later = Counter() if is_exact or now is None else now.count_letters()
             most = person.count_letters() + later + world.left_out.get(person.name, Counter())
             if is_exact and now is not None:
-                world.left_out[person.name] = world.left_out.get(person.name, Counter()) | now.count_letters()
+                stored = now.count_letters() + Counter(copy[1] for _, _, copy in now.expunged)
+                world.left_out[person.name] = world.left_out.get(person.name, Counter()) | stored
             _adopt_mail(world, person, fixed, Counter() if now is None or now.is_deleted else later, most)
     _set_missing_passwords(world)
 
