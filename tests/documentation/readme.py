@@ -25,6 +25,7 @@ MAIL: Final = "python3 /root/sora/tests/documentation/host_mail.py"
 SERVER_PID: Final = "$(systemctl show --property=MainPID --value sora)"
 TRIAL_PAGE: Final = CHECKOUT / "docs/start/try-it.md"
 DOMAIN_PAGE: Final = CHECKOUT / "docs/operate/domains.md"
+RESTORE_PAGE: Final = CHECKOUT / "docs/operate/restore-host.md"
 HOST_PAGE: Final = CHECKOUT / "docs/start/first-host.md"
 
 PREPARE_FOR_NO_NETWORK: Final = """
@@ -45,6 +46,12 @@ timeout 300 {command} > /root/run.log 2>&1 & server=$!
 until grep -q demo@example.org /root/run.log; do kill -0 $server || {{ cat /root/run.log; exit 1; }}; sleep 1; done
 sleep 3; cat /root/run.log
 kill $server; wait $server || true
+"""
+LOSE_HOST: Final = """
+cd /; systemctl start sora-backup; cp /etc/sora/backup-key /root/
+systemctl disable --now sora sora-backup.timer
+cp /etc/postfix/main.cf.old /etc/postfix/main.cf; cp /etc/postfix/master.cf.old /etc/postfix/master.cf
+rm -r /etc/sora.toml /etc/sora /var/lib/sora /var/lib/rspamd/dkim
 """
 LIFE: Final = {
     "the server runs Debian's PostgreSQL": """
@@ -126,7 +133,7 @@ def compare_output(page: Path, printed: str, *, may_write: bool) -> None:
 def follow_pages(host: CleanDebian, *, may_write: bool) -> None:
     """Run the documented commands: first those that download, and then the others on the booted system."""
     subprocess.run(["git", "clone", "--quiet", "--no-hardlinks", CHECKOUT, host.root / "root/sora"], check=True)
-    (trial,), (installation, quickstart) = list_own_blocks(TRIAL_PAGE), list_own_blocks(HOST_PAGE)
+    (trial,), (installation, _) = list_own_blocks(TRIAL_PAGE), list_own_blocks(HOST_PAGE)
     for command in installation.text.splitlines():
         run_step(host, command, command, has_network=True)
     run_step(host, "a newer build", PREPARE_FOR_NO_NETWORK, has_network=True)
@@ -135,11 +142,24 @@ def follow_pages(host: CleanDebian, *, may_write: bool) -> None:
     host.boot()
     printed = run_step(host, TRIAL_PAGE.name, TRY_SERVER.format(command=trial.text.strip()))
     compare_output(TRIAL_PAGE, printed, may_write=may_write)
+    set_up_host(host, may_write=may_write)
+
+
+def set_up_host(host: CleanDebian, *, may_write: bool) -> None:
+    """Run quickstart for two domains on the booted system."""
+    quickstart = list_own_blocks(HOST_PAGE)[-1]
     printed = run_step(host, HOST_PAGE.name, quickstart.text, answers=quickstart.answers)
     compare_output(HOST_PAGE, printed, may_write=may_write)
     for block in list_own_blocks(DOMAIN_PAGE):
         run_step(host, DOMAIN_PAGE.name, block.text, answers=block.answers)
     host.run(f"echo {quote(PASSWORD)} | sora-admin accounts update --email ann@example.org --password-stdin")
+
+
+def restore_host(host: CleanDebian, *, may_write: bool) -> None:
+    """Take everything except its backups from the host, and restore it."""
+    run_step(host, "the host is lost", LOSE_HOST)
+    (block,) = list_own_blocks(RESTORE_PAGE)
+    compare_output(RESTORE_PAGE, run_step(host, RESTORE_PAGE.name, block.text, answers=block.answers), may_write=may_write)
 
 
 def main(source: str, *, may_write: bool) -> None:
@@ -155,6 +175,7 @@ def main(source: str, *, may_write: bool) -> None:
                     host.shut_down()
                     host.boot()
                 run_step(host, title, script)
+            restore_host(host, may_write=may_write)
         except ProgramFailed as error:
             sys.exit(f"FAILS    {error}")
         finally:

@@ -27,7 +27,7 @@ stop_server() {
     pid=$(cat "/run/$1.server" 2> /dev/null) || return 0
     kill "$pid" 2> /dev/null || true
     while kill -0 "$pid" 2> /dev/null; do sleep 0.1; done
-    rm "/run/$1.server"
+    rm -f "/run/$1.server"
 }
 
 systemctl() {
@@ -53,8 +53,6 @@ wait_for() {
 
 set_up_host() {
     for folder in /srv /mnt /usr/local/share; do mount -t tmpfs tmpfs $folder; done
-    mkdir /srv/root-{upper,work}
-    mount -t overlay overlay -o lowerdir=/root,upperdir=/srv/root-upper,workdir=/srv/root-work /root
     echo "127.0.0.1 localhost ${HOSTS[*]}" > /srv/hosts
     mount --bind /srv/hosts /etc/hosts
     # No name server answers at once.
@@ -210,13 +208,6 @@ wait_for_catalogue() {
 lose_bodies() {
     wait_for has_uploaded
     find /var/lib/sora/objects/objects/domain+ -type f -delete
-}
-
-lose_host() {
-    sora-admin backup
-    cp /etc/sora/backup-key /root/
-    systemctl stop sora
-    rm -r /etc/sora.toml /etc/sora /var/lib/sora
 }
 
 # ---------------------------------------------------------------- other servers
