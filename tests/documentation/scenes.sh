@@ -201,8 +201,7 @@ act_as_thief() {
 wait_for_catalogue() {
     printf '[catalogue]\ninterval = "1s"\n' | add_settings
     systemctl restart sora
-    # Its mark, and a record for each account.
-    wait_for sh -c '[ "$(find /var/lib/sora/objects/objects/catalogue+ -type f | wc -l)" -ge 3 ]'
+    wait_for sh -c 'cd /var/lib/sora/objects/objects/catalogue+/*+ && [ -e whole ] && [ "$(ls accounts+ | wc -l)" = 2 ]'
 }
 
 lose_bodies() {
@@ -341,7 +340,7 @@ addr = "127.0.0.2:143"
 enabled = true
 node_id = "node-2"
 bind_port = 7947
-peers = ["node-1.example.org"]
+peers = ["node-1.example.org:7946"]
 secret_key = "file:/etc/sora/cluster.key"
 END
     start_server node-2 /srv/page/node-2.toml
