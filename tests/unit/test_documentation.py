@@ -253,6 +253,7 @@ class DocumentationTests(unittest.SynchronousTestCase):
         outputs = [(page.name, block) for page in GUIDES for block in list_blocks(page.read_text()) if block.output]
         self.assertGreater(len(outputs), 50)
         self.assertEqual([name for name, block in outputs if "not run" in block.notes], [])
+        self.assertEqual([name for name, block in outputs if block.output and not block.output.text.strip()], [])
 
     def test_pages_that_programs_and_alerts_name_exist(self) -> None:
         files = [*(ROOT / "src/sora").rglob("*.py"), *(ROOT / "debian").glob("sora.*"), *(ROOT / "etc").rglob("*.*ml")]
