@@ -159,7 +159,9 @@ def restore_host(host: CleanDebian, *, may_write: bool) -> None:
     """Take everything except its backups from the host, and restore it."""
     run_step(host, "the host is lost", LOSE_HOST)
     (block,) = list_own_blocks(RESTORE_PAGE)
-    compare_output(RESTORE_PAGE, run_step(host, RESTORE_PAGE.name, block.text, answers=block.answers), may_write=may_write)
+    compare_output(
+        RESTORE_PAGE, run_step(host, RESTORE_PAGE.name, block.text, answers=block.answers), may_write=may_write
+    )
 
 
 def main(source: str, *, may_write: bool) -> None:

@@ -41,7 +41,11 @@ systemctl() {
 }
 
 journalctl() {
-    if [[ "$*" == *'--unit sora'* ]]; then cat /var/log/sora.log; else cat /var/log/mail.log; fi
+    case "$*" in
+        # In the journal, the time, the level and the values at the end of a line are fields beside the message.
+        *'--unit sora'*'--output cat') sed -E 's/^\S+ \S+ +//; s/( \w+=\S+)+$//' /var/log/sora.log ;;
+        *) cat /var/log/mail.log ;;
+    esac
 }
 
 wait_for() {
