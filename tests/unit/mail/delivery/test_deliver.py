@@ -1,6 +1,7 @@
 """Tests of delivery: recipient lookup, trace headers, deduplication and the outcome for each recipient."""
 
 from typing import Any
+from unittest.mock import Mock
 
 from twisted.internet.defer import fail, succeed
 
@@ -14,10 +15,14 @@ from sora.core.errors import (
     OverQuota,
     Temporary,
 )
+from sora.core.ids import MailboxId
 from sora.mail.append import DedupScope
+from sora.mail.delivery.delivery_writer import DeliveryWriter
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryTarget
+from sora.mail.quota import QuotaWatch
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import TRACE_FIELDS, InsertedMessage
+from tests.contract.mail import new_message
 from tests.unit.mail.delivery.deliver_case import ENVELOPE, MAIL, DeliverCase
 
 
@@ -205,6 +210,20 @@ class FailureTests(DeliverCase):
             answers = self.deliver("a@example.org", "b@example.org")
             self.assertEqual([getattr(one, "temporary", None) for one in answers], [True, True])
         self.assertEqual(len(self.flushLoggedErrors(RuntimeError)), 1)
+
+    def test_only_copy_goes_to_the_inbox_if_its_mailbox_is_deleted_during_the_delivery(self) -> None:
+        account = self.successResultOf(self.store.accounts.read_account("a@example.org")).id
+        [target] = self.targets("a@example.org")
+        writer = DeliveryWriter(self.mailboxes, self.messages, None, QuotaWatch(), False)
+        self.run_now(writer.store_plain_copies([(target, new_message(MailboxId(999_999)))], Mock()))
+        self.assertEqual(self.successResultOf(self.store.mailboxes.find(account, "INBOX")).messages, 1)
+
+    def test_delivery_is_not_refused_for_good_if_a_missing_inbox_cannot_be_created(self) -> None:
+        self.patch(self.messages, "insert", lambda _: succeed([NoSuchMailbox("gone")]))
+        self.patch(self.mailboxes, "find", lambda *_: fail(NoSuchMailbox("gone")))
+        for trouble, outcome in ((OverQuota("no"), NoSuchMailbox), (DatabaseUnavailable("no"), DatabaseUnavailable)):
+            self.patch(self.mailboxes, "create", lambda *_, trouble=trouble: fail(trouble))
+            self.assertIsInstance(self.deliver("a@example.org")[0], outcome)
 
     def test_missing_inbox_is_created_on_delivery(self) -> None:
         insert, calls = self.messages.insert, []
