@@ -8,6 +8,9 @@ from typing import Final
 from twisted.trial import unittest
 
 from sora.admin.cli import _COMMAND_LOCATIONS
+from sora.app.processes.child_starter import list_child_modules
+from sora.app.processes.fork_server import CHILD_MODULE
+from sora.config.load import parse_configuration
 
 MODULES: Final = sorted(
     {place.partition(":")[0] for place in _COMMAND_LOCATIONS.values()}
@@ -49,6 +52,14 @@ for words in sys.argv[3:]:
 """
 
 
+def list_imported(*modules: str) -> set[str]:
+    """Return all modules that a new process has after it has imported some."""
+    script = f"import sys, {', '.join(modules)}; print(*sys.modules)"
+    return set(
+        subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True).stdout.split()
+    )
+
+
 class CommandImportTests(unittest.SynchronousTestCase):
     def test_local_admin_commands_import_no_slow_python_modules(self) -> None:
         config = Path(self.mktemp())
@@ -71,3 +82,11 @@ class CommandImportTests(unittest.SynchronousTestCase):
         lines = [line.split() for line in done.stdout.splitlines()]
         self.assertEqual([name for name, *_ in lines], MODULES, done.stderr)
         self.assertEqual([line for line in lines if len(line) > 2 or int(line[1]) > MODULES_MAX], [])
+
+    def test_services_of_commands_do_not_import_the_caches_and_searches_of_servers(self) -> None:
+        imported = list_imported("sora.app.wiring.services")
+        self.assertEqual(imported & {"sora.auth.sessions", "sora.mail.searching.searcher"}, set())
+
+    def test_workers_share_the_modules_of_their_services_with_the_fork_server(self) -> None:
+        shared = list_imported(CHILD_MODULE, *list_child_modules(parse_configuration(""), None))
+        self.assertLessEqual({"sora.app.wiring.server_services", "sora.app.processes.parsing_pool"}, shared)

@@ -22,7 +22,7 @@ from sora.observe.meters import read_value
 if TYPE_CHECKING:
     # The parent process knows the requests, but runs none.
     from sora.app.wiring.proxy_listeners import ProxyListeners
-    from sora.app.wiring.services import ProcessServices
+    from sora.app.wiring.server_services import ServerServices
 
 TROUBLE_MESSAGE_MAX: Final = 1_000
 """Maximum length of a reported warning, in characters."""
@@ -139,7 +139,7 @@ def kick_connections(servers: "ProxyListeners", details: requests.ConnectionFilt
     return len(connections)
 
 
-def _require_services(servers: "ProxyListeners") -> "ProcessServices":
+def _require_services(servers: "ProxyListeners") -> "ServerServices":
     if servers.services is None:
         raise ValueError("this node has only proxies and stores no messages")
     return servers.services

@@ -26,10 +26,9 @@ from sora.observe.meters import Snapshot
 
 if TYPE_CHECKING:
     # Proxies do not import the mail store, and workers do not import the jobs: that saves memory.
-    from sora.app.processes.parsing_pool import ParsingPool
     from sora.app.wiring.api import HttpApiServers
     from sora.app.wiring.background import BackgroundJobs
-    from sora.app.wiring.services import ProcessServices
+    from sora.app.wiring.server_services import ServerServices
     from sora.app.wiring.storage import OpenStorage
     from sora.mail.searching.shared_search_cache import SharedSearchCache
 
@@ -91,8 +90,7 @@ class ProcessRoles:
         self.apis: HttpApiServers | None = None
         self.jobs: BackgroundJobs | None = None
         self._configuration: Configuration | None = None
-        self._services: ProcessServices | None = None
-        self._parsing: ParsingPool | None = None
+        self._services: ServerServices | None = None
         self._is_stopping = False
 
     def _list_roles(self) -> list[ProcessRole]:
@@ -112,32 +110,24 @@ class ProcessRoles:
                 sign_in_key=plan.sign_in_key,
             )
         else:
-            self._build_roles(self._build_services(configuration, self.storage, plan), plan)
+            self._build_roles(configuration, self.storage, plan)
         if self.servers is not None and plan.report_fact is not None:
             self.servers.report_facts(plan.report_fact)
         for role in self._list_roles():
             await role.start()
         memory_tuning.freeze_objects()
 
-    def _build_services(
-        self, configuration: Configuration, storage: "OpenStorage", plan: ProcessPlan
-    ) -> "ProcessServices":
-        from sora.app.processes.parsing_pool import ParsingPool
-        from sora.app.wiring.services import ProcessServices
+    def _build_roles(self, configuration: Configuration, storage: "OpenStorage", plan: ProcessPlan) -> None:
+        from sora.app.wiring.server_services import ServerServices
 
-        self._parsing = ParsingPool(self._reactor, configuration.parsing, fork_server=plan.fork_server)
-        storage.texts.run_parsing = self._parsing.run_by_size
-        self._services = ProcessServices(
-            configuration, storage, self._reactor, self._parsing, search_cache=plan.search_cache, traces_deliveries=True
+        services = self._services = ServerServices(
+            configuration, storage, self._reactor, fork_server=plan.fork_server, search_cache=plan.search_cache
         )
-        return self._services
-
-    def _build_roles(self, services: "ProcessServices", plan: ProcessPlan) -> None:
         # The jobs come first, because the listeners wake their uploader.
         if RoleName.JOBS in plan.roles:
             from sora.app.wiring.background import BackgroundJobs
 
-            self.jobs = BackgroundJobs(services, has_mail=services.configuration.uses_mail_storage(plan.only))
+            self.jobs = BackgroundJobs(services, has_mail=configuration.uses_mail_storage(plan.only))
         if RoleName.LISTENERS in plan.roles:
             from sora.app.wiring.servers import MailListeners
 
@@ -152,7 +142,7 @@ class ProcessRoles:
         if RoleName.APIS in plan.roles:
             from sora.app.wiring.api import HttpApiServers
 
-            self.apis = HttpApiServers(services, services.configuration, only=plan.only, sockets=plan.sockets)
+            self.apis = HttpApiServers(services, configuration, only=plan.only, sockets=plan.sockets)
 
     def apply_configuration(self, configuration: Configuration) -> None:
         """Apply the settings that take effect at once. Raises `ConfigurationInvalid`."""
@@ -167,8 +157,6 @@ class ProcessRoles:
             await role.stop()
         if self._services is not None:
             await self._services.stop()
-        if self._parsing is not None:
-            self._parsing.stop()
 
     async def close_storage(self) -> None:
         """Close the storage, if it is open."""

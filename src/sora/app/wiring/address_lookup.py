@@ -4,7 +4,7 @@
 2. `CellLookup`, with `[cells]`, lets the cell directory decide which of these rows count.
 3. `UserDirectoryLookup`, with `[directory]`, gives a person without an account one.
 
-The account store passes every such question to this stack, so no caller can leave a layer out. `ProcessServices` adds:
+The account store passes every such question to this stack, so no caller can leave a layer out. `ServerServices` adds:
 
 4. `LoginAccountCache` remembers the answers for sign-ins.
 5. `AllCellsLookup` and `AllCellsSignIns`, for Postfix and proxies that verify passwords, ask the address's cell.

@@ -16,7 +16,7 @@ from sora.app.wiring.certificates import get_certificate_settings, load_certific
 from sora.app.wiring.listener_group import make_listener
 from sora.app.wiring.operation_requests import OperationRequests
 from sora.app.wiring.operations import add_cells, make_api_services
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.auth.networks import LOOPBACK
 from sora.config.letsencrypt import TLS
 from sora.config.model import Configuration
@@ -51,7 +51,7 @@ class HttpApiServers:
 
     def __init__(
         self,
-        services: ProcessServices,
+        services: ServerServices,
         configuration: Configuration,
         *,
         only: str | None = None,

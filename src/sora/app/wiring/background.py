@@ -9,7 +9,7 @@ from twisted.internet.defer import Deferred
 from sora.aio import Reactor, run_in_own_thread
 from sora.app.wiring.issued_certificates import make_certificate_jobs
 from sora.app.wiring.relaying import make_relay_jobs
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.app.wiring.web_push import make_web_push_job
 from sora.config.model import Configuration
 from sora.jobs.attachments import AttachmentExtractor
@@ -45,7 +45,7 @@ _READS_AT_ONCE: Final = 4
 class BackgroundJobs:
     """The role of a process that runs the background jobs."""
 
-    def __init__(self, services: ProcessServices, *, has_mail: bool) -> None:
+    def __init__(self, services: ServerServices, *, has_mail: bool) -> None:
         """Build the jobs. Without `has_mail`, these are only the jobs for certificates, which proxies need too."""
         self._services = services
         self._letsencrypt = services.configuration.active_letsencrypt
@@ -84,7 +84,7 @@ class BackgroundJobs:
                 await job.stopService()
 
 
-def make_mail_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     """Yield the jobs that the configuration asks for, in the order in which they start and stop."""
     bodies = services.storage.make_bulk_reader(concurrency=_READS_AT_ONCE)
     texts = services.storage.texts.with_body_reader(bodies)
@@ -100,7 +100,7 @@ def make_mail_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
     yield from make_relay_jobs(services)
 
 
-def _make_upload_jobs(services: ProcessServices, texts: TextReader) -> Iterator[BackgroundWorker]:
+def _make_upload_jobs(services: ServerServices, texts: TextReader) -> Iterator[BackgroundWorker]:
     configuration, storage, store = services.configuration, services.storage, services.store
     if not configuration.uploader.enabled:
         return
@@ -120,7 +120,7 @@ def _make_upload_jobs(services: ProcessServices, texts: TextReader) -> Iterator[
     yield uploader
 
 
-def _make_cleanup_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def _make_cleanup_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     section, store, objects, clock = (
         services.configuration.cleanup,
         services.store,
@@ -141,7 +141,7 @@ def _make_cleanup_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
     yield DayKeeper(records, clock=clock)
 
 
-def _make_account_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def _make_account_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     store = services.store
     yield DomainCounter(store.quotas, clock=services.reactor, interval=services.configuration.quota.domain_interval)
     if store.user_directory is not None:
@@ -150,7 +150,7 @@ def _make_account_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
         yield DirectorySyncJob(store.user_directory)
 
 
-def _make_cell_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def _make_cell_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     configuration, store, clock = services.configuration, services.store, services.reactor
     if configuration.cells is None or store.cell is None or services.storage.cells is None:
         return
@@ -169,7 +169,7 @@ def _make_cell_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
 
 
 def _make_search_jobs(
-    services: ProcessServices, bodies: CachedBodyReader, texts: TextReader
+    services: ServerServices, bodies: CachedBodyReader, texts: TextReader
 ) -> Iterator[BackgroundWorker]:
     configuration, store, clock = services.configuration, services.store, services.reactor
     indexer = TextIndexer(store.text_indexes, clock=clock, background=services.parsing.run_with_lowest_priority)
@@ -205,7 +205,7 @@ def _add_pacer(job: BackgroundWorker, clock: Reactor) -> BackgroundWorker:
     return job
 
 
-def _make_description_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def _make_description_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     section, store = services.configuration.descriptions, services.store
     yield SortKeyPacker(store.messages, clock=services.reactor)
     if section.enabled:
@@ -214,7 +214,7 @@ def _make_description_jobs(services: ProcessServices) -> Iterator[BackgroundWork
         yield Describer(store.descriptions, renewer, clock=services.reactor, settings=section)
 
 
-def _make_catalogue_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def _make_catalogue_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     section, store, objects = services.configuration.catalogue, services.store, services.storage.objects
     writer = CatalogueWriter(store, objects) if section.enabled else None
     if writer is not None:
@@ -222,7 +222,7 @@ def _make_catalogue_jobs(services: ProcessServices) -> Iterator[BackgroundWorker
     yield SupplementWriter(store.catalogue, writer, objects, clock=services.reactor, age=section.interval)
 
 
-def _make_event_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def _make_event_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     """Yield the jobs that follow changes in mailboxes: event scripts and Web Push."""
     store = services.store
     if services.event_recorder is not None:
@@ -239,7 +239,7 @@ def _make_event_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
         yield sender
 
 
-def _make_health_watcher(services: ProcessServices) -> HealthWatcher:
+def _make_health_watcher(services: ServerServices) -> HealthWatcher:
     store, objects = services.store, services.storage.objects
     checks: dict[str, HealthCheck] = {
         "database": store.accounts.estimate_totals,

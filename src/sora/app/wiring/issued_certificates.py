@@ -13,7 +13,7 @@ from sora.storage.disk.file_writing import make_folders
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
-    from sora.app.wiring.services import ProcessServices
+    from sora.app.wiring.server_services import ServerServices
     from sora.certificates.acme_client import AcmeAuthority
     from sora.jobs.worker import BackgroundWorker
     from sora.net.dns_client import DnsQuery
@@ -42,7 +42,7 @@ def prepare_certificate_files(configuration: Configuration, section: LetsEncrypt
     return files
 
 
-def make_certificate_jobs(services: "ProcessServices", configuration: Configuration) -> "list[BackgroundWorker]":
+def make_certificate_jobs(services: "ServerServices", configuration: Configuration) -> "list[BackgroundWorker]":
     """Return the jobs that order and renew certificates by the present `configuration`; none if that is off."""
     storage, reactor = services.storage, services.reactor
     section = configuration.active_letsencrypt

@@ -44,7 +44,7 @@ from sora.storage.interfaces.single_sign_on import ProviderLink
 
 if TYPE_CHECKING:
     # Proxies do not import the mail store: that saves memory.
-    from sora.app.wiring.services import ProcessServices
+    from sora.app.wiring.server_services import ServerServices
     from sora.servers.use_cases.caller import UserEventListener
 
 HTTP_IDLE_TIMEOUT: Final = 300.0
@@ -70,7 +70,7 @@ _BACKEND_PREFIXES: Final = ("remote_", "connect_timeout", "enable_affinity", "ma
 class ProxyListeners(ListenerGroup):
     """All proxies of one process. They need neither a database nor an object store."""
 
-    services: "ProcessServices | None" = None
+    services: "ServerServices | None" = None
     """None: this process serves no mailboxes."""
 
     def __init__(

@@ -5,7 +5,7 @@ from functools import partial
 
 from sora.aio import Reactor, run_in_own_thread
 from sora.app.wiring.forwards import make_member_cells
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.config.filters import SpamTrainingSection
 from sora.core.errors import ConfigurationInvalid
 from sora.jobs.hand_overs import HandOverReceiver
@@ -17,7 +17,7 @@ from sora.relay.http import HttpCarrier, SpamTrainer
 from sora.storage.interfaces.carrier import MailCarrier
 
 
-def make_relay_jobs(services: ProcessServices) -> Iterator[BackgroundWorker]:
+def make_relay_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     """Yield the jobs that send outgoing mail, and the copies for the lists of other cells.
 
     Raises `ConfigurationInvalid`.
@@ -63,7 +63,7 @@ def _make_spam_trainer(section: SpamTrainingSection, reactor: Reactor) -> SpamTr
     return SpamTrainer(section, reactor)
 
 
-def make_carrier(services: ProcessServices) -> MailCarrier:
+def make_carrier(services: ServerServices) -> MailCarrier:
     """Return the client that hands messages to the relay."""
     section = services.configuration.relay
     if section.type == "http":

@@ -14,7 +14,7 @@ from sora.app.wiring.autoconfig import find_jmap_session
 from sora.app.wiring.listener_group import verifies_for_others
 from sora.app.wiring.missed_endings import MissedEndingsCheck
 from sora.app.wiring.proxy_listeners import ProxyListeners
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.app.wiring.startup_retry import retry_while_starting
 from sora.app.wiring.tokens import make_token_verifier
 from sora.auth.build import make_authenticator
@@ -69,11 +69,11 @@ MANAGESIEVE_PORT: Final = 4190
 class MailListeners(ProxyListeners):
     """All mail servers and proxies of one process."""
 
-    services: ProcessServices
+    services: ServerServices
 
     def __init__(
         self,
-        services: ProcessServices,
+        services: ServerServices,
         *,
         only: str | None = None,
         sockets: Mapping[str, socket.socket] | None = None,

@@ -8,7 +8,7 @@ import attrs
 from sora.app.wiring.appearance import make_appearance
 from sora.app.wiring.autoconfig import make_autoconfig
 from sora.app.wiring.browser_sign_in import make_browser_sign_in
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.app.wiring.web_push import make_destinations, read_application_key
 from sora.auth.login import Authenticator
 from sora.auth.networks import LOOPBACK
@@ -40,7 +40,7 @@ from sora.servers.webmail.responder import COOKIE, WebmailResponder, admit_to_we
 
 
 def make_user_api(
-    process: ProcessServices,
+    process: ServerServices,
     configuration: Configuration,
     server: ServerSection,
     *,

@@ -4,7 +4,7 @@ import time
 from functools import lru_cache, partial
 from hmac import digest
 
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.auth.sessions import TokenSigningKey
 from sora.config.model import Configuration
 from sora.config.servers import USER_API
@@ -33,7 +33,7 @@ def make_destinations(configuration: Configuration) -> PushDestinations:
     return PushDestinations(frozenset(host.lower() for host in configuration.web_push.allowed_hosts))
 
 
-def make_web_push_job(services: ProcessServices) -> WebPushSender | None:
+def make_web_push_job(services: ServerServices) -> WebPushSender | None:
     """Return the job that sends; None if Web Push is off."""
     configuration, store, reactor = services.configuration, services.store, services.reactor
     section = configuration.web_push

@@ -7,7 +7,7 @@ from twisted.internet.testing import MemoryReactorClock
 from twisted.trial import unittest
 
 from sora.app.wiring import web_push
-from sora.app.wiring.services import ProcessServices
+from sora.app.wiring.server_services import ServerServices
 from sora.config.load import parse_configuration
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from tests.contract.mail import new_message
@@ -23,8 +23,8 @@ class PushedStateTests(unittest.SynchronousTestCase):
         self.patch(web_push, "PushServiceClient", lambda *_, **__: None)
         self.patch(web_push, "WebPushSender", lambda _, __, read_states, **___: read_states)
         configuration = parse_configuration('[servers.http_user_api]\naddr = "127.0.0.1:0"\n')
-        storage = SimpleNamespace(store=store, bodies=None)
-        read_states = web_push.make_web_push_job(ProcessServices(configuration, storage, clock, None))
+        storage = SimpleNamespace(store=store, bodies=None, texts=SimpleNamespace())
+        read_states = web_push.make_web_push_job(ServerServices(configuration, storage, clock))
         before = self.successResultOf(ensureDeferred(read_states(account)))["Quota"]
         store.messages.insert([new_message(self.successResultOf(store.mailboxes.find(account, "INBOX")).id)])
         self.assertNotEqual(self.successResultOf(ensureDeferred(read_states(account)))["Quota"], before)
