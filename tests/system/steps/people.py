@@ -452,7 +452,13 @@ def change_right(world: World) -> None:
     colleagues = [
         one for one in world.model.list_present() if one.cell == owner.cell and one is not owner and not one.is_list
     ]
-    teams = [one for one in world.model.teams.values() if owner.cell == world.model.home]
+    # A cell has a group of the directory only with one of its members.
+    neighbours = {one.name for one in (owner, *colleagues)}
+    teams = [
+        one
+        for one in world.model.teams.values()
+        if owner.cell == world.model.home and (one.members & neighbours or not one.is_from_directory)
+    ]
     reader = world.pick(teams if teams and world.chance(50) else colleagues)
     readers = owner.readers.setdefault(owner.mail.mailboxes[name], set())
     fields, is_revoked = {"mailbox": name, "identifier": reader.address}, reader.name in readers
