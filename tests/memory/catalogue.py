@@ -42,7 +42,7 @@ class MemoryCatalogue:
         self._origin = attrs.evolve(self._origin, lost_time=None)
 
     @returns_fired_deferred
-    def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int]]:
+    def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int, float]]:
         raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
 
     @returns_fired_deferred

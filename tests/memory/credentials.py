@@ -22,6 +22,15 @@ class MemoryCredentials:
         return next((stored.hash for stored in hashes if stored.kind is CredentialKind.MAIN), None)
 
     @returns_fired_deferred
+    def is_suspended_by_directory(self, account: AccountId) -> bool:
+        """The store in memory has no links to a user directory."""
+        return False
+
+    @returns_fired_deferred
+    def record_directory_suspension(self, account: AccountId, person_id: str) -> None:
+        raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
+
+    @returns_fired_deferred
     def list_credentials(self, account: AccountId) -> list[CredentialRow]:
         owner = self._state.accounts.get(account)
         return [] if owner is None else [_make_row(credential) for credential in owner.credentials]

@@ -59,6 +59,7 @@ class AccountSettings:
     provider_links: Sequence[ProviderLink] = ()
     person_id: str = ""
     """The person of the user directory whose password opens the account."""
+    is_suspended_by_directory: bool = False
     has_second_factor: bool = False
     is_passwordless: bool = False
     """This and the next one are rules of the account's domain."""
@@ -95,6 +96,7 @@ async def read_settings(store: MailStore, row: AccountRow) -> AccountSettings:
         books={book.id: book.settings for book in await store.contacts.list_books(row.id)},
         provider_links=await store.single_sign_on.list_links(row.id),
         person_id=get_person_id(main_hash) if is_marker(main_hash) else "",
+        is_suspended_by_directory=is_marker(main_hash) and await store.credentials.is_suspended_by_directory(row.id),
         has_second_factor=bool(await store.second_factors.list_factors(row.id)),
         is_passwordless=await store.single_sign_on.is_passwordless(domain),
         requires_second_factor=await store.second_factors.is_required(domain),

@@ -11,6 +11,7 @@ from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.account_settings import read_scripts, read_settings
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.account_parts import AccountPart, PartFate
+from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import AddressBookSettings, CardContent
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.identities import IdentitySettings, make_address_id
@@ -108,6 +109,16 @@ class AccountPartTests(OwnerCase):
         await self.store.accounts.set_forward((await self.store.accounts.read_account(ANNA)).id, None)
         await self.rebuild()
         self.assertEqual(self.sql("SELECT 1 FROM forwards"), [])
+
+    async def test_directory_may_activate_a_rebuilt_account_only_if_it_has_suspended_it(self) -> None:
+        for account in (self.account, self.bob):
+            await self.store.accounts.set_password(account, make_marker(f"person{account}", "stamp"))
+            await self.store.accounts.set_status(account, AccountStatus.SUSPENDED)
+        await self.store.credentials.record_directory_suspension(self.bob, "bob")
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        links = self.sql("SELECT person_id, applied FROM directory_links")
+        self.assertEqual(links, [(f"person{self.bob}", '{"has_left": true}')])
 
     async def test_rebuild_links_a_person_of_the_directory_again_unless_a_second_factor_is_lost(self) -> None:
         await fill_account(self.store)

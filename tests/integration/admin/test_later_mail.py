@@ -115,6 +115,21 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual((await self.import_objects()).messages, 0)
         self.assertEqual(len(await self.objects.list_keys(prefix="catalogue/gone/", limit=9)), 1)
 
+    async def test_message_that_was_deleted_before_the_backup_and_restored_after_it_is_kept(self) -> None:
+        await self.store.messages.remove(self.inbox, [await self.append("deleted")], NOBODY)
+        await self.write_catalogue()
+        [(date,)] = server().execute(self.name, "SELECT internal_date FROM messages")
+        await self.store.messages.remove(self.inbox, [1], NOBODY)
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        uid = await self.append("old")
+        server().execute(self.name, "UPDATE messages SET internal_date = %s WHERE uid = %s", (date, uid))
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+        await self.store.messages.remove(self.inbox, server().execute(self.name, "SELECT uid FROM messages")[0], NOBODY)
+        self.assertEqual((await self.import_objects()).messages, 0)
+
     async def test_purged_account_whose_address_had_a_new_holder_returns_suspended_without_that_mail(self) -> None:
         server().execute(self.name, "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
         await self.append("welcome", account=await self.store.accounts.create(ANN, "hash", [NewMailbox("INBOX")]))

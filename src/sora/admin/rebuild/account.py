@@ -191,12 +191,7 @@ class AccountRebuild:
                 else:
                     absent.append((box.uid_validity, uid, fingerprint))
                 seen.add(fingerprint)
-        elsewhere = Counter(await tools.store.catalogue.list_deleted_messages(account.id))
-        for remaining in present.values():
-            elsewhere.update(remaining)
-        self._known.update(
-            (validity, uid) for validity, uid, fingerprint in absent if _take_one(elsewhere, fingerprint)
-        )
+        await self._note_moved_and_deleted(absent, sum(present.values(), Counter()))
         lacking = {validity for validity, uid, _ in absent if (validity, uid) not in self._known}
         is_later = tools.lost_time is not None and self._planned.at > tools.lost_time.since
         changed = [
@@ -207,6 +202,26 @@ class AccountRebuild:
         await self._rebuild_mailboxes(record, changed)
         if account.status is AccountStatus.DELETED and self._report.messages:
             self._report.add_problem(account.address, "it is deleted again: `accounts restore` brings it back")
+
+    async def _note_moved_and_deleted(
+        self, absent: Sequence[tuple[int, int, MessageFingerprint]], elsewhere: Counter[MessageFingerprint]
+    ) -> None:
+        """Note the planned messages that are in other mailboxes, or were deleted after they were last seen.
+
+        One that was seen after its deletion has been restored meanwhile.
+        """
+        tools = self._tools
+        deletions: dict[MessageFingerprint, list[float]] = {}
+        for digest, date, deleted_at in await tools.store.catalogue.list_deleted_messages(self._account.id):
+            deletions.setdefault((digest, date), []).append(deleted_at)
+        for validity, uid, fingerprint in absent:
+            if _take_one(elsewhere, fingerprint):
+                self._known.add((validity, uid))
+            elif times := deletions.get(fingerprint):
+                seen_at = await tools.run_in_plan_thread(tools.plan.find_seen_time, self._planned.owner, validity, uid)
+                if times[-1] >= seen_at:
+                    times.pop()
+                    self._known.add((validity, uid))
 
     async def _choose_restored_mailbox(
         self, box: CatalogueMailbox, rows: Sequence[MailboxRow]
@@ -352,13 +367,16 @@ class AccountRebuild:
         if done.get(PROGRESS_ENTRY) == tools.source.encode():
             return
         is_suspended = record is not None and record.status == AccountStatus.SUSPENDED.value
-        if is_suspended or row.address == _make_parking_address(self._planned):
+        is_parked = row.address == _make_parking_address(self._planned)
+        if is_suspended or is_parked:
             await store.accounts.set_status(row.id, AccountStatus.SUSPENDED)
         settings = AccountSettings() if record is None else record.settings
         aliases = [alias for alias in self._planned.aliases if alias != row.address]
         report.problems += await restore_settings(store, row, aliases, settings, sets_domain_rules=True)
         if await store.credentials.find_main_hash(row.id) is None:
             if settings.person_id and not settings.has_second_factor:
+                if settings.is_suspended_by_directory and not is_parked:
+                    await store.credentials.record_directory_suspension(row.id, settings.person_id)
                 await store.accounts.set_password(row.id, make_marker(settings.person_id, UNKNOWN_STAMP))
             elif settings.forward is None or not settings.forward.is_list:
                 name = "it" if row.address == self._planned.address else row.address

@@ -109,7 +109,8 @@ class LabelReader:
             self._plan.add_mailbox(owner, box)
         date = int(location.internal_date.timestamp())
         entry = CatalogueMessage(location.uid, key, date, location.flags, location.keywords, location.trace)
-        self._plan.add_messages(owner, location.uid_validity, [entry], size)
+        # A supplement proves its time. An object may have been written again after its message was deleted.
+        self._plan.add_messages(owner, location.uid_validity, [entry], size, modified if size is None else 0.0)
         return True
 
     def add_stray(self, body: ListedObject, named_owners: Sequence[LabelledOwner]) -> bool:

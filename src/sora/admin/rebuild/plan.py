@@ -27,7 +27,7 @@ CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEX
                     PRIMARY KEY (owner, uid_validity));
 CREATE INDEX boxes_validity ON boxes (uid_validity);
 CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, date INTEGER, flags INTEGER,
-                       keywords TEXT, trace BLOB, unique_id TEXT, size INTEGER, content TEXT,
+                       keywords TEXT, trace BLOB, unique_id TEXT, size INTEGER, content TEXT, seen_at REAL,
                        PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
 CREATE TABLE claims (key TEXT PRIMARY KEY, scope TEXT);
 CREATE INDEX messages_content ON messages (content);
@@ -39,6 +39,10 @@ CREATE TABLE strays (key TEXT PRIMARY KEY, size INTEGER, modified REAL, owners T
 
 _MATCH_STATEMENT: Final = """
 UPDATE messages SET key = CASE WHEN size IS NULL THEN ? ELSE key END, size = coalesce(size, ?) WHERE content = ?
+"""
+_MESSAGE_STATEMENT: Final = """
+INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT DO UPDATE SET seen_at = max(seen_at, excluded.seen_at)
 """
 _NAME_STATEMENT: Final = """
 INSERT INTO names VALUES (?, ?, ?, ?)
@@ -152,17 +156,22 @@ class RebuildPlan:
         self._database.execute(_MAILBOX_STATEMENT, row)
 
     def add_messages(
-        self, owner: PermanentId, uid_validity: int, entries: Sequence[CatalogueMessage], size: int | None = None
+        self,
+        owner: PermanentId,
+        uid_validity: int,
+        entries: Sequence[CatalogueMessage],
+        size: int | None,
+        seen_at: float,
     ) -> None:
-        """Add messages, except those whose UIDs the plan has already."""
+        """Add messages, except those whose UIDs the plan has already. Their mailbox had them at the time `seen_at`."""
         rows = (
             (
                 *(owner, uid_validity, entry.uid, entry.key, entry.date, entry.flags, json.dumps(entry.keywords)),
-                *(entry.trace, entry.unique_id, size, find_content_name(entry.key)),
+                *(entry.trace, entry.unique_id, size, find_content_name(entry.key), seen_at),
             )
             for entry in entries
         )
-        self._database.executemany("INSERT OR IGNORE INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+        self._database.executemany(_MESSAGE_STATEMENT, rows)
 
     def add_supplemented(self, owner: PermanentId, key: str) -> None:
         """Record that a supplement to the catalogue has all messages of an account with a body."""
@@ -279,6 +288,11 @@ class RebuildPlan:
             PlannedMessage(CatalogueMessage(uid, key, date, flags, tuple(json.loads(keywords)), trace, unique_id), size)
             for uid, key, date, flags, keywords, trace, unique_id, size in rows
         ]
+
+    def find_seen_time(self, owner: PermanentId, uid_validity: int, uid: int) -> float:
+        """Return the last time at which a planned message is known to have been in its mailbox; 0 if there is none."""
+        statement = "SELECT seen_at FROM messages WHERE owner = ? AND uid_validity = ? AND uid = ?"
+        return float(self._database.execute(statement, (owner, uid_validity, uid)).fetchone()[0])
 
     def list_strays(self, after: str, limit: int) -> list[StrayBody]:
         """Return up to `limit` bodies of unknown mailboxes with keys above `after`, ascending by key."""

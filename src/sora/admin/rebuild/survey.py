@@ -262,7 +262,7 @@ class ObjectSurvey:
         except Corrupt as error:
             self.findings.unreadable.append(f"{record.address}: {error}")
             return
-        await self._run_in_thread(self._plan.add_messages, owner, uid_validity, entries)
+        await self._run_in_thread(self._plan.add_messages, owner, uid_validity, entries, None, record.at)
 
     # ------------------------------------------------------------ bodies
 

@@ -105,8 +105,11 @@ class CatalogueStore(Protocol):
     def forget_lost_time(self) -> "Deferred[None]":
         """Record that the mail of the lost time is here."""
 
-    def list_deleted_messages(self, account: AccountId) -> "Deferred[list[tuple[bytes, int]]]":
-        """Return the hash and the internal date, in seconds, of each deleted message that an account still keeps."""
+    def list_deleted_messages(self, account: AccountId) -> "Deferred[list[tuple[bytes, int, float]]]":
+        """Return the deleted messages that an account still keeps, in the order of their deletion.
+
+        Each has its hash, its internal date and the time of its deletion, both in seconds since 1970.
+        """
 
     def identify_accounts(self, accounts: Collection[AccountId]) -> "Deferred[dict[AccountId, PermanentId]]":
         """Return the permanent ids of those of some accounts that exist."""

@@ -47,6 +47,12 @@ class CredentialStore(Protocol):
     def find_main_hash(self, account: AccountId) -> "Deferred[str | None]":
         """Return the hash of an account's main password, or the marker in its place; None if it has neither."""
 
+    def is_suspended_by_directory(self, account: AccountId) -> "Deferred[bool]":
+        """Tell whether the user directory has suspended an account, and so may activate it again."""
+
+    def record_directory_suspension(self, account: AccountId, person_id: str) -> "Deferred[None]":
+        """Link an account without a link to a person for whom the user directory has suspended it."""
+
     def list_credentials(self, account: AccountId) -> "Deferred[list[CredentialRow]]":
         """Return an account's credentials in the order of creation, expired ones included."""
 

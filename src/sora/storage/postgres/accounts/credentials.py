@@ -34,6 +34,13 @@ _REVOKE: Final = SqlStatement("""
 DELETE FROM secrets WHERE id = %(credential)s AND account_id = %(account)s RETURNING id
 """)
 _MAIN_HASH: Final = SqlStatement("SELECT hash FROM secrets WHERE account_id = %(account)s AND kind = 'main'")
+_HAS_LEFT: Final = SqlStatement("""
+SELECT 1 FROM directory_links WHERE account_id = %(account)s AND applied::jsonb @> '{"has_left": true}'
+""")
+_RECORD_LEFT: Final = SqlStatement("""
+INSERT INTO directory_links (account_id, person_id, applied) VALUES (%(account)s, %(person)s, '{"has_left": true}')
+    ON CONFLICT DO NOTHING
+""")
 
 
 class PostgresCredentials(SqlStore):
@@ -42,6 +49,14 @@ class PostgresCredentials(SqlStore):
     @returns_deferred
     async def find_main_hash(self, account: AccountId) -> str | None:
         return next((row[0] for row in await self._database.fetch(_MAIN_HASH, {"account": account})), None)
+
+    @returns_deferred
+    async def is_suspended_by_directory(self, account: AccountId) -> bool:
+        return bool(await self._database.fetch(_HAS_LEFT, {"account": account}))
+
+    @returns_deferred
+    async def record_directory_suspension(self, account: AccountId, person_id: str) -> None:
+        await self._database.change(_RECORD_LEFT, {"account": account, "person": person_id}, mailboxes=())
 
     @returns_deferred
     async def list_credentials(self, account: AccountId) -> list[CredentialRow]:

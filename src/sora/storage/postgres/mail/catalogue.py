@@ -56,11 +56,13 @@ _DELETED: Final = SqlStatement("""
 WITH boxes AS (
     SELECT id FROM mailboxes WHERE account_id = %(account)s
      UNION SELECT id FROM former_mailboxes WHERE account_id = %(account)s)
-SELECT encode(b.hash, 'hex'), floor(extract(epoch FROM t.internal_date))::bigint
-  FROM (SELECT body_id, internal_date FROM tombstones JOIN boxes ON id = mailbox_id WHERE how <> 'move'
+SELECT encode(b.hash, 'hex'), floor(extract(epoch FROM t.internal_date))::bigint,
+       extract(epoch FROM t.expunged_at)::float8
+  FROM (SELECT body_id, internal_date, expunged_at FROM tombstones JOIN boxes ON id = mailbox_id WHERE how <> 'move'
          UNION ALL
-        SELECT unnest(bodies), unnest(internal_dates) FROM burials JOIN boxes ON id = mailbox_id) AS t
+        SELECT unnest(bodies), unnest(internal_dates), expunged_at FROM burials JOIN boxes ON id = mailbox_id) AS t
   JOIN bodies AS b ON b.id = t.body_id
+ ORDER BY t.expunged_at
 """)
 _IDS: Final = SqlStatement("SELECT id, permanent_id::text FROM accounts WHERE id = ANY (%(accounts)s::bigint[])")
 _PURGED_ID: Final = SqlStatement("SELECT max(purged_id::text) FROM catalogued WHERE account_id = %(account)s")
@@ -134,9 +136,9 @@ class PostgresCatalogue(SqlStore):
         await self._database.transact(forget)
 
     @returns_deferred
-    async def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int]]:
+    async def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int, float]]:
         rows = await self._database.fetch(_DELETED, {"account": account})
-        return [(bytes.fromhex(digest), date) for digest, date in rows]
+        return [(bytes.fromhex(digest), date, deleted_at) for digest, date, deleted_at in rows]
 
     @returns_deferred
     async def identify_accounts(self, accounts: Collection[AccountId]) -> dict[AccountId, PermanentId]:
