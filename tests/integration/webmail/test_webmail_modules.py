@@ -29,6 +29,12 @@ ZONED = """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:2027%s END:VEVENT BEGIN
 BEGIN:STANDARD DTSTART:16010101T020000 TZOFFSETTO:-0800 RRULE:FREQ=YEARLY;BYDAY=-1SU;BYMONTH=10 END:STANDARD
 BEGIN:DAYLIGHT DTSTART:16010101T020000 TZOFFSETTO:-0700 RRULE:FREQ=YEARLY;BYDAY=2SU;BYMONTH=3 END:DAYLIGHT
 END:VTIMEZONE END:VCALENDAR""".replace(" ", "\n")
+ABOLISHED = """BEGIN:VCALENDAR BEGIN:VEVENT DTSTART;TZID=Own:20270701T100000 END:VEVENT BEGIN:VTIMEZONE TZID:Own
+BEGIN:STANDARD DTSTART:19890917T020000 TZOFFSETFROM:+0900 TZOFFSETTO:+0800 RRULE:FREQ=YEARLY;BYMONTH=9;BYDAY=3SU;%s
+END:STANDARD BEGIN:DAYLIGHT DTSTART:19910414T020000 TZOFFSETFROM:+0800 TZOFFSETTO:+0900 END:DAYLIGHT
+END:VTIMEZONE END:VCALENDAR""".replace(" ", "\n")
+RULE_ENDS = {"UNTIL=19910914T170000Z": 2, "UNTIL=19910915": 2, "COUNT=3": 2, "COUNT=2": 1, "UNTIL=19910914T170000": 1}
+"""The end of the rule for standard time in `ABOLISHED`, and the event's hour in UTC."""
 SEARCH_PROBLEMS = {
     "colour:red is:big has:wings is:constructor": "unknown unknown unknown unknown",
     "(a OR b) c": "unknown",
@@ -115,6 +121,8 @@ class ModuleTests(WebmailTests):
             for time, moment in (("0112T090000", "01-12T17"), ("0314T030000", "03-14T10"), ("1031T090000", "10-31T17")):
                 found = read_event(ZONED % time, then=".start.date.toISOString()")
                 self.assertEqual(found, f"2027-{moment}:00:00.000Z")
+            found = {end: read_event(ABOLISHED % end, then=".start.date.getUTCHours()") for end in RULE_ENDS}
+            self.assertEqual(found, RULE_ENDS)
 
             user.browser.ask("Emulation.setTimezoneOverride", timezoneId="Europe/Berlin")
             for last, after in (("March 28", "2027, 2, 29"), ("October 31", "2027, 10, 1"), ("June 1", "2027, 5, 2")):

@@ -32,15 +32,24 @@ function findOnset(rule, start, year) {
   return Number(day) + (start.getUTCHours() * 60 + start.getUTCMinutes()) * 60_000;
 }
 
+/** Return the local time after which a yearly rule no longer applies. */
+function findRuleEnd({ UNTIL: until, COUNT: count }, start, offset) {
+  if (count) return Date.UTC(new Date(start).getUTCFullYear() + Number(count), 0) - 1;
+  const end = readLocalTime(until?.length === 8 ? `${until}T235959` : until);
+  return Number.isNaN(end) ? Infinity : end + (until.endsWith("Z") ? offset : 0);
+}
+
 /** Return the times around a local time at which an observance begins. @param {Observance} observance */
 function listOnsets(observance, local) {
   const start = readLocalTime(observance.DTSTART);
   const onsets = [start, ...(observance.RDATE ?? "").split(",").map(readLocalTime)];
   if (!observance.RRULE) return onsets;
   const rule = Object.fromEntries(observance.RRULE.toUpperCase().split(";").map((part) => part.split("=")));
-  const year = new Date(local).getUTCFullYear();
+  const end = findRuleEnd(rule, start, readOffset(observance.TZOFFSETFROM) || 0);
+  // Where summer time was abolished, the last onset of a rule that has ended is still in force.
+  const year = new Date(Math.min(local, end)).getUTCFullYear();
   const yearly = [year - 1, year].map((one) => findOnset(rule, new Date(start), one));
-  return [...onsets, ...yearly.filter((onset) => onset >= start && !(onset > readLocalTime(rule.UNTIL)))];
+  return [...onsets, ...yearly.filter((onset) => onset >= start && onset <= end)];
 }
 
 /**
