@@ -60,9 +60,10 @@ async function begin() {
   // The notifications of a user who never signed out name senders and subjects.
   const forgetting = former && former !== accountId() ? forgetNotifications().catch(() => {}) : Promise.resolve();
   await loadMailboxes();
-  // A search can name labels.
-  const labels = parseAddress(location.hash).page === "search" && loadLabels().catch(() => {});
-  await labels;
+  // A search can name labels, and the user's addresses.
+  const loadNames = () => Promise.all([loadIdentities(), loadLabels().catch(() => {})]);
+  const names = parseAddress(location.hash).page === "search" && loadNames();
+  await names;
   followAddress();
   // The list comes first; nothing else is needed to show it.
   await waitForNewLists();
@@ -72,7 +73,7 @@ async function begin() {
     setTimeout(resolve, DRAWING_MAX);
   });
   listen();
-  await Promise.all([loadIdentities(), loadWaiting(), loadAbsence().catch(() => {}), labels || loadLabels().catch(() => {})]);
+  await Promise.all([names || loadNames(), loadWaiting(), loadAbsence().catch(() => {})]);
   forgetting.then(renewPush);
   await restoreCopy();
   reopenDraft().catch(() => {});

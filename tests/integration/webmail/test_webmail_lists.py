@@ -14,7 +14,7 @@ from tests.faults.test_case_relay import SmtpSink
 from tests.integration.serving import ANNA, HOST, PASSWORD, PASSWORD_HASH, TIMEOUT
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_settings import TYPE
-from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser
+from tests.integration.webmail.webmail_user import TABLE, WebmailTests, WebmailUser, write_import
 
 TEAM = "team@example.org"
 SHARING = """
@@ -215,6 +215,26 @@ class ListTests(FolderTests):
             user.wait_for_text("Not everything was undone. Some messages were no longer there.")
             self.wait_for_count("INBOX", 50)
 
+        await self.visit(visit)
+
+    async def test_webmail_searches_the_folder_and_the_person_that_the_user_means(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            with self.connect() as client:
+                for name in ("Clients/2024", "Clients/Taxes", "Taxes/2024", "Clients/Inbox", "Entw&APw-rfe"):
+                    client.create(name)
+            user.sign_in()
+            modules = ", ".join(map(write_import, ("mail/search.js", "mail/mailboxes.js", "store.js")))
+            user.browser.run(f"Promise.all([{modules}]).then((all) => void (window.own = Object.assign({{}}, ...all)))")
+            meant = {"taxes": "Taxes", "clients/2024": "Clients/2024", "cli": "Clients", "entwurfe": "Entwürfe"}
+            for typed, path in (meant | {"spam": "Junk"}).items():
+                mailbox = f"own.state.mailboxes.get(own.makeFilter('in:{typed}').inMailbox)"
+                self.assertEqual(user.browser.run(f"own.mailboxPath({mailbox})"), path)
+            self.assertEqual(user.browser.run("own.makeFilter('in:inbox').inMailbox === own.findRole('inbox').id"), True)
+            self.assertEqual(user.browser.run("own.makeFilter('to:Me').conditions[1].conditions"), [{"to": ANNA}])
+            self.type_into(user, "#search", "in:2024")
+            user.wait_for_text("Several folders fit “2024”.")
+
+        await self.create_team()
         await self.visit(visit)
 
     async def test_webmail_user_can_sort_the_message_list_and_collapse_folders(self) -> None:

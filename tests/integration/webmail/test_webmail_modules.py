@@ -40,6 +40,7 @@ SEARCH_PROBLEMS = {
     "(a OR b) c": "unknown",
     "until:2026-02-30 before:soon after:01/02/2026 on:31-Foo-2026": "date date ambiguous date",
     "a OR larger:big": "size",
+    '* subject:*** from:"*" \u2039\u203a "*"': "incomplete incomplete incomplete incomplete",
     'OR a "" from:': "incomplete incomplete incomplete",
 }
 SEARCH_CONDITIONS = {
@@ -53,6 +54,7 @@ SEARCH_CONDITIONS = {
         {"attachmentName": "a.pdf"},
         {"minSize": 1_572_864},
     ],
+    'to:*@x.org filename:*.pdf cc:"me"': [{"to": "@x.org"}, {"attachmentName": ".pdf"}, {"cc": "me"}],
     "until:2025": [{"before": "2025-12-31T23:00:00Z"}],
 }
 PASTED = {
@@ -146,6 +148,8 @@ class ModuleTests(WebmailTests):
             self.assertEqual(senders, {"operator": "OR", "conditions": [{"from": "a"}, {"from": "b"}]})
 
             self.check_search_terms(call)
+            age = f"{write_import('mail/search-dates.js')}.then((it) => it.readAge('1m', new Date(2027, 2, 31)).start)"
+            self.assertEqual(user.browser.run(f"{age}.then((day) => day.toDateString())"), "Sun Feb 28 2027")
 
             for address, route in (
                 ("#/F1/T2", ("mail", "F1", "T2", "")),

@@ -59,6 +59,9 @@ export function readAge(typed, now = new Date()) {
   const [, count, unit] = AGE.exec(typed) ?? [];
   if (!unit) return "date";
   const back = (name) => (unit.toLowerCase() === name ? Number(count) : 0);
-  const day = new Date(now.getFullYear() - back("y"), now.getMonth() - back("m"), now.getDate() - back("d") - 7 * back("w"));
+  const [year, month] = [now.getFullYear() - back("y"), now.getMonth() - back("m")];
+  // A month before 31 March is the last day of February.
+  const date = Math.min(now.getDate(), new Date(year, month + 1, 0).getDate());
+  const day = new Date(year, month, date - back("d") - 7 * back("w"));
   return makePeriod(day.getFullYear(), day.getMonth() + 1, day.getDate());
 }

@@ -1,5 +1,7 @@
 // What is searched: words, and filters such as `from:bob`, as they stand in the search field.
 
+import { state } from "../store.js";
+import { isPersonalAddress, listIdentities } from "./identities.js";
 import { findKeyword } from "./labels.js";
 import { findRole, isOfOthers, listAllMailboxes, mailboxName, mailboxPath } from "./mailboxes.js";
 import { readAge, readPeriod } from "./search-dates.js";
@@ -22,6 +24,7 @@ import { readClauses } from "./search-terms.js";
 const FILTERS = ["from", "to", "subject", "in", "since", "until", "has", "is"];
 /** The filters that can be there several times. */
 const REPEATED = ["has", "is"];
+const PEOPLE = ["from", "to", "cc", "bcc"];
 const EVERYWHERE = ["anywhere", "all"];
 const NOTHING = { hasKeyword: "$seen", notKeyword: "$seen" };
 const SIZE = /^(\d{1,10}(?:[.,]\d\d?)?) ?([kmg]?)(?:i?b)?$/i;
@@ -35,9 +38,27 @@ const STATES = new Map([
   ["draft", { hasKeyword: "$draft" }],
 ]);
 
-/** Return a reader for a condition on text. Names in quotation marks may stand in any order. */
-function readText(key, { hasPhrases = true } = {}) {
-  return ({ value, isPhrase }) => ({ [key]: isPhrase && hasPhrases ? `"${value.replaceAll("\\", "\\\\")}"` : value });
+/** Return a reader for a condition on text. */
+function readText(key) {
+  return ({ value, isPhrase }) => ({ [key]: isPhrase ? `"${value.replaceAll("\\", "\\\\")}"` : value });
+}
+
+/** Return a pattern such as `*.pdf` as a text, which is found after any letters anyway. */
+function dropWildcard(value) {
+  return value.replace(/^\*+/, "");
+}
+
+/** Return a reader for a field with addresses. Names in quotation marks may stand in any order. */
+function readPerson(key) {
+  return ({ value, isPhrase }) => {
+    if (isPhrase || value.toLowerCase() !== "me") return { [key]: dropWildcard(value) };
+    const own = new Set([state.address, ...listIdentities().filter(isPersonalAddress).map((one) => one.email)]);
+    return { operator: "OR", conditions: [...own].map((address) => ({ [key]: address })) };
+  };
+}
+
+function readFileName({ value, isPhrase }) {
+  return readText("attachmentName")({ value: isPhrase ? value : dropWildcard(value), isPhrase });
 }
 
 /** Return a reader for a condition on the time of arrival. `edges` says for `after` and `before` where they lie. */
@@ -59,7 +80,8 @@ function readSize(key) {
 }
 
 function readMailbox({ value }) {
-  const mailbox = findMailbox(value);
+  const [mailbox, namesake] = listMeantMailboxes(value);
+  if (namesake) return "several-mailboxes";
   return mailbox ? { inMailbox: mailbox.id } : EVERYWHERE.includes(value.toLowerCase()) ? {} : "no-mailbox";
 }
 
@@ -67,10 +89,10 @@ function readMailbox({ value }) {
 const READERS = new Map(
   Object.entries({
     "": readText("text"),
-    ...Object.fromEntries(["from", "to", "cc", "bcc"].map((name) => [name, readText(name, { hasPhrases: false })])),
+    ...Object.fromEntries(PEOPLE.map((name) => [name, readPerson(name)])),
     subject: readText("subject"),
     body: readText("body"),
-    filename: readText("attachmentName"),
+    filename: readFileName,
     in: readMailbox,
     label: ({ value }) => ({ hasKeyword: findKeyword(value) }),
     is: ({ value }) => STATES.get(value.toLowerCase()) ?? "unknown",
@@ -116,20 +138,41 @@ export function writeSearch(search) {
   return [...filters, search.text].filter(Boolean).join(" ");
 }
 
-/** Return the mailbox with a name, or whose name begins so. */
-export function findMailbox(name) {
-  const wanted = name.toLowerCase();
+/** Return the mailboxes that fit a name best: by their path, their role, their own name, or the start of one of these. */
+function listMeantMailboxes(name) {
+  const fold = (text) => text.normalize("NFD").replace(/[\u0300-\u036f]/g, "").toLowerCase();
+  const wanted = fold(name);
+  const roles = (one) => (one.role ? [one.role, mailboxName(one), ...(one.role === "junk" ? ["spam"] : [])] : []);
+  const names = (one) => [mailboxPath(one), one.name, ...roles(one)].map(fold);
+  const tests = [
+    (one) => mailboxPath(one) === name,
+    (one) => fold(mailboxPath(one)) === wanted,
+    (one) => roles(one).map(fold).includes(wanted),
+    (one) => names(one).includes(wanted),
+    (one) => !EVERYWHERE.includes(wanted) && names(one).some((it) => it.startsWith(wanted)),
+  ];
   const all = listAllMailboxes();
-  const names = (mailbox) => [mailboxPath(mailbox), mailboxName(mailbox), mailbox.role ?? ""].map((one) => one.toLowerCase());
-  const named = all.find((one) => names(one).includes(wanted)) ?? (wanted === "spam" ? findRole("junk") : undefined);
-  if (named || EVERYWHERE.includes(wanted)) return named;
-  return all.find((one) => names(one).some((it) => it.startsWith(wanted)));
+  const meant = all.filter(tests.find((test) => all.some(test)) ?? (() => false));
+  const own = meant.filter((one) => !isOfOthers(one));
+  // The start of a folder's name is also the start of the paths below it.
+  const chosen = own.length ? own : meant;
+  return chosen.filter((one) => !chosen.some(({ id }) => id === one.parentId));
+}
+
+function findMailbox(name) {
+  return listMeantMailboxes(name)[0];
+}
+
+/** Whether a term has nothing to look for. The server drops quotation marks, and asterisks outside phrases. */
+function isBlank({ name, value, isPhrase }) {
+  const text = isPhrase && !PEOPLE.includes(name) ? value : value.replaceAll("*", "");
+  return !/[^\s\p{Quotation_Mark}\p{Cf}\p{Cc}]/u.test(text);
 }
 
 /** Return the condition for a term, or the name of its problem. `isAlone`: it has no alternatives. */
 function readTerm(term, isAlone) {
   const { name, value, isPhrase, isExcluded } = term;
-  if (name === "operator" || !/[^\s'"‘’\p{Cf}]/u.test(value)) return "incomplete";
+  if (name === "operator" || isBlank(term)) return "incomplete";
   // Parentheses do not group terms.
   if (!isPhrase && /^[({][^)}]*$|^[({]-?[a-z_]+:/i.test(value)) return "unknown";
   const condition = READERS.get(name)?.(term) ?? "unknown";
@@ -153,7 +196,7 @@ export function readSearch(query) {
     const [condition] = read;
     if (read.length > 1) conditions.push({ operator: "OR", conditions: read });
     else if (condition.text) main.text = main.text ? `${main.text} ${condition.text}` : condition.text;
-    else if (condition.from) senders.push(condition);
+    else if (clause[0].name === "from" && !clause[0].isExcluded) senders.push(condition);
     else if (condition.inMailbox && !main.inMailbox) main.inMailbox = condition.inMailbox;
     else conditions.push(condition);
   }

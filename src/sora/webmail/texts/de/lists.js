@@ -41,6 +41,7 @@ export default {
 
   "search.filters": "Filter für die Suche",
   "search.no-mailbox": "Es gibt keinen Ordner „{name}“.",
+  "search.several-mailboxes": "Mehrere Ordner passen zu „{name}“. Wählen Sie einen in den Filtern.",
   "search.unknown": "„{term}“ ist unbekannt. In Anführungszeichen wird es als Text gesucht. Filter: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "„{term}“ ist unvollständig.",
   "search.date": "„{term}“ enthält kein gültiges Datum. Beispiel: 31.01.2027.",

@@ -41,6 +41,7 @@ export default {
 
   "search.filters": "Filters for the search",
   "search.no-mailbox": "There is no folder “{name}”.",
+  "search.several-mailboxes": "Several folders fit “{name}”. Choose one in the filters.",
   "search.unknown": "“{term}” is not understood. Put it in quotation marks to search for it as text. Filters: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "“{term}” is incomplete.",
   "search.date": "“{term}” has no valid date. Write it like 2027-01-31.",

@@ -41,6 +41,7 @@ export default {
 
   "search.filters": "Filtros de búsqueda",
   "search.no-mailbox": "No existe la carpeta «{name}».",
+  "search.several-mailboxes": "Varias carpetas coinciden con «{name}». Elija una en los filtros.",
   "search.unknown": "No se entiende «{term}». Entre comillas se busca como texto. Filtros: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "«{term}» está incompleto.",
   "search.date": "«{term}» no tiene una fecha válida. Ejemplo: 2027-01-31.",

@@ -41,6 +41,7 @@ export default {
 
   "search.filters": "Filtres de recherche",
   "search.no-mailbox": "Le dossier « {name} » n’existe pas.",
+  "search.several-mailboxes": "Plusieurs dossiers correspondent à « {name} ». Choisissez-en un dans les filtres.",
   "search.unknown": "« {term} » n’est pas compris. Entre guillemets, il est recherché comme texte. Filtres : from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "« {term} » est incomplet.",
   "search.date": "« {term} » ne contient pas de date valide. Exemple : 2027-01-31.",

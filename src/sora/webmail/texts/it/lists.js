@@ -41,6 +41,7 @@ export default {
 
   "search.filters": "Filtri di ricerca",
   "search.no-mailbox": "La cartella «{name}» non esiste.",
+  "search.several-mailboxes": "Più cartelle corrispondono a «{name}». Scegline una nei filtri.",
   "search.unknown": "«{term}» non è riconosciuto. Tra virgolette viene cercato come testo. Filtri: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "«{term}» è incompleto.",
   "search.date": "«{term}» non contiene una data valida. Esempio: 2027-01-31.",

@@ -35,6 +35,7 @@ export default {
 
   "search.filters": "Zoekfilters",
   "search.no-mailbox": "Er is geen map ‘{name}’.",
+  "search.several-mailboxes": "Meerdere mappen passen bij ‘{name}’. Kies er een in de filters.",
   "search.unknown": "‘{term}’ wordt niet begrepen. Tussen aanhalingstekens wordt het als tekst gezocht. Filters: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "‘{term}’ is onvolledig.",
   "search.date": "‘{term}’ bevat geen geldige datum. Voorbeeld: 2027-01-31.",

@@ -50,6 +50,7 @@ export default {
 
   "search.filters": "Filtry wyszukiwania",
   "search.no-mailbox": "Nie ma folderu „{name}”.",
+  "search.several-mailboxes": "Do „{name}” pasuje kilka folderów. Wybierz jeden w filtrach.",
   "search.unknown": "Nie rozpoznano „{term}”. W cudzysłowie zostanie wyszukane jako tekst. Filtry: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "Wyrażenie „{term}” jest niepełne.",
   "search.date": "„{term}” nie zawiera prawidłowej daty. Przykład: 2027-01-31.",

@@ -35,6 +35,7 @@ export default {
 
   "search.filters": "Filtros de pesquisa",
   "search.no-mailbox": "A pasta “{name}” não existe.",
+  "search.several-mailboxes": "Várias pastas correspondem a “{name}”. Escolha uma nos filtros.",
   "search.unknown": "“{term}” não foi entendido. Entre aspas, é pesquisado como texto. Filtros: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
   "search.incomplete": "“{term}” está incompleto.",
   "search.date": "“{term}” não tem uma data válida. Exemplo: 2027-01-31.",
