@@ -67,8 +67,13 @@ class ExtractionTests(unittest.TestCase):
             d="fee;MOORING".encode("utf-16"),
             e=attach_files(inner=make_pdf("mooring")),
             f=b"{\\rtf1 moo{\\b ring}}",
+            g=b"<!DOCTYPE html>m&#111;o<b>ring</b>",
         )
-        self.assertEqual(await read_files(raw), (["extracted"] * 7, [2, 3, 4, 5, 6, 7]))
+        self.assertEqual(await read_files(raw), (["extracted"] * 8, [2, 3, 4, 5, 6, 7, 8]))
+
+    async def test_a_document_whose_xml_is_cut_off_is_damaged_and_keeps_its_text(self) -> None:
+        raw = attach_files(a=make_open_document("<t:p>mooring</t:p><!-- "))
+        self.assertEqual(await read_files(raw), (["damaged"], [2]))
 
     async def test_skipped_files_are_counted_and_cost_no_other_its_text(self) -> None:
         raw = attach_files(

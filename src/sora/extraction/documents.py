@@ -138,6 +138,7 @@ def _read_archive(data: bytes, memory: int) -> Iterator[str]:
         with archive.open(name) as member:
             while piece := member.read(_PIECE):
                 yield reader.read_piece(piece)
+        yield reader.read_piece(b"")
 
 
 class _OpenDocumentReader:
@@ -153,9 +154,9 @@ class _OpenDocumentReader:
         self._parser.EntityDeclHandler = self._refuse_entity
 
     def read_piece(self, xml: bytes) -> str:
-        """Return the text in the next octets."""
+        """Return the text in the next octets. None mark the end, which fails if the XML is cut off."""
         self._texts = []
-        self._parser.Parse(xml, False)
+        self._parser.Parse(xml, not xml)
         return "".join(self._texts)
 
     def _start_element(self, name: str, _: object) -> None:

@@ -17,6 +17,7 @@ _PICTURE: Final = re.compile(rb"\x89PNG|\xff\xd8\xff|GIF8")
 _BINARY: Final = re.compile(r"[\x01-\x08\x0e-\x19]")
 _HEADER: Final = re.compile(rb"(?:From .*\n)?(?:[!-9;-~]+:.*\n(?:[ \t].*\n)*+){2}")
 _MAIL_FIELD: Final = re.compile(rb"^(?:from|received|mime-version):", re.I | re.M)
+_HTML: Final = re.compile(r"\ufeff?\s*+(?:<\?xml[^>]*+>\s*+)?<(?:!doctype html|html)\b", re.I)
 _SNIFFED: Final = 4_096
 _WITHOUT_WORDS: Final = re.compile(r"image/svg|application/(?:x-)?(?:pgp-|pkcs7-signature|postscript)")
 
@@ -74,7 +75,10 @@ def read_file(
         return "", []
     else:
         text = decode.decode_text(data[: 4 * text_max], charset)
-        return None if _is_binary(text[:_SNIFFED]) else (text.replace("\0", " "), [])
+        if _is_binary(text[:_SNIFFED]):
+            return None
+        text = text.replace("\0", " ")
+        return html_to_text(text)[0] if _HTML.match(text) else text, []
     if message is None:
         return None
     parsed = parse_message(message)
