@@ -144,6 +144,8 @@ class ReaderTests(FolderTests):
         found = run("read(%s)", list(mixed))
         self.assertEqual([one["card"]["name"]["full"] for one in found["contacts"]], list(names.values()))
         self.assertFalse(found["isEncodingAssumed"])
+        found = run("read(%s)", list(write_vcards("FN:Jörg").encode().replace(b"\xc3", b"\xc3\r\n ")))
+        self.assertEqual((found["contacts"][0]["card"]["name"]["full"], found["isEncodingAssumed"]), ("Jörg", False))
         jo = f"read({json.dumps(RICH)}).contacts[0].card"
         addresses = user.browser.run(f"listEntries({jo}, 'addresses').map(writePostalAddress)")
         self.assertEqual(addresses, ["Weg 1\n01067 Dresden", "2 Elm St\nSalem, OR 97301"])

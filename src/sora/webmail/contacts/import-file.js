@@ -61,8 +61,10 @@ function decodeFile(bytes, decoding) {
   if (text !== null) return text;
   // This encoding has one character for each octet.
   const octets = new TextDecoder("windows-1252").decode(bytes);
-  const namesCharsets = /BEGIN:VCARD/i.test(octets) && /;CHARSET=/i.test(octets);
-  return namesCharsets ? decodeVcards(bytes, octets, decoding) : decoding.decode(bytes);
+  if (!/BEGIN:VCARD/i.test(octets)) return decoding.decode(bytes);
+  const unfolded = decodeVcards(bytes, octets, decoding);
+  // If nothing had to be assumed, the file is UTF-8 in which folds cut characters.
+  return /;CHARSET=/i.test(octets) || !decoding.isAssumed ? unfolded : decoding.decode(bytes);
 }
 
 /**
