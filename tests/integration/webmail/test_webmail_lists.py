@@ -229,7 +229,9 @@ class ListTests(FolderTests):
             for typed, path in (meant | {"spam": "Junk"}).items():
                 mailbox = f"own.state.mailboxes.get(own.makeFilter('in:{typed}').inMailbox)"
                 self.assertEqual(user.browser.run(f"own.mailboxPath({mailbox})"), path)
-            self.assertEqual(user.browser.run("own.makeFilter('in:inbox').inMailbox === own.findRole('inbox').id"), True)
+            self.assertEqual(
+                user.browser.run("own.makeFilter('in:inbox').inMailbox === own.findRole('inbox').id"), True
+            )
             self.assertEqual(user.browser.run("own.makeFilter('to:Me').conditions[1].conditions"), [{"to": ANNA}])
             self.type_into(user, "#search", "in:2024")
             user.wait_for_text("Several folders fit “2024”.")
