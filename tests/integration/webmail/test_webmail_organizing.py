@@ -195,6 +195,33 @@ class OrganizingTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    async def test_team_copy_reaches_no_colleague_and_undo_removes_no_other_message(self) -> None:
+        def run(user: WebmailUser, code: str) -> object:
+            modules = ", ".join(map(write_import, ("writing/team-copies.js", "jmap/connection.js")))
+            return user.browser.run(f"""Promise.all([{modules}]).then(async ([copies, jmap]) => {{
+              const first = async (accountId) => (await jmap.call(["Email/query", {{ accountId }}]))[0].ids[0];
+              const own = await first(jmap.accountId());
+              const shared = (name) => first(jmap.listAccounts().find((one) => one.name === name).id);
+              return {code}; }})""")
+
+        def visit(user: WebmailUser) -> None:
+            question = make_message("Order", more="Message-ID: <21@example.net>\r\n").replace(
+                ANNA.encode(), b"hr@example.org"
+            )
+            self.append("INBOX", make_message("Answer"))
+            self.append("Sales", question, address=TEAM)
+            with self.connect(TEAM) as client:
+                client.setacl("Sales", ANNA, "lrswite")
+            user.sign_in()
+            self.open_folder(user, "Sales")
+            copy = f"copies.copyToTeam(own, {{ email: 'hr@example.org' }}, {{ originId: await shared('{TEAM}') }})"
+            self.assertEqual(run(user, copy), "")
+            run(user, f"copies.removeTeamCopies({{ from: [{{ email: '{TEAM}' }}], messageId: ['1@example.net'] }})")
+            self.wait_for_count("Sales", 1, address=TEAM)
+
+        await self.create_team()
+        await self.visit(visit)
+
     async def test_draft_that_was_changed_in_two_tabs_is_sent_again_only_after_a_question(self) -> None:
         def change_draft(user: WebmailUser, text: str) -> None:
             self.type_into(user, "textarea.text", text)

@@ -79,14 +79,15 @@ export function saveDraft(draft) {
 
 /** Return the Emails that are versions of a draft. */
 async function findVersions(draft, mailboxId) {
-  const filter = { inMailbox: mailboxId, header: ["Message-ID", draft.messageId] };
+  const filter = { inMailbox: mailboxId, header: ["Message-ID", `<${draft.messageId}>`] };
   const [answer] = await call(["Email/query", { filter }]);
   return answer.ids;
 }
 
 /** Return the Emails that have the Message-ID of a draft and are no drafts. */
 async function findSentVersions({ messageId }) {
-  const [answer] = await call(["Email/query", { filter: { header: ["Message-ID", messageId], notKeyword: "$draft" } }]);
+  const filter = { header: ["Message-ID", `<${messageId}>`], notKeyword: "$draft" };
+  const [answer] = await call(["Email/query", { filter }]);
   return answer.ids;
 }
 

@@ -9,21 +9,31 @@ import { t } from "../texts/texts.js";
 
 const listSharedAccounts = () => listAccounts().filter(({ id }) => id !== accountId());
 
+/** The filter finds any part of the field, so the brackets belong to it. */
 async function findByMessageId(account, messageId) {
-  const [answer] = await call(["Email/query", { accountId: account, filter: { header: ["Message-ID", messageId] } }]);
+  const [answer] = await call(["Email/query", { accountId: account, filter: { header: ["Message-ID", `<${messageId}>`] } }]);
   return answer.ids;
 }
 
-/** Return the account of the team with an address, and the message there that is answered; each may be undefined. */
+async function isAddressedTo(id, address) {
+  const [{ list }] = await call(["Email/get", { ids: [id], properties: ["to", "cc"] }]);
+  return list.flatMap(({ to, cc }) => [...(to ?? []), ...(cc ?? [])]).some(({ email }) => email.toLowerCase() === address);
+}
+
+/**
+ * Return the account of the team with an address, and the message there that is answered; each may be undefined. The
+ * account of a colleague is never the team's, even if the message is in a mailbox that the colleague shares.
+ */
 async function findTeam(address, { originId, inReplyTo }) {
-  const named = (name) => listSharedAccounts().find((one) => one.name.toLowerCase() === name.toLowerCase())?.id;
+  const named = (name) => listSharedAccounts().find((one) => one.name.toLowerCase() === name)?.id;
   const owner = named(address);
-  const origin = originId && accountOf(originId) !== accountId() ? accountOf(originId) : undefined;
-  if (origin && (owner ?? origin) === origin) return { account: origin, answeredId: originId };
-  // A draft that was opened again knows only the Message-ID. Mailboxes of a whole domain have the domain as their owner.
+  // Mailboxes of a whole domain have the domain as their owner.
   const account = owner ?? named(address.split("@").at(-1));
-  const [answeredId] = account && inReplyTo?.[0] ? await findByMessageId(account, inReplyTo[0]) : [];
-  return { account: answeredId ? account : owner, answeredId };
+  if (!account) return {};
+  // A draft that was opened again knows only the Message-ID.
+  const findAnswered = async () => (inReplyTo?.[0] ? (await findByMessageId(account, inReplyTo[0]))[0] : undefined);
+  const answeredId = originId && accountOf(originId) === account ? originId : await findAnswered();
+  return owner || (answeredId && (await isAddressedTo(answeredId, address))) ? { account, answeredId } : {};
 }
 
 /** Return the team's mailbox for sent mail, or else that of the answered message, if the user may add to it. */
@@ -42,7 +52,7 @@ async function findTeamMailbox(account, answeredId) {
 export async function copyToTeam(emailId, identity, answered) {
   if (isPersonalAddress(identity)) return "";
   try {
-    const { account, answeredId } = await findTeam(identity.email, answered);
+    const { account, answeredId } = await findTeam(identity.email.toLowerCase(), answered);
     if (!account) return "";
     const mailbox = await findTeamMailbox(account, answeredId);
     if (!mailbox) return t("write.no-team-copy");
