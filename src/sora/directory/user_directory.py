@@ -147,6 +147,10 @@ class UserDirectory:
             return link if link.applied.has_left else None
         return link if person is None or not person.is_enabled or is_absent(link, person) else None
 
+    async def is_linked(self, account: AccountId) -> bool:
+        """Return whether an account belongs to a person of the directory."""
+        return await find_account_link(self.links, account) is not None
+
     async def find_person(self, address: str, *, or_disabled: bool = False) -> DirectoryPerson | None:
         """Return the enabled person with an address. Raises `AccountExists` if several have it, and `Impossible`.
 

@@ -44,6 +44,7 @@ from tests.integration import database
 from tests.integration.cells.cells import CellTests
 from tests.integration.servers.ldap_server import SEARCHER, SECRET, SUFFIX, get_slapd
 from tests.integration.serving import ANNA, HOST, PASSWORD, ServiceTests, message
+from tests.integration.webmail.admin_page_user import KEY, send
 
 BEN, CY = "ben@example.org", "cy@example.org"
 NOWHERE = "ldap://127.0.0.1:1"
@@ -334,7 +335,7 @@ class LdapDirectoryTests(DirectoryCase):
         await self.attach(self.make_text())
         account = await self.sign_in(BEN, "ben's wörd")
         caller: Any = SimpleNamespace(
-            services=SimpleNamespace(store=self.attached),
+            services=SimpleNamespace(store=self.attached, storage=SimpleNamespace(user_directory=self.users)),
             find_account=lambda name, **_: self.accounts.read_account(name),
         )
         self.patch(account_operations, "make_account_answer", lambda _, row: row.status)
@@ -349,6 +350,26 @@ class LdapDirectoryTests(DirectoryCase):
         self.assertIsNotNone(await self.users.find_leaver(account))
         self.slapd.change(dn, shadowExpire=[])
         self.assertIs(await account_operations.update_account(caller, activation), AccountStatus.ACTIVE)
+
+    async def test_administrator_neither_renames_an_ldap_user_nor_makes_a_local_account_for_one(self) -> None:
+        self.add_person("ben")
+        api = f'[servers.http_api]\naddr = "{HOST}:0"\napi_key = "{KEY}"\n'
+        sora, _ = await self.serve(api, self.make_text())
+        apis: Any = sora.roles.apis
+        port, alias = apis.listeners["http_api"].bound_address.port, "b@example.org"
+        for status, words, method, path, body in (
+            (409, "from the user directory", "POST", "/profiles", {"email": BEN, "password": "a local one"}),
+            (201, "", "POST", "/profiles", {"email": CY}),
+            (200, "", "PATCH", f"/profiles/{CY}", {"aliases": ["c@example.org"], "primary": "c@example.org"}),
+            (200, "", "PATCH", f"/profiles/{BEN}", {"aliases": [alias], "primary": BEN}),
+            (409, "rename the person there", "PATCH", f"/profiles/{BEN}", {"primary": alias}),
+            (409, "rename the person there", "PATCH", f"/accounts/{alias}", {"make_primary": True}),
+            (200, "", "DELETE", f"/accounts/{BEN}", None),
+            (201, "", "POST", "/profiles", {"email": BEN}),
+        ):
+            answer = await deferToThread(send, port, method, f"/api/v1{path}", body, Authorization=f"Bearer {KEY}")
+            self.assertEqual(answer[0], status, answer)
+            self.assertIn(words, answer[2].get("detail", ""))
 
     async def test_ldap_sync_fails_if_the_server_returns_a_truncated_list_of_users(self) -> None:
         for uid in ("ben", "cy", "di"):

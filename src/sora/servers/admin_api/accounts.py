@@ -284,10 +284,14 @@ async def refuse_leaver(caller: AdministrationCaller, row: AccountRow) -> None:
         )
 
 
-def check_primary_address(row: AccountRow, address: str) -> None:
+async def check_primary_address(caller: AdministrationCaller, row: AccountRow, address: str) -> None:
     """Raise `Impossible` if an address cannot become the primary one of an account."""
     if row.address.rpartition("@")[2] != address.rpartition("@")[2]:
         raise Impossible(f"{address} is in another domain, which has its own rights and quota")
+    directory = caller.services.storage.user_directory
+    if address != row.address and directory is not None and await directory.is_linked(row.id):
+        # The next sync would undo the change, and take the new address away as a former one.
+        raise Impossible(f"{row.address} has its address from the user directory: rename the person there")
 
 
 async def find_present_scram(caller: AdministrationCaller, row: AccountRow) -> str | None:
@@ -305,7 +309,7 @@ async def update_account(caller: AdministrationCaller, command: UpdateAccount) -
     if command.status is not None and command.status.value == AccountStatus.ACTIVE.value != row.status.value:
         await refuse_leaver(caller, row)
     if command.make_primary:
-        check_primary_address(row, command.email)
+        await check_primary_address(caller, row, command.email)
     accounts = caller.services.store.accounts
     former = None if command.password is None else await find_present_scram(caller, row)
     hashed_password = await hash_chosen_password(caller, command.password, command.password_hash, former)

@@ -6,16 +6,18 @@ then uses only its own database.
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import datetime
 from http import HTTPStatus
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import attrs
 
 from sora.core.errors import AccountExists, Impossible, LimitReached, NoSuchAccount, NoSuchMailbox
 from sora.core.ids import AccountId, PermanentId
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
+from sora.mail.address_directory import provide_account
 from sora.mail.delivery.forwards import ForwardEditor
 from sora.servers.admin_api.accounts import (
     ALIASES_MAX,
@@ -48,6 +50,7 @@ from sora.storage.interfaces.vacations import VacationRow
 if TYPE_CHECKING:
     from sora.auth.new_password import NewPasswordData
 
+T = TypeVar("T")
 OPERATIONS = OperationList()
 
 PASSWORD_MIN: Final = 8
@@ -198,6 +201,17 @@ async def _check_targets(
     )
 
 
+async def _refuse_directory_person(caller: AdministrationCaller, address: str) -> None:
+    """Refuse a local account for a person of the user directory: it would stay open after that person has left."""
+    if (directory := caller.services.storage.user_directory) is None:
+        return
+    # This gives a person of the user directory their account.
+    with suppress(NoSuchAccount):
+        row = await provide_account(caller.services.store.accounts, address)
+        if row.status is not AccountStatus.DELETED and await directory.is_linked(row.id):
+            raise AccountExists(f"{address} has an account from the user directory: change that one")
+
+
 async def _make_plan(caller: AdministrationCaller, command: UpdateProfile, row: AccountRow | None) -> ProfilePlan:
     """Check a command for an account, or with None for a new one."""
     address = command.email if row is None else row.address
@@ -206,6 +220,10 @@ async def _make_plan(caller: AdministrationCaller, command: UpdateProfile, row: 
     if not command.new_domain:
         await refuse_new_domains(caller, [*new_aliases, *([address] if row is None else [])])
     await check_aliases(caller, address, new_aliases)
+    if row is None:
+        await _refuse_directory_person(caller, address)
+    elif command.primary is not None:
+        await check_primary_address(caller, row, command.primary)
     for name in (*command.owners, *(share.identifier for share in command.shares)):
         if name != ANYONE and not name.startswith((GROUP_PREFIX, DOMAIN_OWNER_NAME)) and caller.may_see(name):
             # This gives a person of the user directory their account.
@@ -281,7 +299,6 @@ class ProfileWriter:
         for alias in self._plan.new_aliases:
             await accounts.add_alias(row.id, alias)
         if primary != row.address:
-            check_primary_address(row, primary)
             await accounts.make_primary(row.id, primary)
         for alias in dict.fromkeys(self._command.removed_aliases):
             if alias == primary:
@@ -401,14 +418,25 @@ class ProfileWriter:
 # ------------------------------------------------------------ the operations
 
 
+async def _run_change(
+    caller: AdministrationCaller, write: Callable[[AccountTransaction], Awaitable[T]], scope: AccountChangeScope
+) -> T:
+    """Run the transaction. Before it, deleted accounts of other cells release the new addresses."""
+    cells = caller.services.cells
+    if cells is not None:
+        for address in scope.new_addresses:
+            holder = await cells.find_services(address)
+            if holder.store is not caller.services.store:
+                await holder.store.accounts.release_addresses([address])
+    return await caller.services.store.change_accounts(write, scope)
+
+
 @OPERATIONS.add("POST", "/profiles", status=HTTPStatus.CREATED, body_max=BODY_MAX)
 async def create_profile(caller: AdministrationCaller, command: CreateProfile) -> AccountProfile:
     """Create an account with its name, quota, lists, groups and rights: all of it, or nothing."""
     plan = await _make_plan(caller, UpdateProfile(**attrs.asdict(command, recurse=False)), None)
     scope = AccountChangeScope(new_addresses=(command.email, *plan.new_aliases), lists=plan.lists)
-    permanent_id = await caller.services.store.change_accounts(
-        lambda store: ProfileWriter(caller, store, plan).create_account(), scope
-    )
+    permanent_id = await _run_change(caller, lambda store: ProfileWriter(caller, store, plan).create_account(), scope)
     return await read_profile(caller, permanent_id)
 
 
@@ -443,5 +471,5 @@ async def update_profile(caller: AdministrationCaller, command: UpdateProfile) -
     scope = AccountChangeScope(
         account=row.id, addresses=(row.address, *row.aliases), new_addresses=plan.new_aliases, lists=plan.lists
     )
-    await caller.services.store.change_accounts(write, scope)
+    await _run_change(caller, write, scope)
     return await read_profile(caller, row.permanent_id)
