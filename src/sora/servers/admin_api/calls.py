@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
+import attrs
 from twisted.internet.defer import CancelledError
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
@@ -13,7 +14,7 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.auth.api_key import hash_key
 from sora.core.errors import AuthenticationFailed, SoraError
-from sora.servers.admin_api.audit_details import describe_parameters
+from sora.servers.admin_api.audit_details import describe_given_rights, describe_parameters
 from sora.servers.admin_api.caller import AdministrationCaller, ApiServices
 from sora.servers.admin_api.cell_routing import route_caller
 from sora.servers.admin_api.domain_limits import admit_call
@@ -195,9 +196,8 @@ class ApiCallHandler:
         async def run_call() -> HttpAnswer:
             answer = await self._run_admitted(operation, caller, command)
             if operation.audited:
-                caller.services.store.audit_trail.record_event(
-                    _make_audit_event(caller, call, operation, command, answer)
-                )
+                for event in _make_audit_events(caller, call, operation, command, answer):
+                    caller.services.store.audit_trail.record_event(event)
             return answer
 
         return await run_recorded(
@@ -218,16 +218,17 @@ def _check_permission(key: ApiKey, operation: Operation[Any]) -> None:
         raise RequestProblem(HTTPStatus.FORBIDDEN, f"the key is for {key.domain} only")
 
 
-def _make_audit_event(
+def _make_audit_events(
     caller: AdministrationCaller,
     call: ApiCall,
     operation: Operation[AdministrationCaller],
     command: Any,
     answer: HttpAnswer,
-) -> AuditEvent:
-    """Return the entry of the audit trail for a call."""
+) -> list[AuditEvent]:
+    """Return the entry of the audit trail for a call, after one for each other account whose rights it has changed."""
+    is_refused = HTTPStatus.BAD_REQUEST <= answer.status < HTTPStatus.INTERNAL_SERVER_ERROR
     account_fields = [name for name in ACCOUNT_FIELDS if isinstance(getattr(command, name, None), str)]
-    return AuditEvent(
+    event = AuditEvent(
         at=caller.current_time,
         action=operation.name.replace("_", " "),
         who=call.key,
@@ -235,6 +236,10 @@ def _make_audit_event(
         peer=call.peer,
         email=getattr(command, account_fields[0]) if account_fields else "",
         mailbox=str(getattr(command, "mailbox", None) or ""),
-        detail=f"{call.method} {call.path}{describe_parameters(command)}",
+        detail=f"{call.method} {call.path}{describe_parameters(command, is_refused=is_refused)}",
         status=int(answer.status),
     )
+    given = {} if is_refused else describe_given_rights(command, event.email)
+    path = f"{call.method} {call.path}"
+    others = [attrs.evolve(event, action="update profile", email=one, detail=path + end) for one, end in given.items()]
+    return [*others, event]

@@ -176,6 +176,22 @@ class ProfileChangeTests(ProfileCase):
         self.call("PATCH", f"/profiles/{ANN}", {"shares": shares})
         self.assertTrue(self.call_ok("GET", "/audit?limit=1")["events"][0]["detail"].endswith(":A%20b%2Cc%3Ad:lrs,+3"))
 
+    def test_audit_trail_has_the_whole_list_of_a_change_that_was_made(self) -> None:
+        shares = [{"identifier": one, "mailbox": "INBOX", "rights": "read"} for one in (*[BEN] * 22, "anyone")]
+        self.change(shares=shares)
+        self.assertTrue(self.call_ok("GET", "/audit?limit=1")["events"][0]["detail"].endswith(",anyone:INBOX:lrs"))
+
+    def test_audit_trail_of_an_owner_says_who_got_rights_in_its_mailboxes(self) -> None:
+        shares = [{"owner": BEN, "mailbox": "Sent", "rights": "read"}]
+        self.refuse(409, received_shares=shares, aliases=[CY])
+        self.change(received_shares=shares)
+        self.call_ok("POST", "/profiles", {"email": BOSS, "received_shares": shares})
+        events = self.call_ok("GET", f"/audit?email={BEN}&action=update")["events"]
+        self.assertEqual(
+            [one["detail"] for one in events],
+            [f"POST /api/v1/profiles: shares={BOSS}:Sent:lrs", f"PATCH /api/v1/profiles/{ANN}: shares={ANN}:Sent:lrs"],
+        )
+
 
 class MembershipTests(ProfileCase):
     def test_successor_takes_the_place_in_lists_once(self) -> None:
