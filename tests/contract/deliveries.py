@@ -78,6 +78,7 @@ class DeliveriesContract(StoreContract):
         self.assertEqual(await self.trace(message_id="1@example.net"), ["c", "a"])
         self.assertEqual(await self.trace(recipient=ADDRESS), ["b", "a"])
         self.assertEqual(await self.trace(sender="eve@example.net"), ["b"])
+        self.assertEqual(await self.trace(sender="Eve@Example.NET"), ["b"])
         self.assertEqual(await self.trace(domain="example.com"), ["c"])
         self.assertEqual(await self.trace(since=now - timedelta(minutes=1)), ["b", "a"])
         self.assertEqual(await self.trace(until=now - timedelta(minutes=1)), ["c"])

@@ -43,7 +43,7 @@ class MemoryDeliveries:
             and sought.queue_id in (None, delivery.queue_id)
             and sought.message_id in (None, delivery.message_id)
             and sought.recipient in (None, delivery.address)
-            and sought.sender in (None, delivery.sender)
+            and (sought.sender is None or sought.sender.lower() == delivery.sender.lower())
             and sought.account in (None, delivery.account)
             and (sought.domain is None or self._is_in_domain(delivery, sought.domain))
             and (sought.since is None or delivery.at >= sought.since)

@@ -9,6 +9,7 @@ import smtplib
 import socket
 from base64 import b64encode
 from contextlib import closing
+from datetime import UTC, datetime
 from typing import Any
 from unittest import skipIf
 
@@ -17,6 +18,7 @@ from sora.aio import get_reactor, returns_deferred
 from sora.app.processes import memory_tuning
 from sora.app.single_process import SingleProcessServer
 from sora.config.load import parse_configuration
+from sora.storage.interfaces.deliveries import Delivery, DeliveryFate
 from tests.faults.environment import SKIP_LONG
 from tests.integration.cells.cells import CELL_HOSTS, CellTests
 from tests.integration.serving import RunningServer, in_thread
@@ -166,6 +168,18 @@ class CellRoutingTests(CellTests):
     async def test_one_node_serves_all_cells_for_postfix_lookups_and_for_admin_requests(self) -> None:
         await in_thread(self.ask_as_postfix)
         await in_thread(self.ask_as_administrator)
+        for cell, address in (("one", ANN), ("two", BEN)):
+            store = (await self.cells.reach_cell(cell)).store
+            holder = {
+                "recipient": address,
+                "address": address,
+                "account": (await store.accounts.read_account(address)).id,
+            }
+            blank = dict.fromkeys(("queue_id", "message_id", "sender", "peer", "protocol"), "")
+            values: dict[str, Any] = {**holder, **blank, "at": datetime.now(UTC), "fate": DeliveryFate.TAKEN}
+            await store.deliveries.add([Delivery(**values)])
+            _, trace = await in_thread(self.call_api, "GET", f"/messages/trace?recipient={address}")
+            self.assertEqual([one["email"] for one in trace["messages"]], [address])
 
     def ask_as_postfix(self) -> None:
         questions = (f"recipients {BEN}", "recipients x@b.example", "domains b.example", "domains c.example")
@@ -190,6 +204,11 @@ class CellRoutingTests(CellTests):
         await in_thread(self.call_api, "DELETE", f"/accounts/{BEN}")
         status, account = await in_thread(self.call_api, "PUT", f"/accounts/{ANN}/aliases/{BEN}")
         self.assertEqual((status, account.get("aliases")), (200, [BEN]))
+        other = "other@b.example"
+        await in_thread(self.call_api, "POST", "/accounts", {"email": other})
+        self.assertEqual((await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [other]}))[0], 409)
+        await in_thread(self.call_api, "DELETE", f"/accounts/{other}")
+        self.assertEqual((await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [other]}))[0], 200)
 
     @returns_deferred
     async def test_outage_of_one_cell_defers_mail_only_for_the_recipients_in_that_cell(self) -> None:

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from sora.storage.interfaces.forwards import ForwardRow
 
 T = TypeVar("T")
-_ROUTING_FIELDS: Final = ("email", "user_email", "owner", "account", "group", "domain")
+_ROUTING_FIELDS: Final = ("email", "user_email", "owner", "account", "recipient", "group", "domain")
 """Parameters that name an account or a domain. The first one that is given decides."""
 _UNROUTED_MODULES: Final = frozenset({"masters", "proxies", "throttle"})
 """Their operations concern the asked node or its own cell, whichever names they are given."""

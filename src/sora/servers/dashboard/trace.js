@@ -38,11 +38,13 @@ const deliveries = new PagedList(async (_, before) => {
 async function search() {
   const [sender, recipient, message_id] = [form.sender, form.recipient, form.message_id].map((text) => text.trim());
   if (!(sender || recipient || message_id)) return t("trace.ask");
-  sought = { sender, recipient, message_id, since: form.days && new Date(Date.now() - form.days * DAY).toISOString() };
+  // An address such as `ann+club@example.org` leads to the account without the detail.
+  const account = recipient.replace(/(?<=.)\+[^@]*@/, "@");
+  sought = { sender, recipient: account, message_id, since: form.days && new Date(Date.now() - form.days * DAY).toISOString() };
   // The queue does not know the Message-ID.
   const [queued, holder] = await Promise.all([
     sender || recipient ? call("waiting", { sender, to: recipient, limit: PAGE }) : { messages: [] },
-    recipient ? call("account", {}, { ids: [recipient] }).catch(ignoreMissing) : {},
+    recipient ? call("account", {}, { ids: [account] }).catch(ignoreMissing) : {},
     deliveries.load(),
   ]);
   waiting = queued;
