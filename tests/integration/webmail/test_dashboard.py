@@ -128,6 +128,11 @@ class DailyTaskTests(AdminPageTests):
         for words in (f"{EVE} deleted it permanently", "It was forwarded.", "It waits to be sent."):
             user.see(words, "#stories")
         self.assertNotIn("Lunch", user.read("main"))
+        user.fill(recipient="nobody+club@example.org")
+        user.click("Search")
+        user.see("nobody@example.org", "#no-trace")
+        user.fill(recipient="eve+club@example.org")
+        user.click("Search")
         user.click("Show the rule (“main”, line 3)")
         user.see('if header :contains "subject" "Invoice"')
         user.click("Open the account to restore it", "Show deleted mail")
@@ -190,6 +195,10 @@ class MistakeTests(AdminPageTests):
         user.click("Save")
         user.see(f"Nothing was changed: {BEN} is taken", "#account-message")
         open_imap(user, ANNA, PASSWORD).logout()
+        user.browser.run("history.back()")
+        user.browser.wait("document.getElementById('agree')")
+        user.click("Cancel")
+        self.assertEqual(user.browser.run("location.hash"), f"#/accounts/{ANNA}")
         user.click("Cancel", "Discard")
 
     def suspend_by_keyboard(self, user: AdminPageUser) -> None:

@@ -1,7 +1,7 @@
 // The page of one account. "Save" is a single call, which does all of the changes or none.
 
 import { AccountAccess } from "./account-access.js";
-import { call } from "./calls.js";
+import { call, isSignedIn } from "./calls.js";
 import { card, tag } from "./controls.js";
 import { DeletedMail } from "./deleted-mail.js";
 import { openLeaving } from "./leaving.js";
@@ -90,6 +90,19 @@ class AccountPage {
     return !this.draft.isChanged || askToConfirm(t("account.discard-ask"), t("account.discard"));
   }
 
+  /** Ask before the browser's Back button drops what is not saved. Returns whether the page stays. */
+  holdBack({ oldURL, newURL }) {
+    if (!this.draft.isChanged) return false;
+    history.pushState(null, "", oldURL);
+    this.mayDiscard().then((isAgreed) => isAgreed && this.goTo(new URL(newURL).hash));
+    return true;
+  }
+
+  goTo(place) {
+    closeDialog();
+    location.hash = place;
+  }
+
   finish(notice = "") {
     history.replaceState(null, "", "#/accounts");
     closeDialog();
@@ -103,7 +116,7 @@ class AccountPage {
   };
 
   trace = async () => {
-    if (await this.mayDiscard()) location.hash = `/trace/${encodeURIComponent(this.account.email)}`;
+    if (await this.mayDiscard()) this.goTo(`/trace/${encodeURIComponent(this.account.email)}`);
   };
 
   async remove() {
@@ -186,6 +199,15 @@ class AccountPage {
   };
 }
 
+/** The page that was opened last. */
+let opened = null;
+const findShownPage = () => (opened?.view === state.dialog ? opened : null);
+
+/** Return whether a change of the address is taken back, because the page of an account has unsaved changes. */
+export const holdsBack = (event) => Boolean(findShownPage()?.holdBack(event));
+
+addEventListener("beforeunload", (event) => findShownPage()?.draft.isChanged && isSignedIn() && event.preventDefault());
+
 /** Open the page of an account, unless the user has gone elsewhere meanwhile. */
 export async function openAccount(email, onChanged) {
   const place = location.hash;
@@ -196,5 +218,7 @@ export async function openAccount(email, onChanged) {
     if (location.hash === place) history.replaceState(null, "", "#/accounts");
     throw error;
   }
-  if (location.hash === place) openDialog(page.view);
+  if (location.hash !== place) return;
+  opened = page;
+  openDialog(page.view);
 }

@@ -90,10 +90,13 @@ export function markInside() {
   isInside = true;
 }
 
+export const isSignedIn = () => isInside;
+
 /** Forget the key and load the page anew, so that nothing stays of what it showed. */
 export function leave(text = "") {
   if (text) sessionStorage.setItem("sora-reason", JSON.stringify({ text, isAboutKey: hasKey() }));
   sessionStorage.removeItem(KEY);
+  isInside = false;
   location.reload();
 }
 

@@ -1,5 +1,6 @@
 // Starts the admin page, and shows the section that its address names.
 
+import { holdsBack } from "./account-page.js";
 import { accountSection } from "./accounts.js";
 import { administratorSection } from "./administrators.js";
 import { auditSection } from "./audit.js";
@@ -147,7 +148,7 @@ async function enter() {
   markInside();
   const { domains } = state.rights;
   if (domains) chooseDomain(domains[0]);
-  addEventListener("hashchange", showSection);
+  addEventListener("hashchange", (event) => holdsBack(event) || showSection());
   const shown = showSection();
   focusSoon("#wanted");
   if (domains === null && section !== healthSection) watchHealth();
