@@ -13,6 +13,7 @@ addr = "{HOST}:0"
 webmail = true
 """
 BEN, EVE, SALES, BOSS, ZOE = *(f"{name}@example.org" for name in ("ben", "eve", "sales", "boss")), "zoe@example.com"
+GONE = "gone@example.org"
 RULE = b'require "fileinto";\nif header :contains "subject" "Invoice" {\n  fileinto "Archive";\n}\n'
 
 
@@ -143,12 +144,20 @@ class DailyTaskTests(AdminPageTests):
         user.see("Signed out.")
 
     def let_leave(self, user: AdminPageUser) -> None:
+        user.manage("POST", "/accounts", {"email": GONE})
+        user.manage("PUT", f"/forwards/{GONE}", {"targets": [EVE]})
+        user.browser.run("location.reload()")
+        user.see(GONE, "main")
         user.click("This person leaves")
         user.fill(successor="nobody")
         user.click("Continue")
         user.see("is not another account", "#step-message")
         user.fill(successor="anna")
         user.click("Continue")
+        user.click("Continue")
+        user.see(f"The mail for {GONE} is no longer forwarded", "#step")
+        user.see("filters still run first", "#step")
+        user.click("Back")
         user.tick("#passes-lists")
         user.tick("#opens-folders")
         user.click("Continue")

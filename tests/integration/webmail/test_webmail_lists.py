@@ -222,6 +222,8 @@ class ListTests(FolderTests):
             with self.connect() as client:
                 for name in ("Clients/2024", "Clients/Taxes", "Taxes/2024", "Clients/Inbox", "Entw&APw-rfe"):
                     client.create(name)
+            with self.connect(TEAM) as client:
+                client.setacl("Junk", ANNA, "lr")
             user.sign_in()
             modules = ", ".join(map(write_import, ("mail/search.js", "mail/mailboxes.js", "store.js")))
             user.browser.run(f"Promise.all([{modules}]).then((all) => void (window.own = Object.assign({{}}, ...all)))")

@@ -105,14 +105,18 @@ class Leaving {
   summary() {
     const { profile, successor: email } = this;
     const readers = join(profile.shares.filter((one) => !one.negative).map((one) => nameIdentifier(one.identifier)));
-    const orphans = join(profile.lists.filter((one) => one.is_list && one.targets === 1).map((one) => one.email));
-    const warning = orphans && ["junk", sentence("leave.last-member", { lists: orphans })];
+    const warn = (key, isList) => {
+      const lists = join(profile.lists.filter((one) => one.is_list === isList && one.targets === 1).map((one) => one.email));
+      return lists && ["junk", sentence(key, { lists })];
+    };
+    // Those who have left earlier may forward their mail to this person.
+    const warnings = [warn("leave.last-member", true), warn("leave.last-target", false)];
     if (this.mail === "refuse") {
       return consequences([
         ["key", t("leave.signed-out")],
         ["trash", t("leave.deleted")],
         ["list", t("leave.deleted-lists")],
-        warning,
+        ...warnings,
       ]);
     }
     const changes = this.listChanges();
@@ -125,12 +129,12 @@ class Leaving {
     return consequences([
       ["key", t("leave.signed-out")],
       this.mail === "forward" ? ["forward", sentence("leave.forwarded", { email })] : ["inbox", t("leave.kept")],
+      ["filter", t("leave.filters")],
       ended && ["forward", sentence("leave.forward-ends", { targets: ended })],
       ["reply", t("absence.suspended")],
       left && ["list", sentence("leave.left", { lists: left })],
-      changes.successor
-        ? ["list", sentence("leave.passed", { email, lists: join(changes.left_lists) })]
-        : this.leavesLists && warning,
+      changes.successor && ["list", sentence("leave.passed", { email, lists: join(changes.left_lists) })],
+      ...(this.leavesLists && !changes.successor ? warnings : []),
       staying && ["list", sentence("leave.stays", { lists: staying })],
       owners && ["folder", sentence("leave.folders-end", { owners })],
       ["archive", changes.shares ? sentence("leave.opened", { email }) : t("leave.mail-stays")],

@@ -250,6 +250,8 @@ export default {
   "leave.passed": "{email} übernimmt seinen Platz in {lists}.",
   "leave.stays": "Das Konto bleibt in {lists}.",
   "leave.last-member": "Niemand erhält mehr die E-Mails für {lists}.",
+  "leave.last-target": "E-Mails für {lists} werden nicht mehr weitergeleitet und bleiben dort.",
+  "leave.filters": "Die Filter der Person laufen weiterhin zuerst. Sie können E-Mails verwerfen, ablehnen oder ihre Weiterleitung verhindern.",
   "leave.folders-end": "Seine Rechte in den Ordnern von {owners} enden.",
   "leave.opened": "Alle E-Mails bleiben, und {email} darf sie lesen.",
   "leave.mail-stays": "Alle E-Mails bleiben im Konto.",

@@ -241,6 +241,8 @@ export default {
   "leave.passed": "{email} takes its place in {lists}.",
   "leave.stays": "The account stays in {lists}.",
   "leave.last-member": "Nobody is left to get the mail for {lists}.",
+  "leave.last-target": "The mail for {lists} is no longer forwarded, and stays there.",
+  "leave.filters": "The person’s filters still run first. They can discard or refuse mail, or keep it from being forwarded.",
   "leave.folders-end": "Its rights in the folders of {owners} end.",
   "leave.opened": "All mail stays, and {email} may read it.",
   "leave.mail-stays": "All mail stays in the account.",

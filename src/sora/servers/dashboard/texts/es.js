@@ -250,6 +250,8 @@ export default {
   "leave.passed": "{email} ocupa su lugar en {lists}.",
   "leave.stays": "La cuenta sigue en {lists}.",
   "leave.last-member": "No queda nadie que reciba el correo de {lists}.",
+  "leave.last-target": "El correo para {lists} ya no se reenvía y se queda allí.",
+  "leave.filters": "Los filtros de la persona siguen aplicándose primero. Pueden descartar o rechazar correo, o impedir su reenvío.",
   "leave.folders-end": "Terminan sus permisos en las carpetas de {owners}.",
   "leave.opened": "Todo el correo se conserva y {email} puede leerlo.",
   "leave.mail-stays": "Todo el correo se conserva en la cuenta.",

@@ -250,6 +250,8 @@ export default {
   "leave.passed": "{email} prend sa place dans {lists}.",
   "leave.stays": "Le compte reste dans {lists}.",
   "leave.last-member": "Plus personne ne reçoit le courrier de {lists}.",
+  "leave.last-target": "Le courrier pour {lists} n’est plus transféré et y reste.",
+  "leave.filters": "Les filtres de la personne s’appliquent toujours en premier. Ils peuvent supprimer ou refuser du courrier, ou empêcher son transfert.",
   "leave.folders-end": "Ses droits sur les dossiers de {owners} prennent fin.",
   "leave.opened": "Tout le courrier reste, et {email} peut le lire.",
   "leave.mail-stays": "Tout le courrier reste dans le compte.",

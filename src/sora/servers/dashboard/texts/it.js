@@ -250,6 +250,8 @@ export default {
   "leave.passed": "{email} prende il suo posto in {lists}.",
   "leave.stays": "L’account resta in {lists}.",
   "leave.last-member": "Nessuno riceve più la posta per {lists}.",
+  "leave.last-target": "La posta per {lists} non viene più inoltrata e resta lì.",
+  "leave.filters": "I filtri della persona vengono ancora applicati per primi. Possono scartare o rifiutare la posta, o impedirne l’inoltro.",
   "leave.folders-end": "I suoi diritti sulle cartelle di {owners} terminano.",
   "leave.opened": "Tutta la posta resta e {email} può leggerla.",
   "leave.mail-stays": "Tutta la posta resta nell’account.",

@@ -250,6 +250,8 @@ export default {
   "leave.passed": "{email} neemt de plaats in {lists} over.",
   "leave.stays": "Het account blijft in {lists}.",
   "leave.last-member": "Niemand ontvangt nog de e-mail voor {lists}.",
+  "leave.last-target": "E-mail voor {lists} wordt niet meer doorgestuurd en blijft daar.",
+  "leave.filters": "De filters van deze persoon worden nog steeds eerst toegepast. Ze kunnen e-mail weggooien, weigeren of het doorsturen verhinderen.",
   "leave.folders-end": "De rechten in de mappen van {owners} vervallen.",
   "leave.opened": "Alle e-mail blijft, en {email} mag die lezen.",
   "leave.mail-stays": "Alle e-mail blijft in het account.",

@@ -256,6 +256,8 @@ export default {
   "leave.passed": "{email} przejmuje jego miejsce w {lists}.",
   "leave.stays": "Konto pozostaje w {lists}.",
   "leave.last-member": "Nikt nie będzie już otrzymywać poczty dla {lists}.",
+  "leave.last-target": "Poczta do {lists} nie jest już przekazywana i tam zostaje.",
+  "leave.filters": "Filtry tej osoby nadal działają jako pierwsze. Mogą usuwać lub odrzucać pocztę albo blokować jej przekazywanie.",
   "leave.folders-end": "Jego uprawnienia do folderów {owners} wygasają.",
   "leave.opened": "Cała poczta zostaje, a {email} może ją czytać.",
   "leave.mail-stays": "Cała poczta zostaje na koncie.",

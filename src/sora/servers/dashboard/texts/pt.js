@@ -250,6 +250,8 @@ export default {
   "leave.passed": "{email} assume o seu lugar em {lists}.",
   "leave.stays": "A conta continua em {lists}.",
   "leave.last-member": "Ninguém mais recebe os e-mails de {lists}.",
+  "leave.last-target": "Os e-mails para {lists} deixam de ser encaminhados e ficam lá.",
+  "leave.filters": "Os filtros da pessoa continuam sendo aplicados primeiro. Eles podem descartar ou recusar e-mails, ou impedir o encaminhamento.",
   "leave.folders-end": "As suas permissões nas pastas de {owners} terminam.",
   "leave.opened": "Todos os e-mails ficam, e {email} pode lê-los.",
   "leave.mail-stays": "Todos os e-mails ficam na conta.",
