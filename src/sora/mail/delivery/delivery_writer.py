@@ -8,6 +8,7 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from sora.core.errors import (
+    LimitReached,
     NoSuchMailbox,
     OverQuota,
     OverQuotaForGood,
@@ -49,8 +50,8 @@ class DeliveryWriter:
         results = await self._insert_messages([message for _, message in copies])
         outcomes: dict[str, DeliveryOutcome] = {}
         for (target, message), result in zip(copies, results, strict=True):
-            if isinstance(result, NoSuchMailbox):
-                result = await self._retry_with_inbox(target, [message], self._insert_only_message)
+            if isinstance(result, SoraError):
+                result = await self._retry_refused(target, [message], result, self._insert_only_message)
             bodies.record_outcome(message.body, result)
             self._check_quota_warnings(target, result)
             outcomes[target.full_address] = self._convert_outcome(result)
@@ -86,8 +87,8 @@ class DeliveryWriter:
             return stored[0] if stored else None
 
         result = await store(messages)
-        if isinstance(result, NoSuchMailbox):
-            result = await self._retry_with_inbox(target, messages, store)
+        if isinstance(result, SoraError):
+            result = await self._retry_refused(target, messages, result, store)
         if isinstance(result, Exception):
             for body in (*(message.body for message in messages), *queued_bodies):
                 bodies.record_outcome(body, result)
@@ -104,15 +105,33 @@ class DeliveryWriter:
             bodies.record_queued([mail.body for mail in outgoing if mail.body is not None])
             await self._outbox.add(outgoing)
 
-    async def _retry_with_inbox(
-        self, target: DeliveryTarget, messages: list[NewMessage], store: Callable[[list[NewMessage]], Awaitable[T]]
+    async def _retry_refused(
+        self,
+        target: DeliveryTarget,
+        messages: list[NewMessage],
+        refusal: SoraError,
+        store: Callable[[list[NewMessage]], Awaitable[T]],
     ) -> T | SoraError:
-        """Store messages again after `NoSuchMailbox`, with INBOX in place of the missing mailboxes."""
-        try:
-            messages = await self._substitute_inbox(target, messages)
-        except SoraError as error:
-            return error if error.temporary else NoSuchMailbox(str(error))
-        return await store(messages)
+        """Store messages again: in INBOX if their mailbox is missing, and without keywords if it has too many."""
+        result: T | SoraError = refusal
+        if isinstance(result, NoSuchMailbox):
+            try:
+                messages = await self._substitute_inbox(target, messages)
+            except SoraError as error:
+                return error if error.temporary else NoSuchMailbox(str(error))
+            result = await store(messages)
+        if isinstance(result, LimitReached) and any(message.keywords for message in messages):
+            # A flag that cannot be stored must not keep the message out (RFC 5232 5).
+            reason = str(result)
+            result = await store([attrs.evolve(message, keywords=()) for message in messages])
+            if not isinstance(result, Exception):
+                log.warn(
+                    "a message for {address} is stored without its keywords: {reason}",
+                    event="keywords-left-out",
+                    address=target.recipient.address,
+                    reason=reason,
+                )
+        return result
 
     async def _substitute_inbox(self, target: DeliveryTarget, messages: list[NewMessage]) -> list[NewMessage]:
         """Return the messages with INBOX in place of missing mailboxes, at most one copy of each body there."""

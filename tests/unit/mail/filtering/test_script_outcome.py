@@ -7,6 +7,7 @@ from email import message_from_bytes, policy
 from email.message import EmailMessage
 from typing import Any
 
+from sora.core import limits
 from sora.mail.filtering import filing, script_outcome
 from sora.mail.part_reader import run_at_once
 from sora.mime.originators import read_originators
@@ -236,6 +237,15 @@ class MailboxTests(FilingCase):
         opened = self.successResultOf(self.store.mailboxes.open(self.owner, name, claim_recent=False))
         (bits,) = opened.columns.flags
         return bits, opened.columns.keywords.get(1, ())
+
+    def test_message_is_stored_without_keywords_that_its_mailbox_cannot_take(self) -> None:
+        self.patch(limits, "KEYWORDS_MAX", 0)
+        for name, more in (("One", ""), ("Two", "keep;")):
+            self.make_mailbox(name)
+            self.script(rf'require ["fileinto", "imap4flags"]; addflag ["\\Seen", "Work"]; fileinto "{name}"; {more}')
+            self.send(MAIL + name.encode())
+            self.assertEqual(self.flags(name), (1, ()))
+        self.assertEqual(self.counts(), {"One": 1, "Two": 1, "INBOX": 1})
 
     def test_repeated_fileinto_to_one_mailbox_uses_the_last_flags(self) -> None:
         self.make_mailbox("Box")
