@@ -21,7 +21,7 @@ from sora.app.wiring.proxy_listeners import FactReporter, ProxyListeners, ProxyO
 from sora.auth.throttle import FactListener
 from sora.config.model import Configuration
 from sora.core import limits
-from sora.core.process_requests import RequestMessage
+from sora.core.process_requests import BEGIN_COMMAND, RequestMessage
 from sora.observe.meters import Snapshot
 
 if TYPE_CHECKING:
@@ -168,6 +168,9 @@ class ProcessRoles:
 
     async def run_operation(self, request: RequestMessage) -> Any:
         """Run an operation of the HTTP API for `sora-admin`. Raises `ValueError` and `SoraError`."""
+        if BEGIN_COMMAND.matches(request) and self._configuration is not None:
+            # During a rolling restart, the parent has the new settings before this process is replaced.
+            control_requests.require_same_server(BEGIN_COMMAND.read_details(request), self._configuration)
         return await (self.apis or await self._add_apis()).run_operation(request)
 
     async def _add_apis(self) -> "HttpApiServers":

@@ -7,7 +7,7 @@ from twisted.internet.defer import succeed
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
-from sora import aio
+from sora import __version__, aio
 from sora.app import roles
 from sora.app.processes import memory_tuning
 from sora.app.wiring import api, background, servers
@@ -64,8 +64,9 @@ class RoleTests(unittest.SynchronousTestCase):
     def start(self, *names: roles.RoleName) -> None:
         self.successResultOf(aio.start(self.roles.start(self.configuration, roles.ProcessPlan(roles=names))))
 
-    def run_operation(self) -> Any:
-        return aio.start(self.roles.run_operation({"errand": BEGIN_COMMAND.name}))
+    def run_operation(self, digest: str = "") -> Any:
+        request = BEGIN_COMMAND.make_message({"version": __version__, "configuration": digest, "event": None})
+        return aio.start(self.roles.run_operation(request))
 
     def test_roles_share_their_services_and_start_reload_and_stop_with_the_listeners_first(self) -> None:
         self.start(*roles.RoleName)
@@ -98,6 +99,10 @@ class RoleTests(unittest.SynchronousTestCase):
         self.assertEqual([self.successResultOf(self.run_operation()) for _ in range(2)], ["done", "done"])
         self.assertEqual(self.steps, ["start jobs", "reload jobs", "start apis"])
         self.assertIs(self.arguments["apis"][1], changed)
+
+    def test_process_with_older_settings_runs_no_command(self) -> None:
+        self.start(roles.RoleName.JOBS)
+        self.failureResultOf(self.run_operation("of a newer file"), ValueError)
 
     def test_stopping_process_starts_no_api(self) -> None:
         self.start(roles.RoleName.JOBS)
