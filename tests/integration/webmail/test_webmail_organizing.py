@@ -98,6 +98,9 @@ class OrganizingTests(FolderTests):
         self.answers.deliver(make_message("Other").replace(b"bob@", b"carl@"))
         self.wait_for_count("Junk", 1)
         self.wait_for_count("Archive", 3)
+        # Only the use keeps vacation replies from blocked senders if the folder has another name.
+        script = user.browser.run(f"{write_import('settings/scripts.js')}.then((module) => module.readScripts())")
+        self.assertIn(r'fileinto :specialuse "\\Junk"', script["own"]["text"])
         user.browser.run("location.hash = '#/settings/filters'")
         user.wait("document.querySelector('.blocked button')")
         user.browser.run("document.querySelector('.blocked button').click()")
@@ -146,6 +149,12 @@ class OrganizingTests(FolderTests):
             user.wait("!document.querySelector('.receipt')")
         self.wait_for_count("INBOX", 2, "KEYWORD $mdnsent")
         self.wait_until(lambda: self.sink.taken == {"Read: Contract": 1}, "the receipt has not arrived")
+        emails = [
+            {"attachments": [{"type": "message/disposition-notification"}]},
+            {"header:Disposition-Notification-Options:asText": "signed-receipt-protocol=required,pkcs7-signature"},
+        ]
+        allowed = f"{write_import('views/receipts.js')}.then((module) => {emails}.map(module.allowsReceipt))"
+        self.assertEqual(user.browser.run(allowed), [False, False])
         user.click("Reply")
         user.wait(
             "document.querySelector('.short-quotation') && !document.querySelector('#write-subject').offsetParent"

@@ -37,7 +37,7 @@ from sora.servers.jmap.emails import read_messages
 from sora.servers.jmap.error_mapping import make_set_error
 from sora.servers.jmap.objects import SetObjects, SetResult, check_count, check_create
 from sora.servers.jmap.sending import find_identity, find_sender_addresses
-from sora.sieve.message import ScriptMessage
+from sora.sieve.message import ScriptMessage, list_field_addresses
 from sora.storage.interfaces.identities import StoredIdentity
 from sora.storage.interfaces.outbox import NewOutgoing, OutgoingReason, RememberedKey
 
@@ -52,6 +52,8 @@ _SETTABLE: Final = frozenset(
 )
 _TEXTS: Final = ("subject", "textBody", "reportingUA", "finalRecipient")
 _EXTENSION: Final = re.compile(r"[A-Za-z][A-Za-z0-9-]{0,99}\Z", re.ASCII)
+_IS_NOTIFICATION: Final = re.compile(r'report-type\s*+=\s*+"?(global-)?disposition-notification', re.IGNORECASE)
+_HAS_REQUIRED_OPTION: Final = re.compile(r"=\s*+required\s*+,", re.IGNORECASE)
 _FIELDS_SIZE_MAX: Final = 32_768
 """Characters of the subject and the fields of one receipt, which the worker encodes."""
 _ASKERS_MAX: Final = 10
@@ -109,9 +111,7 @@ async def _send_receipt(context: JmapContext, identity: StoredIdentity, value: M
     _check_receipt(value)
     email, raw = await _read_email(context, value.get("forEmailId"))
     message = ScriptMessage(raw)
-    ids, askers = message.get_texts("message-id"), _list_askers(message)
-    if not askers:
-        raise SetError("notFound", "the sender of the message has not asked for a notification")
+    ids, askers = message.get_texts("message-id"), _read_askers(message)
     recipient = (value.get("finalRecipient") or "").rpartition(";")[2].strip() or identity.address
     if recipient not in await find_sender_addresses(context, [recipient]):
         raise SetError("forbiddenFrom", f"{recipient[:300]} is not an address of this account")
@@ -155,12 +155,20 @@ async def _send_receipt(context: JmapContext, identity: StoredIdentity, value: M
     }
 
 
-def _list_askers(message: ScriptMessage) -> list[str]:
-    """Return the valid addresses that a message asks to notify, as SMTP writes them."""
+def _read_askers(message: ScriptMessage) -> list[str]:
+    """Return the valid addresses that a message asks to notify, as SMTP writes them (RFC 8098 2). Raises `SetError`."""
+    if any(map(_IS_NOTIFICATION.search, message.get_texts("content-type"))):
+        raise SetError("notFound", "the message is a notification itself, and gets none")
+    if any(map(_HAS_REQUIRED_OPTION.search, message.get_texts("disposition-notification-options"))):
+        raise SetError("notFound", "the sender requires a kind of notification that this server cannot write")
+    # A client shows the user only the last field of a name (RFC 8621 4.1.3), so the others have no consent.
+    [*_, field] = b"", *message.get_raw_values("disposition-notification-to")
     askers = []
-    for address in message.get_addresses("disposition-notification-to")[:_ASKERS_MAX]:
+    for address in list_field_addresses(field)[:_ASKERS_MAX]:
         with suppress(AddressInvalid):
             askers.append(write_envelope_address(address))
+    if not askers:
+        raise SetError("notFound", "the sender of the message has not asked for a notification")
     return list(dict.fromkeys(askers))
 
 

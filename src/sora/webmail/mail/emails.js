@@ -22,6 +22,7 @@ export const LIST_PROPERTIES = [
 export const MEMBER_PROPERTIES = ["threadId", "mailboxIds", "keywords", "receivedAt", "from"];
 /** The addresses that ask for a read receipt (RFC 8098 2.1). */
 export const RECEIPT_FIELD = "header:Disposition-Notification-To:asAddresses";
+export const RECEIPT_OPTIONS_FIELD = "header:Disposition-Notification-Options:asText";
 const BODY_PROPERTIES = [
   ...LIST_PROPERTIES,
   "blobId",
@@ -40,6 +41,7 @@ const BODY_PROPERTIES = [
   "header:List-Unsubscribe-Post:asText",
   "header:List-Id:asText",
   RECEIPT_FIELD,
+  RECEIPT_OPTIONS_FIELD,
   "header:Authentication-Results:asText:all",
   "header:X-Spamd-Result:asText:all",
 ];

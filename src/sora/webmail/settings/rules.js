@@ -92,8 +92,14 @@ class ScriptWriter {
     return `${test === "lacks" ? "not " : ""}${found} ${HEADERS[part]} ${values}`;
   }
 
-  /** @param {Rule} rule */
-  writeRule(rule) {
+  /** Return the argument of `fileinto` that finds a mailbox also after it has got another name. */
+  writePlace({ id }, use) {
+    if (use && this.use("special-use")) return ` :specialuse ${quote(use)}`;
+    return id && this.use("mailboxid") ? ` :mailboxid ${quote(id)}` : "";
+  }
+
+  /** @param {Rule} rule @param {string} [use] the special use of its mailbox (RFC 8579) */
+  writeRule(rule, use = "") {
     const conditions = rule.conditions.map((one) => this.writeCondition(one));
     const joined = `${rule.needsAll ? "allof" : "anyof"} (\n    ${conditions.join(",\n    ")}\n)`;
     const actions = [];
@@ -108,9 +114,7 @@ class ScriptWriter {
     }
     if (rule.mailbox) {
       this.used.add("fileinto");
-      // The id stays when the mailbox gets another name.
-      const id = rule.mailbox.id && this.use("mailboxid") ? ` :mailboxid ${quote(rule.mailbox.id)}` : "";
-      actions.push(`fileinto${id} ${quote(rule.mailbox.name)};`);
+      actions.push(`fileinto${this.writePlace(rule.mailbox, use)} ${quote(rule.mailbox.name)};`);
     }
     if (rule.stops) actions.push("stop;");
     const test = conditions.length > 1 ? joined : (conditions[0] ?? "true");
@@ -130,7 +134,8 @@ export function writeScript(rules, also, extensions, blocked = undefined) {
   const parts = rules.map((rule) => `${RULE}${JSON.stringify(rule)}\n${rule.isOn ? `${writer.writeRule(rule)}\n` : ""}`);
   if (blocked?.senders.length) {
     const rule = makeRule({ conditions: [{ part: "from", test: "is", value: blocked.senders }], mailbox: blocked.mailbox });
-    parts.unshift(`${BLOCKED}${JSON.stringify(blocked)}\n${writer.writeRule(rule)}\n`);
+    // The use tells the server that this is spam, which gets no vacation reply, whatever the mailbox is called.
+    parts.unshift(`${BLOCKED}${JSON.stringify(blocked)}\n${writer.writeRule(rule, "\\Junk")}\n`);
   }
   if (also) {
     writer.used.add("include");

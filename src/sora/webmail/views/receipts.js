@@ -2,7 +2,7 @@
 
 import { call, MethodError, offers } from "../jmap/connection.js";
 import { changeEmails, describeFailure } from "../mail/changes.js";
-import { RECEIPT_FIELD } from "../mail/emails.js";
+import { RECEIPT_FIELD, RECEIPT_OPTIONS_FIELD } from "../mail/emails.js";
 import { findRecipientIdentity, isOwnAddress, listIdentities } from "../mail/identities.js";
 import { isOfOthers } from "../mail/mailboxes.js";
 import { notify } from "../notices.js";
@@ -43,6 +43,12 @@ async function sendReceipt(email) {
   changed();
 }
 
+/** Whether a message may get a receipt: it is none itself, and requires no option, such as a signature (RFC 8098 2). */
+export function allowsReceipt(email) {
+  const isReceipt = email.attachments?.some(({ type }) => /^message\/(global-)?disposition-notification$/.test(type));
+  return !isReceipt && !/=\s*required\s*,/i.test(email[RECEIPT_OPTIONS_FIELD] ?? "");
+}
+
 /** Return the question, if a message that the user has received asks for a receipt. */
 export function receiptQuestion(email) {
   const askers = email[RECEIPT_FIELD] ?? [];
@@ -50,7 +56,7 @@ export function receiptQuestion(email) {
   const roles = Object.keys(email.mailboxIds).map((id) => state.mailboxes.get(id)?.role);
   const isReceived = !isOfOthers(email) && !email.from?.some(isOwnAddress);
   // A receipt would tell the sender of spam that the address is read.
-  if (!isReceived || roles.includes("junk") || !listIdentities().length) return nothing;
+  if (!isReceived || roles.includes("junk") || !allowsReceipt(email) || !listIdentities().length) return nothing;
   const ignore = () => changeEmails([email.id], { keywords: { [DECIDED]: true } });
   return html`<p class="hint receipt">
     ${icon("read")}<span>${t("receipt.asked", { address: askers.map((one) => one.email).join(", ") })}</span>

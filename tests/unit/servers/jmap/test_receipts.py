@@ -77,6 +77,26 @@ class ReceiptTests(JmapTestCase):
         self.send()
         self.assertEqual(len(self.queue()), 1)
 
+    def upload_with(self, fields: bytes) -> str:
+        """Store the message that asks for a receipt with further fields on top, and return its id."""
+        before = set(self.emails())
+        self.upload(fields + b"\r\n" + ASKED)
+        [added] = set(self.emails()) - before
+        return str(added)
+
+    def test_no_receipt_answers_a_receipt_or_a_request_with_a_required_option(self) -> None:
+        for field in (
+            b'Content-Type: multipart/report; Report-Type="disposition-notification"; boundary=b',
+            b"Disposition-Notification-Options: a=optional,b;\r\n signed-receipt-protocol=Required, pkcs7-signature",
+        ):
+            self.assertEqual(self.refuse(forEmailId=self.upload_with(field)), "notFound", field)
+        self.send(forEmailId=self.upload_with(b"Disposition-Notification-Options: a=optional,required,b"))
+        self.assertEqual(len(self.queue()), 1)
+
+    def test_read_receipt_goes_only_to_the_field_that_clients_show(self) -> None:
+        self.send(forEmailId=self.upload_with(b"Disposition-Notification-To: hidden@example.net"))
+        self.assertEqual([mail.recipient for mail in self.queue()], ["bob@example.org"])
+
     def test_invalid_read_receipt_is_refused_and_not_queued(self) -> None:
         for properties, error in (
             ({"patch": {}}, "invalidProperties"),
