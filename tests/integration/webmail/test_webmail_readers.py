@@ -74,6 +74,9 @@ SHOWN = {
     write_calendar(more="BEGIN:VTODO\nSUMMARY:Pay\nEND:VTODO"): "BEGIN:VTODOSUMMARY:Pay",
     write_calendar("DTSTART;TZID=GMT:20370701T100000", more=SUMMER): "July 1, 2037 at 9:00 AM",
     write_calendar(f'ORGANIZER;SENT-BY="mailto:{BOB}":mailto:boss@example.net'): "on behalf of boss@example.net",
+    write_calendar("DTSTART;TZID=Europe/Berlin:20370328T100000\nDURATION:P1D"): "March 29, 2037 at 8:00 AM",
+    write_calendar(f"{START}\nDURATION:P99999999999D"): "may show them. DURATION:P99999999999D",
+    write_calendar("LOCATION:Hall\u2028West"): "WhereHall West",
     "nothing": "No event could be read",
 }
 LATER = {
@@ -84,6 +87,19 @@ LATER = {
     (write_calendar("SEQUENCE:2", method="CANCEL"), "stranger@example.net"): ("", True),
 }
 """A later calendar and its sender, the remark on an invitation with SEQUENCE 1, and whether that can be answered."""
+ONE_DATE = "SEQUENCE:1\nRECURRENCE-ID:20370120T090000Z"
+ENDS_ONE_DATE = {
+    ("RECURRENCE-ID:20370113T090000Z", "RECURRENCE-ID:20370120T090000Z"): True,
+    ("RECURRENCE-ID;RANGE=THISANDFUTURE:20370113T090000Z",): True,
+    ("RECURRENCE-ID;RANGE=THISANDFUTURE:20370127T090000Z", "RECURRENCE-ID:20370113T090000Z"): False,
+}
+"""The dates that a later message cancels, and whether `ONE_DATE` is among them."""
+DIFFERENT = [
+    ("addresses", {"full": "Main St 12, Flat 3"}, {"full": "Main St 3"}),
+    ("addresses", {"full": "Main St 12"}, {"coordinates": "geo:1,2"}),
+    ("onlineServices", {"service": "Forum", "user": "jo"}, {"service": "Chat", "user": "jo"}),
+]
+"""Entries that look alike, and that merging must keep."""
 MEANINGS = {
     "Name,Title,Email (work),Telefonnummer,Pet\nJo,Head of Sales,j@x.org,030 12345,cat": (
         "full,job?,email work?,phone other?,unknown?"
@@ -125,6 +141,20 @@ class ReaderTests(FolderTests):
         for later, (words, can_answer) in LATER.items():
             shown = user.browser.run(f"showCards(...{json.dumps([write_calendar('SEQUENCE:1'), BOB, [later]])})")
             self.assertEqual(("A later" in shown, words in shown, "Accept" in shown), (bool(words), True, can_answer))
+        for dates, is_ended in ENDS_ONE_DATE.items():
+            later = (write_calendar(*(f"SEQUENCE:2\n{one}" for one in dates), method="CANCEL"), BOB)
+            shown = user.browser.run(f"showCards(...{json.dumps([write_calendar(ONE_DATE), BOB, [later]])})")
+            self.assertEqual("Accept" in shown, not is_ended, dates)
+
+    def check_merging(self, user: WebmailUser) -> None:
+        """Merging keeps what differs, and no translation that belongs to the other card's entries."""
+        for name, first, second in DIFFERENT:
+            other = {name: {"a": second, "b": first}, "localizations": {"de": {f"{name}/a": second}}}
+            merged = user.browser.run(f"mergeCards(...{json.dumps([{name: {'a': first}}, [other]])})")
+            self.assertEqual(merged, {"card": {name: {"a": first, "k2": second}}, "dropped": ["localizations"]})
+        one, other = ({"notes": {"a": {"note": note}}} for note in ("Group A-", "group  a-\nGroup A+"))
+        merged = user.browser.run(f"mergeCards(...{json.dumps([one, [other]])})")
+        self.assertEqual(merged["card"]["notes"], {"a": {"note": "Group A-\nGroup A+"}})
 
     def check_contacts(self, user: WebmailUser) -> None:
         """Columns, encodings and duplicates are recognized, and what sora has exported is imported without any."""
@@ -160,6 +190,7 @@ class ReaderTests(FolderTests):
         """A cancellation in the conversation ends the invitation, and an organizer can accept a proposed time."""
         user.open_message("Meeting")
         user.wait_for_text("has cancelled this event")
+        user.wait_for_text("Grüße")
         self.assertIsNone(user.browser.run("document.querySelector('.answers')"))
         user.open_message("Proposal")
         user.click("Accept")
@@ -180,7 +211,9 @@ class ReaderTests(FolderTests):
             self.append(
                 "INBOX",
                 make_invitation("Meeting", write_calendar(START), ONE),
-                make_invitation("Meeting", write_calendar("SEQUENCE:1", method="CANCEL"), REPLY),
+                make_invitation("Meeting", write_calendar("SEQUENCE:1\nSUMMARY:Grüße", method="CANCEL"), REPLY).replace(
+                    "ü".encode(), b"\xc3\r\n \xbc"
+                ),
                 make_invitation("Proposal", write_calendar(f"{START}\nSEQUENCE:3\n{people}", method="COUNTER")),
             )
             user.sign_in()
@@ -188,6 +221,7 @@ class ReaderTests(FolderTests):
             user.browser.run(SET_UP % ", ".join(map(write_import, MODULES)))
             self.check_calendars(user)
             self.check_contacts(user)
+            self.check_merging(user)
 
         await self.create_team()
         await self.visit(visit)

@@ -1,7 +1,7 @@
 // Compares contacts and joins them. Nothing here needs the page or the server.
 
 import { addEntry, foldText, listAddresses, listEntries, listKept, NAME_PARTS } from "./cards.js";
-import { readDate, readName, readPart, readTitle } from "./cards.js";
+import { readDate, readName, readPart, readTitle, writePostalAddress } from "./cards.js";
 
 /** The properties that describe the stored card and not the person. */
 const TECHNICAL = ["@type", "version", "id", "uid", "addressBookIds", "created", "updated", "prodId", "kind", "name"];
@@ -9,7 +9,12 @@ const TECHNICAL = ["@type", "version", "id", "uid", "addressBookIds", "created",
 const listWords = (text) => foldText(text ?? "").match(/[\p{L}\p{N}]+/gu) ?? [];
 /** Return a text as two programs agree on it: without case, accents, spaces and punctuation. */
 const squash = (text) => listWords(text).join("") || (text ?? "").trim();
-const listAddressWords = ({ full, components = [] }) => [full, ...components.map((one) => one.value)].flatMap(listWords);
+/** Return a line of a note without case and spaces. Its signs count: "A+" is not "A-". */
+const foldLine = (line) => line.normalize().toLowerCase().replace(/\s+/g, "");
+/** Return the words of a text so that `includes` finds only whole ones, in their order. */
+const spaceWords = (text) => ` ${listWords(text).join(" ")} `;
+const listValues = ({ components = [] }) => components.map((one) => one.value);
+const listForms = (address) => [address.full, writePostalAddress({ ...address, full: "" }), listValues(address).join(" ")];
 const listNameWords = (card) => NAME_PARTS.flatMap((kind) => listWords(readPart(card.name, kind)));
 const writeDay = (date) => date.utc?.slice(0, 10).split("-").map(Number).join() ?? [date.year, date.month, date.day].join();
 
@@ -18,7 +23,7 @@ const FACTS = {
   emails: ({ address }) => [address.toLowerCase()],
   phones: ({ number }) => [squash(number)],
   links: ({ uri }) => [uri],
-  onlineServices: ({ uri, user }) => [squash(uri ?? user)],
+  onlineServices: ({ uri, service, user }) => [squash(uri ?? `${service ?? ""} ${user}`)],
   nicknames: ({ name }) => [squash(name)],
   titles: ({ name }) => [squash(name)],
   organizations: ({ name, units = [] }) => [name, ...units.map((unit) => unit.name)].filter(Boolean).map(squash),
@@ -33,17 +38,21 @@ export class CardKnowledge {
     const nicknames = listEntries(card, "nicknames").map((one) => one.name);
     this.nameWords = new Set([...[readTitle(card), ...nicknames].flatMap(listWords), ...listNameWords(card)]);
     this.title = squash(readTitle(card));
-    this.addresses = listEntries(card, "addresses").map((one) => new Set(listAddressWords(one)));
-    this.noteLines = new Set(listEntries(card, "notes").flatMap(({ note }) => note.split("\n").map(squash)));
+    this.addresses = listEntries(card, "addresses").map((one) => ({ ...one, text: listForms(one).map(spaceWords).join("|") }));
+    this.noteLines = new Set(listEntries(card, "notes").flatMap(({ note }) => note.split("\n").map(foldLine)));
     this.kept = new Set(listKept(card).map(([name, , , value]) => `${name} ${squash(String(value))}`));
   }
 
-  hasAddress(words) {
-    return this.addresses.some((known) => words.every((word) => known.has(word)));
+  /** Files arrange the parts of an address differently, but not the words of one part: "Main St 3" is not "Flat 3". */
+  hasAddress(address) {
+    const parts = address.components ? [...listValues(address), ...listWords(address.full)] : (address.full ?? "").split(/[,\n]/);
+    const pieces = parts.map(spaceWords).filter((one) => one.trim());
+    const hasPlace = (known) => ["coordinates", "timeZone"].every((name) => !address[name] || address[name] === known[name]);
+    return this.addresses.some((known) => hasPlace(known) && pieces.every((piece) => known.text.includes(piece)));
   }
 
   hasEntry(property, entry) {
-    if (property === "addresses") return this.hasAddress(listAddressWords(entry));
+    if (property === "addresses") return this.hasAddress(entry);
     return FACTS[property](entry).every((fact) => this.facts.get(property).has(fact));
   }
 
@@ -53,7 +62,7 @@ export class CardKnowledge {
     const isValue = [["emails", line.trim().toLowerCase()], ["phones", text], ["links", line.trim()]].some(([name, fact]) =>
       this.facts.get(name).has(fact),
     );
-    return !text || this.noteLines.has(text) || isValue || (words.length > 0 && this.hasAddress(words));
+    return !text || this.noteLines.has(foldLine(line)) || isValue || (words.length > 0 && this.hasAddress({ full: line }));
   }
 
   hasKept([name, , , value]) {
@@ -135,7 +144,8 @@ export function mergeCards(first, others) {
       } else if (property === "vCardProps") {
         card.vCardProps = [...listKept(card), ...listKept(other).filter((one) => !known.hasKept(one))];
       } else if (property === "keywords") card.keywords = { ...value, ...card.keywords };
-      else if (!(property in card)) card[property] = value;
+      // Translations name entries by their keys, which stand for other entries in the joined card (RFC 9553 2.7.1).
+      else if (!(property in card) && property !== "localizations") card[property] = value;
       else if (JSON.stringify(card[property]) !== JSON.stringify(value)) dropped.add(property);
     }
   }

@@ -48,6 +48,7 @@ const TIME = /^(\d{4})(\d\d)(\d\d)(?:T(\d\d)(\d\d)(\d\d)(Z?))?$/;
 /** The escapes in parameters (RFC 6868). */
 const CARETS = { "^n": " ", "^^": "^", "^'": '"' };
 const DAY = 86_400_000;
+const LAST_DAY = Date.UTC(9999, 11, 31);
 const CLOCK = Object.fromEntries(["year", "month", "day", "hour", "minute", "second"].map((part) => [part, "numeric"]));
 const DURATION = /^\+?P(?:(\d+)W)?(?:(\d+)D)?(?:T(?:(\d+)H)?(?:(\d+)M)?(?:(\d+)S)?)?$/;
 /** The properties that an event has at most once. */
@@ -59,10 +60,22 @@ const TECHNICAL = /^(X-.*|DTSTAMP|CREATED|LAST-MODIFIED|CLASS|TRANSP|PRIORITY|CA
 /** The formats that tell the time of a zone, by its name. Making one takes far longer than using it. */
 const clocks = new Map();
 
+/** Return the octets of a calendar without the folds that cut a character of UTF-8 in two (RFC 5545 3.1). */
+export function joinCutCharacters(octets) {
+  const joined = new Uint8Array(octets.length);
+  let length = 0;
+  for (const octet of octets) {
+    const isAfterFold = joined[length - 2] === 0x0a && (joined[length - 1] === 0x20 || joined[length - 1] === 0x09);
+    if (isAfterFold && (octet & 0xc0) === 0x80) length -= joined[length - 3] === 0x0d ? 3 : 2;
+    joined[length++] = octet;
+  }
+  return joined.subarray(0, length);
+}
+
 /** Yield the properties of a text. A line that is none has no name. @returns {Generator<CalendarLine>} */
 function* readLines(text) {
   for (const line of text.replace(/\r?\n[ \t]/g, "").split(/[\r\n]+/)) {
-    const [, name, rest] = /^([\w-]+)((?:;[\w-]+=(?:"[^"]*"|[^";:,]*)(?:,(?:"[^"]*"|[^";:,]*))*)*:.*)$/.exec(line) ?? [];
+    const [, name, rest] = /^([\w-]+)((?:;[\w-]+=(?:"[^"]*"|[^";:,]*)(?:,(?:"[^"]*"|[^";:,]*))*)*:.*)$/s.exec(line) ?? [];
     const parameters = {};
     if (!name) {
       if (line.trim()) yield { name: "", parameters, value: "", text: line };
@@ -145,10 +158,10 @@ function addDuration(start, value) {
   const [, weeks, days, hours, minutes, seconds] = (DURATION.exec(value) ?? []).map((one) => Number(one ?? 0));
   const dayCount = (weeks || 0) * 7 + (days || 0);
   const length = (((hours || 0) * 60 + (minutes || 0)) * 60 + (seconds || 0)) * 1000;
-  const date = new Date(start.date.getTime() + length + (start.isWholeDay ? 0 : dayCount * DAY));
-  // The day on which the clocks change does not have 24 hours.
-  if (start.isWholeDay) date.setDate(date.getDate() + dayCount);
-  return { ...start, date, writtenDay: start.writtenDay + dayCount * DAY };
+  // Days are counted in the calendar, because the one on which the clocks change does not have 24 hours (RFC 5545 3.3.6).
+  const day = start.writtenDay + dayCount * DAY;
+  const last = day <= LAST_DAY ? start.moveTo(day) : null;
+  return last && { ...last, date: new Date(last.date.getTime() + length) };
 }
 
 function readPerson({ parameters, value }) {

@@ -175,11 +175,14 @@ function findLaterNews(email, event, others) {
     a.email.receivedAt.localeCompare(b.email.receivedAt) ||
     Number(a.event.method === "CANCEL") - Number(b.event.method === "CANCEL");
   const isSameDate = (one) => Number(one.replaces?.date) === Number(event.replaces?.date);
+  const includesDate = (one) => isSameDate(one) || (one.includesLater && one.replaces?.date < event.replaces?.date);
+  // News of one date may stand among those of other dates.
+  const listNews = ({ events }) => (event.isOneDate ? events.flatMap((one) => [one, ...one.changes]) : events);
   const later = others
     .filter((other) => senders.includes(findSender(other.email)))
-    .flatMap((other) => other.calendar.events.map((one) => ({ email: other.email, event: one })))
+    .flatMap((other) => listNews(other.calendar).map((one) => ({ email: other.email, event: one })))
     .filter(({ event: one }) => one.uid === event.uid && ["REQUEST", "CANCEL"].includes(one.method))
-    .filter(({ event: one }) => !event.isOneDate || !one.isOneDate || isSameDate(one))
+    .filter(({ event: one }) => !event.isOneDate || !one.isOneDate || includesDate(one))
     .filter((news) => compare(news, { email, event }) > 0)
     .map((news) => ({ ...news, isWhole: event.isOneDate || !news.event.isOneDate }))
     .sort(compare);

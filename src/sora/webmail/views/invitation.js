@@ -19,10 +19,10 @@ async function loadCalendar(part) {
   // A calendar is UTF-8 unless it says otherwise, but the server names us-ascii for all texts that declare nothing.
   const charset = part.charset === "us-ascii" ? "utf-8" : part.charset;
   try {
-    const modules = [import("../invitations/card.js"), import("../content/calendar.js")];
-    const [module, { readCalendar }, text] = await Promise.all([...modules, readText(part.blobId, charset)]);
+    const [module, reader] = await Promise.all([import("../invitations/card.js"), import("../content/calendar.js")]);
+    const text = await readText(part.blobId, charset, reader.joinCutCharacters);
     cards = module;
-    calendars.set(part.blobId, readCalendar(text));
+    calendars.set(part.blobId, reader.readCalendar(text));
     changed();
   } catch {
     calendars.delete(part.blobId);

@@ -10,10 +10,10 @@ import { dialog, openDialog } from "./dialog.js";
 
 const SHOWN_MAX = 200_000; // characters of a text that are shown
 
-/** Return the text of a blob. */
-export async function readText(blobId, charset = "utf-8") {
+/** Return the text of a blob. `repair` may change its octets first. */
+export async function readText(blobId, charset = "utf-8", repair = (octets) => octets) {
   const answer = await ask(downloadUrl(blobId, "text", "application/octet-stream"));
-  const data = await answer.arrayBuffer();
+  const data = repair(new Uint8Array(await answer.arrayBuffer()));
   try {
     return new TextDecoder(charset || "utf-8").decode(data);
   } catch {
