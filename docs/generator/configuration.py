@@ -31,7 +31,7 @@ All settings with their defaults, ranges and meanings.
 directory of bodies, and listens [on loopback](../operate/ports.md#without-quickstart).
 
 * `sora-admin config check --config FILE` shows all errors at once, with line and key. Unknown keys are errors.
-* `sora-admin config show --config FILE` shows the configuration in force.
+* `sora-admin config show --config FILE` shows the configuration with its defaults.
 * Durations: `"30s"`, `"1h30m"`, `"14d"`, `"2w"`. Sizes: `"64kb"`, `"25mb"`, `"1gb"` (multiples of 1024), or octets.
 * Secrets can be in an environment variable (`"env:NAME"`) or a file (`"file:PATH"`, without its last line end), and so
   can the bucket, endpoint, region and keys of `[s3]`. Secrets are never shown or logged.

@@ -116,7 +116,7 @@ def _is_applicable(types: frozenset[str], value: Any) -> bool:
 
 
 def format_configuration(configuration: Configuration) -> str:
-    """Return the configuration in force as TOML, with masked secrets."""
+    """Return the configuration as TOML, with masked secrets."""
     lines: list[str] = []
     for name in list_settings(Configuration):
         lines += _format_tables(name, getattr(configuration, name))
@@ -143,7 +143,7 @@ def _to_json_value(value: Any) -> Any:
 @json_option
 @pass_invocation
 def show(invocation: Invocation, *, form: str, as_json: bool) -> None:
-    """Show the configuration in force, with secrets masked.
+    """Show the configuration with its defaults, and with secrets masked.
 
     JSON has times in seconds and sizes in octets.
     """
