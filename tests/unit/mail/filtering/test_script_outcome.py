@@ -7,6 +7,8 @@ from email import message_from_bytes, policy
 from email.message import EmailMessage
 from typing import Any
 
+from twisted.logger import capturedLogs
+
 from sora.core import limits
 from sora.mail.filtering import filing, script_outcome
 from sora.mail.part_reader import run_at_once
@@ -243,7 +245,9 @@ class MailboxTests(FilingCase):
         for name, more in (("One", ""), ("Two", "keep;")):
             self.make_mailbox(name)
             self.script(rf'require ["fileinto", "imap4flags"]; addflag ["\\Seen", "Work"]; fileinto "{name}"; {more}')
-            self.send(MAIL + name.encode())
+            with capturedLogs() as events:
+                self.send(MAIL + name.encode())
+            self.assertIn("keywords-left-out", [one.get("event") for one in events])
             self.assertEqual(self.flags(name), (1, ()))
         self.assertEqual(self.counts(), {"One": 1, "Two": 1, "INBOX": 1})
 
