@@ -111,6 +111,7 @@ MEANINGS = {
 }
 JO = "FN:Jo Roth|EMAIL:j@x.org"
 PLANS = {
+    write_vcards(*(f"FN:{name}|TEL:1" for name in ("राम", "रमा", "カン", "ガン", "Zoë", "Zoe"))): [5, "present"],
     write_vcards("FN:Jo|ADR:;;;Bonn", "FN:Jo|ADR:;;;Leeds", "FN:Jo|ADR:;;;bonn"): [2, "present"],
     write_vcards(JO, f"{JO}|TEL:1", f"{JO}|NOTE:New", f"{JO}|X-PET:cat", JO): [1, "extends,extends,extends,present"],
     write_vcards(f"{JO}|BDAY:1950-01-02", f"{JO}|BDAY:1988-03-04"): [2, ""],

@@ -1,12 +1,14 @@
 // Compares contacts and joins them. Nothing here needs the page or the server.
 
-import { addEntry, foldText, listAddresses, listEntries, listKept, NAME_PARTS } from "./cards.js";
+import { addEntry, listAddresses, listEntries, listKept, NAME_PARTS } from "./cards.js";
 import { readDate, readName, readPart, readTitle, writePostalAddress } from "./cards.js";
 
 /** The properties that describe the stored card and not the person. */
 const TECHNICAL = ["@type", "version", "id", "uid", "addressBookIds", "created", "updated", "prodId", "kind", "name"];
 
-const listWords = (text) => foldText(text ?? "").match(/[\p{L}\p{N}]+/gu) ?? [];
+/** Accents may be left out. The vowel signs of Indic scripts and Thai, and the voicing marks of kana, make another word. */
+const dropAccents = (text) => text.normalize("NFKD").replace(/[^\P{M}\u0900-\u109f\u1780-\u17ff\u3099\u309a]/gu, "");
+const listWords = (text) => dropAccents(text ?? "").toLowerCase().match(/[\p{L}\p{M}\p{N}]+/gu) ?? [];
 /** Return a text as two programs agree on it: without case, accents, spaces and punctuation. */
 const squash = (text) => listWords(text).join("") || (text ?? "").trim();
 /** Return a line of a note without case and spaces. Its signs count: "A+" is not "A-". */
