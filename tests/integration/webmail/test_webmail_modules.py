@@ -40,6 +40,7 @@ SEARCH_PROBLEMS = {
     "(a OR b) c": "unknown",
     "until:2026-02-30 before:soon after:01/02/2026 on:31-Foo-2026": "date date ambiguous date",
     "a OR larger:big": "size",
+    "-label:kepp NOT label:constructor label:travel -label:$label1": "no-label no-label",
     '* subject:*** from:"*" \u2039\u203a "*"': "incomplete incomplete incomplete incomplete",
     'OR a "" from:': "incomplete incomplete incomplete",
 }

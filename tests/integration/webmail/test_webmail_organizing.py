@@ -50,6 +50,8 @@ class OrganizingTests(FolderTests):
             self.open_folder(user, name)
             user.wait(f"document.querySelector('.list .title').innerText.trim() === '{name}'")
             user.wait_for_subjects("Offer")
+        excluding = f"{write_import('mail/search.js')}.then((search) => search.readSearch('-label:\"büro plan\"'))"
+        self.assertEqual(user.browser.run(excluding)["problems"], [])
         user.browser.run("location.hash = '#/settings/labels'")
         user.click("Edit label")
         self.type_into(user, "dialog [name=name]", "Office")

@@ -2,6 +2,7 @@
 // their names and colours, is a card on the server. A keyword that is not in the list is shown by its own letters.
 
 import { SETTINGS_UIDS, SettingsCard } from "../contacts/settings-card.js";
+import { state } from "../store.js";
 import { locale, t } from "../texts/texts.js";
 
 /** @typedef {{keyword: string, name: string, hue: number}} Label */
@@ -77,6 +78,12 @@ export function findKeyword(name) {
   const isKeyword = /^[^\0- \x7f-\uffff(){%*"\\\]]{1,100}$/.test(name) && /[=$]/.test(name);
   const standard = [1, 2, 3, 4, 5].map((number) => `$label${number}`).find((one) => decodeKeyword(one) === name);
   return findLabel(name)?.keyword ?? (isKeyword ? name.toLowerCase() : (standard ?? encodeName(name)));
+}
+
+/** Whether a keyword is one of the user's labels or of Thunderbird's, or the page has read a message that has it. */
+export function isKnownKeyword(keyword) {
+  const sets = [card.entries, ...[...state.emails.values()].map((email) => email.keywords ?? {})];
+  return STANDARD.test(keyword) || sets.some((keywords) => Object.hasOwn(keywords, keyword));
 }
 
 /** Return the search for the messages with a label. @param {Label} label */

@@ -2,7 +2,7 @@
 
 import { state } from "../store.js";
 import { isPersonalAddress, listIdentities } from "./identities.js";
-import { findKeyword } from "./labels.js";
+import { findKeyword, isKnownKeyword } from "./labels.js";
 import { findRole, isOfOthers, listAllMailboxes, mailboxName, mailboxPath } from "./mailboxes.js";
 import { readAge, readPeriod } from "./search-dates.js";
 import { readClauses } from "./search-terms.js";
@@ -79,6 +79,12 @@ function readSize(key) {
   };
 }
 
+/** Any name can be a keyword of another program. But `-label:` with a mistyped one would find all mail. */
+function readLabel({ value, isExcluded }) {
+  const keyword = findKeyword(value);
+  return isExcluded && !isKnownKeyword(keyword) ? "no-label" : { hasKeyword: keyword };
+}
+
 function readMailbox({ value }) {
   const [mailbox, namesake] = listMeantMailboxes(value);
   if (namesake) return "several-mailboxes";
@@ -94,7 +100,7 @@ const READERS = new Map(
     body: readText("body"),
     filename: readFileName,
     in: readMailbox,
-    label: ({ value }) => ({ hasKeyword: findKeyword(value) }),
+    label: readLabel,
     is: ({ value }) => STATES.get(value.toLowerCase()) ?? "unknown",
     has: ({ value }) => (/^attachments?$/i.test(value) ? { hasAttachment: true } : "unknown"),
     larger: readSize("minSize"),

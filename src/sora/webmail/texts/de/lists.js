@@ -40,6 +40,7 @@ export default {
   "chooser.search": "Ordner suchen",
 
   "search.filters": "Filter für die Suche",
+  "search.no-label": "Es gibt kein Label „{name}“.",
   "search.no-mailbox": "Es gibt keinen Ordner „{name}“.",
   "search.several-mailboxes": "Mehrere Ordner passen zu „{name}“. Wählen Sie einen in den Filtern.",
   "search.unknown": "„{term}“ ist unbekannt. In Anführungszeichen wird es als Text gesucht. Filter: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

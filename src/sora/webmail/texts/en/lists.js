@@ -40,6 +40,7 @@ export default {
   "chooser.search": "Find a folder",
 
   "search.filters": "Filters for the search",
+  "search.no-label": "There is no label “{name}”.",
   "search.no-mailbox": "There is no folder “{name}”.",
   "search.several-mailboxes": "Several folders fit “{name}”. Choose one in the filters.",
   "search.unknown": "“{term}” is not understood. Put it in quotation marks to search for it as text. Filters: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

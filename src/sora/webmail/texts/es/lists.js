@@ -40,6 +40,7 @@ export default {
   "chooser.search": "Buscar una carpeta",
 
   "search.filters": "Filtros de búsqueda",
+  "search.no-label": "No existe la etiqueta «{name}».",
   "search.no-mailbox": "No existe la carpeta «{name}».",
   "search.several-mailboxes": "Varias carpetas coinciden con «{name}». Elija una en los filtros.",
   "search.unknown": "No se entiende «{term}». Entre comillas se busca como texto. Filtros: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

@@ -40,6 +40,7 @@ export default {
   "chooser.search": "Rechercher un dossier",
 
   "search.filters": "Filtres de recherche",
+  "search.no-label": "Le libellé « {name} » n’existe pas.",
   "search.no-mailbox": "Le dossier « {name} » n’existe pas.",
   "search.several-mailboxes": "Plusieurs dossiers correspondent à « {name} ». Choisissez-en un dans les filtres.",
   "search.unknown": "« {term} » n’est pas compris. Entre guillemets, il est recherché comme texte. Filtres : from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

@@ -40,6 +40,7 @@ export default {
   "chooser.search": "Cerca una cartella",
 
   "search.filters": "Filtri di ricerca",
+  "search.no-label": "L’etichetta «{name}» non esiste.",
   "search.no-mailbox": "La cartella «{name}» non esiste.",
   "search.several-mailboxes": "Più cartelle corrispondono a «{name}». Scegline una nei filtri.",
   "search.unknown": "«{term}» non è riconosciuto. Tra virgolette viene cercato come testo. Filtri: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

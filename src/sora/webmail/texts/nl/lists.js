@@ -34,6 +34,7 @@ export default {
   "chooser.search": "Map zoeken",
 
   "search.filters": "Zoekfilters",
+  "search.no-label": "Er is geen label ‘{name}’.",
   "search.no-mailbox": "Er is geen map ‘{name}’.",
   "search.several-mailboxes": "Meerdere mappen passen bij ‘{name}’. Kies er een in de filters.",
   "search.unknown": "‘{term}’ wordt niet begrepen. Tussen aanhalingstekens wordt het als tekst gezocht. Filters: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

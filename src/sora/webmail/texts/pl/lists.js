@@ -49,6 +49,7 @@ export default {
   "chooser.search": "Znajdź folder",
 
   "search.filters": "Filtry wyszukiwania",
+  "search.no-label": "Nie ma etykiety „{name}”.",
   "search.no-mailbox": "Nie ma folderu „{name}”.",
   "search.several-mailboxes": "Do „{name}” pasuje kilka folderów. Wybierz jeden w filtrach.",
   "search.unknown": "Nie rozpoznano „{term}”. W cudzysłowie zostanie wyszukane jako tekst. Filtry: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",

@@ -34,6 +34,7 @@ export default {
   "chooser.search": "Procurar uma pasta",
 
   "search.filters": "Filtros de pesquisa",
+  "search.no-label": "A etiqueta “{name}” não existe.",
   "search.no-mailbox": "A pasta “{name}” não existe.",
   "search.several-mailboxes": "Várias pastas correspondem a “{name}”. Escolha uma nos filtros.",
   "search.unknown": "“{term}” não foi entendido. Entre aspas, é pesquisado como texto. Filtros: from:, to:, subject:, in:, label:, is:unread, has:attachment, filename:, larger:, before:, after:",
