@@ -128,7 +128,7 @@ class AdminPageTests(ServiceTests):
             with closing(Browser(Path(self.mktemp()).absolute())) as browser:
                 visitor(AdminPageUser(browser, bound.port, server))
                 # Browsers log refusals as errors. This server has no processes that could list connections.
-                errors = [one for one in browser.errors if not re.search(r"status of (40\d|503.*/api/v1/)", one)]
+                errors = [one for one in browser.errors if not re.search(r"status of (40\d|422|503.*/api/v1/)", one)]
                 self.assertEqual(errors, [])
 
         await in_thread(use)

@@ -245,8 +245,13 @@ class MistakeTests(AdminPageTests):
 
     def save_lists(self, user: AdminPageUser) -> None:
         """Decline to replace a list with another one, and save a list whose member somebody else has removed."""
-        user.click("Forwards and lists")
-        for member, words in ((ANNA, "is saved."), ("zoe@example.net", f"goes to {ANNA} already")):
+        user.click("Forwards and lists", "New forward or list")
+        for mistyped in ("Anna Ben", f"ben {ANNA}"):
+            user.fill(forward_address=SALES, forward_targets=mistyped)
+            user.click("Save")
+            user.see(f"not '{mistyped}", "#forward-failure")
+        user.click("Cancel")
+        for member, words in ((f"Berg, Anna <{ANNA}>; anna", "is saved."), ("zoe@example.net", f"goes to {ANNA} already")):
             user.click("New forward or list")
             user.fill(forward_address=SALES, forward_targets=member)
             user.click("Save")

@@ -134,7 +134,7 @@ class ModuleTests(WebmailTests):
                 self.assertIn(f"{last}, 2027", shown)
 
             for text, people in PASTED.items():
-                found = call("writing/people.js", "parseAddresses", text)
+                found = call("writing/typed-addresses.js", "parseAddresses", text)
                 self.assertEqual([(one["name"], one["email"]) for one in found], people, text)
             link = call("writing/answering.js", "writeToLink", "mailto:a+1@x.net?subject=leave+k7%20x&BCC=b@x.net")
             self.assertEqual(

@@ -36,7 +36,7 @@ def parse_target(text: str) -> str:
     if text.startswith(GROUP_PREFIX):
         return GROUP_PREFIX + normalize_account_name(text.removeprefix(GROUP_PREFIX))
     if any(character in text for character in " <>,;") or text.count("@") != 1 or text.startswith(f"{CATCH_ALL}@"):
-        raise AddressInvalid("a target is one address, written local@domain")
+        raise AddressInvalid(f"a target is one address, written local@domain, not {text!r}")
     # Only the receiving server knows whether the case of the local part matters.
     return f"{write_envelope_address(text).rpartition('@')[0]}@{parse_recipient(text).domain}"
 

@@ -2,7 +2,7 @@
 
 import { call } from "./calls.js";
 import { AddressPicker, field, rowButton, select, suggestAccounts, table } from "./controls.js";
-import { askToConfirm, changed, doing, focusSoon, mayChange, splitAddresses, when } from "./page.js";
+import { askToConfirm, changed, doing, focusSoon, mayChange, when } from "./page.js";
 import { html } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
 
@@ -21,7 +21,7 @@ function fillForm({ email, domains }) {
 }
 
 async function save() {
-  const body = form.scope === "everything" ? { everything: true } : { domains: splitAddresses(form.domains) };
+  const body = form.scope === "everything" ? { everything: true } : { domains: form.domains.match(/[^\s,;]+/g) ?? [] };
   await call("setAdministrator", {}, { ids: [picker.text.trim()], body });
   fillForm({ email: "", domains: [] });
   await load();

@@ -1,14 +1,16 @@
 // Forwards and lists: their table, and the form that makes or changes one.
 
-import { call, ignoreMissing, Refusal } from "./calls.js";
+import { call, getDomain, ignoreMissing, Refusal } from "./calls.js";
 import { checkbox, field, PAGE, PagedList, rowButton, select, table, tag, textArea } from "./controls.js";
 import {
   askToConfirm,
   closeDialog,
+  completeTarget,
   confirmNewDomain,
   dialog,
   DialogNews,
   doing,
+  findDomain,
   focusSoon,
   makeAccountLink,
   mayChange,
@@ -62,11 +64,11 @@ class ForwardForm {
   }
 
   async save() {
-    const ids = [this.email.trim()];
+    const ids = [completeTarget(this.email.trim(), getDomain())];
     if (this.forward) await this.refuseOutdated(ids[0]);
     else if (!(await this.mayReplace(ids[0]))) return;
     const body = {
-      targets: splitAddresses(this.targets),
+      targets: splitAddresses(this.targets).map((one) => completeTarget(one, findDomain(ids[0]))),
       keep_copy: this.keepCopy ? this.keepCopy === "true" : null,
       members_may_send: this.maySend,
     };

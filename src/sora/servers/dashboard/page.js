@@ -4,6 +4,7 @@ import { Refusal } from "./calls.js";
 import { html, nothing, ref } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
 import { icon } from "./webmail/views/icons.js";
+import { parseAddresses } from "./webmail/writing/typed-addresses.js";
 
 const NOTICE_TIME = 10_000; // milliseconds for which good news is shown
 const MARK = "\uE000"; // surrounds the names of values in a sentence
@@ -44,9 +45,19 @@ export function focusSoon(selector) {
 export const mayChange = () => state.rights?.access === "write";
 /** Return a view only if its condition holds. */
 export const when = (condition, view) => (condition ? view() : nothing);
-export const splitAddresses = (text) => text.split(/[\s,;]+/).filter(Boolean);
 export const findDomain = (address) => address.slice(address.lastIndexOf("@") + 1);
 export const makeAccountLink = (email) => `#/accounts/${encodeURIComponent(email).replaceAll("%40", "@")}`;
+
+/**
+ * Return the addresses in a text, without the names in `Ann <ann@example.org>`. Other words that stand together stay
+ * together, so that the server refuses them: "Max Paul" must not lead to two accounts.
+ */
+export function splitAddresses(text) {
+  return parseAddresses(text).map(({ name, email }) => (!name || text.includes(`<${email}>`) ? email : `${name} ${email}`));
+}
+
+/** Return a target of a forward with a domain. Only the receiving server knows whether its case matters. */
+export const completeTarget = (text, domain) => (text.includes("@") || !domain ? text : `${text}@${domain}`);
 
 export function notify(text, isWrong = false) {
   state.notice = { text, isWrong };

@@ -2,7 +2,7 @@
 
 import { call, Refusal } from "./calls.js";
 import { AddressPicker, suggestAccounts, suggestGroups } from "./controls.js";
-import { findDomain } from "./page.js";
+import { completeTarget, findDomain } from "./page.js";
 import { t } from "./webmail/texts/texts.js";
 import { toMoment } from "./webmail/times.js";
 
@@ -90,7 +90,10 @@ export class ProfileDraft {
     const suggestReaders = async (search) => [...(await suggestPeople(search)), ["anyone", t("shares.everybody")]];
     this.pickers = {
       aliases: new AddressPicker("aliases", { add: (text) => addOnce(this.addresses, this.complete(text)) }),
-      targets: new AddressPicker("targets", { add: (text) => addOnce(this.targets, text), suggest: suggestPeople }),
+      targets: new AddressPicker("targets", {
+        add: (text) => addOnce(this.targets, completeTarget(text, this.domain)),
+        suggest: suggestPeople,
+      }),
       memberships: new AddressPicker("memberships", {
         add: (text) => addOnce(this.memberships, this.complete(text)),
         suggest: suggestLists,

@@ -4,7 +4,8 @@ import { html, live, nothing } from "../templates.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
 import { touchDraft } from "../writing/saving.js";
-import { findPeople, parseAddresses } from "../writing/people.js";
+import { findPeople } from "../writing/people.js";
+import { parseAddresses } from "../writing/typed-addresses.js";
 import { icon } from "./icons.js";
 
 const WHOLE_ADDRESS = /^\S+@\S+\.\S{2,}$/;

@@ -11,7 +11,7 @@ import { loadUnwrapped } from "../mail/wrapped.js";
 import { t } from "../texts/texts.js";
 import { fullDate } from "../times.js";
 import { makeDraft } from "./draft.js";
-import { parseAddresses } from "./people.js";
+import { parseAddresses } from "./typed-addresses.js";
 
 const PREFIXES = { reply: /^\s*(re|aw|sv|antw)\s*:/i, forward: FORWARD };
 const REFERENCES_MAX = 50;

@@ -1,0 +1,34 @@
+// Reads the addresses that somebody has typed or pasted, for the webmail and the admin page.
+
+/**
+ * An entry ends at a separator, or behind its address in angle brackets. A quotation mark without a partner is a letter.
+ * Outlook copies `Doe, Jo <jo@example.org>` without quotation marks.
+ */
+const ENTRY = /(?: *[^,;\s<>@"][^,;\n<>@"]*,(?=[^,;\n<>@"]+<))?(?:"[^"\n]*"(?=\s*<|@|\s*$)|[^,;\n>])+>?/g;
+
+/** Return the people in one entry. Words that are addresses of their own never become part of a name. */
+function parseEntry(entry) {
+  const [, before, bracketed] = /^([^]*?)(?:<([^<>]*)>)?\s*$/.exec(entry);
+  const quoted = /^\s*"(.*)"\s*$/.exec(before)?.[1];
+  if (bracketed && quoted !== undefined) return [{ name: quoted || null, email: bracketed.trim() }];
+  const people = [];
+  let name = [];
+  for (const word of before.match(/"[^"]*"@\S+|\S+/g) ?? []) {
+    if (!word.includes("@")) name.push(word);
+    else if (word !== bracketed) {
+      people.push({ name: name.join(" ") || null, email: word.replace(/^mailto:/i, "") });
+      name = [];
+    }
+  }
+  const rest = name.join(" ");
+  if (bracketed) people.push({ name: rest || null, email: bracketed.trim() });
+  // The name may stand in the column behind the address.
+  else if (rest && people.length && !people.at(-1).name && entry.includes("\t")) people.at(-1).name = rest;
+  else if (rest) people.push({ name: null, email: rest });
+  return people;
+}
+
+/** Return the addresses in a text such as `Ann <ann@example.org>, bob@example.org`, or in the rows of a spreadsheet. */
+export function parseAddresses(text) {
+  return (text.replaceAll("\r", "\n").match(ENTRY) ?? []).flatMap(parseEntry).filter((one) => one.email);
+}
