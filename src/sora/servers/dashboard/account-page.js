@@ -1,7 +1,7 @@
 // The page of one account. "Save" is a single call, which does all of the changes or none.
 
 import { AccountAccess } from "./account-access.js";
-import { call, isSignedIn } from "./calls.js";
+import { call } from "./calls.js";
 import { card, tag } from "./controls.js";
 import { DeletedMail } from "./deleted-mail.js";
 import { openLeaving } from "./leaving.js";
@@ -11,9 +11,11 @@ import {
   confirmNewDomain,
   DialogNews,
   doing,
+  goTo,
   iconButton,
   makeAccountLink,
   mayChange,
+  mayDiscard,
   modal,
   notify,
   openDialog,
@@ -86,22 +88,7 @@ class AccountPage {
       : t("account.saved");
   }
 
-  async mayDiscard() {
-    return !this.draft.isChanged || askToConfirm(t("account.discard-ask"), t("account.discard"));
-  }
-
-  /** Ask before the browser's Back button drops what is not saved. Returns whether the page stays. */
-  holdBack({ oldURL, newURL }) {
-    if (!this.draft.isChanged) return false;
-    history.pushState(null, "", oldURL);
-    this.mayDiscard().then((isAgreed) => isAgreed && this.goTo(new URL(newURL).hash));
-    return true;
-  }
-
-  goTo(place) {
-    closeDialog();
-    location.hash = place;
-  }
+  open = () => openDialog(this.view, () => this.draft.isChanged);
 
   finish(notice = "") {
     history.replaceState(null, "", "#/accounts");
@@ -112,11 +99,11 @@ class AccountPage {
   }
 
   close = async () => {
-    if (await this.mayDiscard()) this.finish();
+    if (await mayDiscard()) this.finish();
   };
 
   trace = async () => {
-    if (await this.mayDiscard()) this.goTo(`/trace/${encodeURIComponent(this.account.email)}`);
+    if (await mayDiscard()) goTo(`/trace/${encodeURIComponent(this.account.email)}`);
   };
 
   async remove() {
@@ -128,14 +115,14 @@ class AccountPage {
   }
 
   async leave() {
-    if (!(await this.mayDiscard())) return;
+    if (!(await mayDiscard())) return;
     await refuseOtherHolder(this.account);
     await this.show(await call("profile", {}, { ids: [this.account.email] }));
     const onDone = (profile, notice) => {
       this.onChanged(profile);
       this.finish(notice);
     };
-    openLeaving(this.draft.profile, { onDone, onCancel: () => openDialog(this.view) });
+    openLeaving(this.draft.profile, { onDone, onCancel: this.open });
   }
 
   header() {
@@ -199,15 +186,6 @@ class AccountPage {
   };
 }
 
-/** The page that was opened last. */
-let opened = null;
-const findShownPage = () => (opened?.view === state.dialog ? opened : null);
-
-/** Return whether a change of the address is taken back, because the page of an account has unsaved changes. */
-export const holdsBack = (event) => Boolean(findShownPage()?.holdBack(event));
-
-addEventListener("beforeunload", (event) => findShownPage()?.draft.isChanged && isSignedIn() && event.preventDefault());
-
 /** Open the page of an account, unless the user has gone elsewhere meanwhile. */
 export async function openAccount(email, onChanged) {
   const place = location.hash;
@@ -218,7 +196,5 @@ export async function openAccount(email, onChanged) {
     if (location.hash === place) history.replaceState(null, "", "#/accounts");
     throw error;
   }
-  if (location.hash !== place) return;
-  opened = page;
-  openDialog(page.view);
+  if (location.hash === place) page.open();
 }

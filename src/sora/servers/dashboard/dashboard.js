@@ -1,6 +1,5 @@
 // Starts the admin page, and shows the section that its address names.
 
-import { holdsBack } from "./account-page.js";
 import { accountSection } from "./accounts.js";
 import { administratorSection } from "./administrators.js";
 import { auditSection } from "./audit.js";
@@ -9,7 +8,7 @@ import { showFailure } from "./controls.js";
 import { domainSection } from "./domains.js";
 import { forwardSection } from "./forwards.js";
 import { healthSection, needsAttention, watchHealth } from "./health.js";
-import { changed, dialog, doing, focusSoon, iconButton, notify, onChange, openDialog, state, when } from "./page.js";
+import { changed, dialog, doing, focusSoon, holdsBack, iconButton, notify, onChange, openDialog, state, when } from "./page.js";
 import { askForSignIn, endSession, signInView } from "./sign-in.js";
 import { traceSection } from "./trace.js";
 import { applyScheme, chooseScheme, readScheme, SCHEMES } from "./webmail/scheme.js";

@@ -14,6 +14,7 @@ import {
   focusSoon,
   makeAccountLink,
   mayChange,
+  mayDiscard,
   notify,
   openDialog,
   splitAddresses,
@@ -44,7 +45,14 @@ class ForwardForm {
     this.targets = forward?.targets.join("\n") ?? "";
     this.keepCopy = forward ? String(forward.keep_copy) : "";
     this.maySend = forward?.members_may_send ?? false;
+    this.before = this.writeFields();
   }
+
+  writeFields() {
+    return JSON.stringify([this.email, this.targets, this.keepCopy, this.maySend]);
+  }
+
+  close = async () => (await mayDiscard()) && closeDialog();
 
   /** Ask before a new forward replaces one that the address has. */
   async mayReplace(address) {
@@ -93,15 +101,17 @@ class ForwardForm {
       ${select(t("forward.keep"), this, "keepCopy", copies)}
       ${checkbox(t("forward.may-send"), this, "maySend")}
       ${this.news.view("forward-failure")}
-      <div class="buttons"><button type="button" class="named" @click=${closeDialog}>${t("cancel")}</button><button
+      <div class="buttons"><button type="button" class="named" @click=${this.close}>${t("cancel")}</button><button
         class="primary">${t("save")}</button></div>
     </form>`,
+      { onClose: this.close },
     );
   };
 }
 
 function openForm(forward = null) {
-  openDialog(new ForwardForm(forward).view);
+  const form = new ForwardForm(forward);
+  openDialog(form.view, () => form.writeFields() !== form.before);
   focusSoon("#forward-form :is(input, textarea)");
 }
 

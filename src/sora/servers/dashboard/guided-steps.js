@@ -1,6 +1,6 @@
 // A dialog that asks a few questions, says what will happen, and then does it in one call.
 
-import { changed, closeDialog, dialog, DialogNews, doing, focusSoon, openDialog, when } from "./page.js";
+import { changed, closeDialog, dialog, DialogNews, doing, focusSoon, mayDiscard, openDialog, when } from "./page.js";
 import { html, keyed, nothing } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
 import { icon } from "./webmail/views/icons.js";
@@ -19,6 +19,7 @@ export function consequences(entries) {
 export function openSteps({ title, steps, label, finish, onCancel = closeDialog }) {
   const news = new DialogNews();
   let at = 0;
+  let hasInput = false;
   const go = (step) => {
     at = step;
     news.text = "";
@@ -32,12 +33,13 @@ export function openSteps({ title, steps, label, finish, onCancel = closeDialog 
   };
   const mark = (step, place) =>
     html`<li class=${place < at ? "done" : ""} aria-current=${place === at ? "step" : nothing}>${step.title}</li>`;
-  openDialog(() =>
+  const close = async () => (await mayDiscard()) && onCancel();
+  const view = () =>
     dialog(
       title,
       html`
     <ol class="steps">${steps.map(mark)}</ol>
-    <form id="step" class="lines" @submit=${doing(proceed, news.tell)}>
+    <form id="step" class="lines" @input=${() => (hasInput = true)} @submit=${doing(proceed, news.tell)}>
       ${keyed(at, steps[at].view())}
       ${news.view("step-message")}
       <div class="buttons">
@@ -45,8 +47,8 @@ export function openSteps({ title, steps, label, finish, onCancel = closeDialog 
         ${keyed(at, html`<button class="primary">${at < steps.length - 1 ? t("next") : label}</button>`)}
       </div>
     </form>`,
-      { onClose: onCancel, kind: "guide" },
-    ),
-  );
+      { onClose: close, kind: "guide" },
+    );
+  openDialog(view, () => hasInput);
   go(0);
 }

@@ -1,6 +1,6 @@
 // What all sections share: drawing, notices, questions, dialogs, and running what a button is for.
 
-import { Refusal } from "./calls.js";
+import { isSignedIn, Refusal } from "./calls.js";
 import { html, nothing, ref } from "./webmail/templates.js";
 import { t } from "./webmail/texts/texts.js";
 import { icon } from "./webmail/views/icons.js";
@@ -21,6 +21,8 @@ export const state = {
 let draw = () => {};
 let isPlanned = false;
 let noticeTimer = 0;
+/** Tells whether the dialog that was opened last has input that is not saved. */
+let isDialogChanged = () => false;
 
 export function onChange(listener) {
   draw = listener;
@@ -117,12 +119,36 @@ export class DialogNews {
   }
 }
 
-export function openDialog(view) {
+/** `isChanged` tells whether the dialog has input that is not saved. */
+export function openDialog(view, isChanged = () => false) {
   state.dialog = view;
+  isDialogChanged = isChanged;
   changed();
 }
 
 export const closeDialog = () => openDialog(null);
+
+const hasUnsavedInput = () => state.dialog !== null && isDialogChanged();
+
+/** Return whether the open dialog may be closed. The user is asked if that would drop input. */
+export async function mayDiscard() {
+  return !hasUnsavedInput() || askToConfirm(t("account.discard-ask"), t("account.discard"));
+}
+
+export function goTo(place) {
+  closeDialog();
+  location.hash = place;
+}
+
+/** Take a change of the address back, and ask, if it would drop input. Returns whether it was taken back. */
+export function holdsBack({ oldURL, newURL }) {
+  if (!hasUnsavedInput()) return false;
+  history.pushState(null, "", oldURL);
+  mayDiscard().then((isAgreed) => isAgreed && goTo(new URL(newURL).hash));
+  return true;
+}
+
+addEventListener("beforeunload", (event) => hasUnsavedInput() && isSignedIn() && event.preventDefault());
 
 const showModal = (element) => element && queueMicrotask(() => element.isConnected && !element.open && element.showModal());
 
