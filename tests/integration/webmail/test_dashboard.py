@@ -132,7 +132,11 @@ class DailyTaskTests(AdminPageTests):
         user.fill(recipient="nobody+club@example.org")
         user.click("Search")
         user.see("nobody@example.org", "#no-trace")
-        user.fill(recipient="eve+club@example.org")
+        user.fill(recipient="eve")
+        user.click("Search")
+        user.see("“eve” is not a whole address.", "#message")
+        self.assertNotIn("Nothing found", user.read("main"))
+        user.fill(recipient="Eve Novak <eve+club@example.org>")
         user.click("Search")
         user.click("Show the rule (“main”, line 3)")
         user.see('if header :contains "subject" "Invoice"')
@@ -256,9 +260,12 @@ class MistakeTests(AdminPageTests):
         user.browser.run("history.back()")
         user.browser.wait("document.getElementById('agree')")
         user.click("Discard")
-        user.see(ANNA, "#accounts")
+        user.see("Accounts", "h1")
         user.click("Forwards and lists")
-        for member, words in ((f"Berg, Anna <{ANNA}>; anna", "is saved."), ("zoe@example.net", f"goes to {ANNA} already")):
+        for member, words in (
+            (f"Berg, Anna <{ANNA}>; anna", "is saved."),
+            ("zoe@example.net", f"goes to {ANNA} already"),
+        ):
             user.click("New forward or list")
             user.fill(forward_address=SALES, forward_targets=member)
             user.click("Save")

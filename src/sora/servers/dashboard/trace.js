@@ -35,9 +35,20 @@ const deliveries = new PagedList(async (_, before) => {
   return [answer?.messages ?? [], answer?.next_before ?? null];
 });
 
+/** Return the address in a field, without the name that was copied with it. */
+function readAddress(text) {
+  return /^[^<]*<([^<>]+)>\s*$/.exec(text)?.[1] ?? text.trim();
+}
+
 async function search() {
-  const [sender, recipient, message_id] = [form.sender, form.recipient, form.message_id].map((text) => text.trim());
+  // The results of the last search must not pass for those of this one.
+  deliveries.clear();
+  const [sender, recipient] = [readAddress(form.sender), readAddress(form.recipient)];
+  const message_id = form.message_id.trim().replace(/^message-id:\s*/i, "");
   if (!(sender || recipient || message_id)) return t("trace.ask");
+  // The server compares whole addresses: a part of one would look like a message that never came.
+  const part = [sender, recipient].find((one) => one && !/.@[^\s@]+$/.test(one));
+  if (part) return t("trace.whole-address", { text: part });
   // An address such as `ann+club@example.org` leads to the account without the detail.
   const account = recipient.replace(/(?<=.)\+[^@]*@/, "@");
   sought = { sender, recipient: account, message_id, since: form.days && new Date(Date.now() - form.days * DAY).toISOString() };

@@ -262,6 +262,7 @@ export default {
   "leave.done": "Erledigt: {email} ist gesperrt.",
 
   "trace.ask": "Geben Sie einen Absender, einen Empfänger oder eine Message-ID ein.",
+  "trace.whole-address": "„{text}“ ist keine vollständige Adresse. Schreiben Sie sie wie name@example.org.",
   "trace.about": "Sie sehen, was mit jeder Nachricht geschah, aber nie ihren Inhalt.",
   "trace.any-time": "Beliebig",
   "trace.day": "Letzte 24 Stunden",

@@ -253,6 +253,7 @@ export default {
   "leave.done": "Done: {email} is suspended.",
 
   "trace.ask": "Enter a sender, a recipient or a Message-ID.",
+  "trace.whole-address": "“{text}” is not a whole address. Write it like name@example.org.",
   "trace.about": "You see what happened to each message, and never its content.",
   "trace.any-time": "Any time",
   "trace.day": "Last 24 hours",

@@ -262,6 +262,7 @@ export default {
   "leave.done": "Hecho: {email} está suspendida.",
 
   "trace.ask": "Escriba un remitente, un destinatario o un Message-ID.",
+  "trace.whole-address": "«{text}» no es una dirección completa. Escríbala como name@example.org.",
   "trace.about": "Verá qué pasó con cada mensaje, nunca su contenido.",
   "trace.any-time": "Cualquier momento",
   "trace.day": "Últimas 24 horas",

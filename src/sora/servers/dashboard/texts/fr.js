@@ -262,6 +262,7 @@ export default {
   "leave.done": "Terminé : {email} est suspendu.",
 
   "trace.ask": "Saisissez un expéditeur, un destinataire ou un Message-ID.",
+  "trace.whole-address": "« {text} » n’est pas une adresse complète. Écrivez-la comme name@example.org.",
   "trace.about": "Vous voyez ce qui est arrivé à chaque message, jamais son contenu.",
   "trace.any-time": "Toute période",
   "trace.day": "Dernières 24 heures",

@@ -262,6 +262,7 @@ export default {
   "leave.done": "Fatto: {email} è sospeso.",
 
   "trace.ask": "Inserire un mittente, un destinatario o un Message-ID.",
+  "trace.whole-address": "«{text}» non è un indirizzo completo. Scriverlo come name@example.org.",
   "trace.about": "Si vede cosa è successo a ogni messaggio, mai il contenuto.",
   "trace.any-time": "Qualsiasi",
   "trace.day": "Ultime 24 ore",

@@ -262,6 +262,7 @@ export default {
   "leave.done": "Klaar: {email} is geblokkeerd.",
 
   "trace.ask": "Voer een afzender, een ontvanger of een Message-ID in.",
+  "trace.whole-address": "‘{text}’ is geen volledig adres. Schrijf het als name@example.org.",
   "trace.about": "U ziet wat er met elk bericht is gebeurd, nooit de inhoud.",
   "trace.any-time": "Altijd",
   "trace.day": "Laatste 24 uur",

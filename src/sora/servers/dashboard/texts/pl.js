@@ -268,6 +268,7 @@ export default {
   "leave.done": "Gotowe: konto {email} jest zawieszone.",
 
   "trace.ask": "Podaj nadawcę, odbiorcę lub Message-ID.",
+  "trace.whole-address": "„{text}” nie jest pełnym adresem. Zapisz go jak name@example.org.",
   "trace.about": "Zobaczysz, co stało się z każdą wiadomością, ale nigdy jej treści.",
   "trace.any-time": "Dowolny",
   "trace.day": "Ostatnie 24 godziny",

@@ -262,6 +262,7 @@ export default {
   "leave.done": "Concluído: {email} está suspensa.",
 
   "trace.ask": "Informe um remetente, um destinatário ou um Message-ID.",
+  "trace.whole-address": "“{text}” não é um endereço completo. Escreva-o como name@example.org.",
   "trace.about": "Você vê o que aconteceu com cada mensagem, nunca o conteúdo.",
   "trace.any-time": "Qualquer data",
   "trace.day": "Últimas 24 horas",
