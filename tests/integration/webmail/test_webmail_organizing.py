@@ -206,6 +206,19 @@ class OrganizingTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    async def test_new_label_is_known_although_another_reading_of_the_labels_has_begun(self) -> None:
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            entries = user.browser.run(f"""{write_import("contacts/settings-card.js")}.then(async (module) => {{
+              const card = new module.SettingsCard("urn:sora:labels", "sora:labels", () => "Labels");
+              const read = card.read.bind(card);
+              card.read = () => {{ const answer = read(); card.readings += 1; return answer; }};
+              await card.change(() => ({{ plan: {{ name: "Plan" }} }}));
+              return card.entries; }})""")
+            self.assertEqual(entries, {"plan": {"name": "Plan"}})
+
+        await self.visit(visit)
+
     async def test_team_copy_reaches_no_colleague_and_undo_removes_no_other_message(self) -> None:
         def run(user: WebmailUser, code: str) -> object:
             modules = ", ".join(map(write_import, ("writing/team-copies.js", "jmap/connection.js")))

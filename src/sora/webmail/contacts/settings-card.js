@@ -13,8 +13,9 @@ export class SettingsCard {
     Object.assign(this, { uid, property, findName });
     /** The entries as they were read last. */
     this.entries = {};
-    /** The number of the last reading, whose answer alone counts. */
+    /** The number of the last reading that has begun, and of the one that `entries` is from. */
     this.readings = 0;
+    this.shownReading = 0;
     onNews((states) => {
       if (this.readings && (states.ContactCard || !Object.keys(states).length)) this.read().catch(() => {});
     });
@@ -27,7 +28,8 @@ export class SettingsCard {
       ["ContactCard/query", { filter: { uid: this.uid } }],
       ["ContactCard/get", { "#ids": from(0, "/ids"), properties: [this.property] }],
     );
-    if (number === this.readings) this.entries = list[0]?.[this.property] ?? {};
+    // A later reading may be under way, but the caller relies on the entries now.
+    if (number > this.shownReading) Object.assign(this, { shownReading: number, entries: list[0]?.[this.property] ?? {} });
     changed();
     return list[0] ?? null;
   }
