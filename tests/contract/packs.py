@@ -157,7 +157,9 @@ class PacksContract(StoreContract):
         for pack in (late, unknown):
             moves = [PackMove(first.ref.id, first.ref.object_key, f"{pack}/0+1+1/{first.ref.object_key}")]
             self.assertEqual(await self.store.bodies.record_pack(pack, moves), 0)
-        self.assertEqual(await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [late])
+        self.assertCountEqual(
+            await self.store.bodies.collect_garbage(grace=9.0, generation=9.0, limit=9), [late, unknown]
+        )
         await self.check_all_readable()
 
     async def test_retrying_a_timed_out_upload_keeps_all_bodies_readable_and_leaves_no_garbage(self) -> None:

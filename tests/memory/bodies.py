@@ -107,6 +107,8 @@ class MemoryBodies:
     ) -> int:
         state = self._state
         if (state.discarded_objects.get(pack) or 0.0) <= state.seconds():
+            if not any(body.object_key.startswith(f"{pack}/") for body in state.bodies.values()):
+                state.discarded_objects.setdefault(pack, None)
             return 0
         moved = 0
         for move in moves:

@@ -312,10 +312,6 @@ class OutageTests(TextPackCase):
         await self.settle()
         self.assertIn(late[0], self.sql("SELECT object_key FROM discarded_objects"))
 
-    async def test_late_pack_of_bodies_is_deleted_later(self) -> None:
-        self.assertEqual(self.sql("SELECT record_pack('pack/aa/late', '{}', '{}', '{}', NULL, 0)"), [(0,)])
-        self.assertEqual(self.sql("SELECT object_key FROM discarded_objects"), [("pack/aa/late",)])
-
 
 class PackingTests(TextPackCase):
     async def test_text_of_new_mail_is_added_to_an_existing_small_text_pack(self) -> None:

@@ -94,11 +94,9 @@ remote_addrs = [{addresses}]
         client = await waiting
         self.addCleanup(client.close)
         self.assertTrue(client.greeting.startswith(b"a OK"), client.greeting)
-        served = [
-            [one.user for one in there.sora.roles.servers.find_factories("imap").__next__().connections]
-            for there in backends
-        ]  # type: ignore[union-attr]
-        self.assertEqual([len(users) for users in served], [0, 1])
+        # The proxy's probes of a backend do not sign in.
+        factories = [next(there.sora.roles.servers.find_factories("imap")) for there in backends]
+        self.assertEqual([sum(bool(one.user) for one in factory.connections) for factory in factories], [0, 1])
 
     async def test_lmtp_proxy_answers_451_if_the_account_moves_mid_delivery(self) -> None:
         one, heard = self.start_scripted_server(b"220 one\r\n", LMTP | {b"RCPT": b"250 OK\r\n"})

@@ -4,7 +4,7 @@ import signal
 import time
 from collections.abc import Callable
 
-from sora.app.control.client import SOCKET_NAME, send_control_request
+from sora.app.control.client import find_server_problem, send_control_request
 from sora.core.process_requests import BACKENDS_LIST
 from tests.integration.processes.test_service_process import LIMIT, ProcessTests
 from tests.integration.processes.worker_processes import HOST, children
@@ -34,7 +34,7 @@ class ProxyWorkerTests(ProcessTests):
     def test_sighup_reloads_the_backend_list_in_every_proxy_worker(self) -> None:
         self.configure_backend(1)
         process = self.twistd(ports=(self.imap,))
-        self.until((self.state / SOCKET_NAME).exists)
+        self.until(lambda: find_server_problem(self.state) is None)
         self.assertEqual(sorted(children(process.pid)), ["0", "1"])
         self.assertEqual(self.list_backends(), [[f"{HOST}:1"]] * 2)
         self.configure_backend(2)

@@ -14,6 +14,7 @@ from sora.admin.quickstart import host
 from sora.app.control import client
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
+from sora.core.process_requests import BACKENDS_LIST
 from sora.embedded import home as homes
 from sora.embedded import major_upgrade, startup, status
 from sora.embedded.lock import open_lock_file
@@ -106,7 +107,7 @@ class RootAccessTests(unittest.TestCase):
             other.listen()
             self.make_link(client.SOCKET_NAME, self.closed / "socket")
             with self.assertRaisesRegex(client.ServerNotRunning, "nothing listens"):
-                client.exchange_lines(self.theirs, {}, timeout=1)
+                client.send_control_request(self.theirs, BACKENDS_LIST, {}, timeout=1)
 
     def test_root_privileges_stay_dropped_until_the_outermost_context_manager_exits(self) -> None:
         with act_in(self.theirs):

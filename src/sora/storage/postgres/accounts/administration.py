@@ -40,7 +40,7 @@ WITH matching AS MATERIALIZED (SELECT account_id FROM addresses WHERE strpos(add
 """
 # The settings of an identity are JSON in ASCII, and begin with the name. They are searched as text, because PostgreSQL
 # refuses to parse some of them, such as those with an escaped NUL.
-_WRITTEN_NAME: Final = """lower(substr(split_part(identity, '", "reply_to"', 1), 11))"""
+_WRITTEN_NAME: Final = """lower(substr(split_part(identity, '", "reply_to"', 1), 11) COLLATE "C")"""
 _MATCHING_WITH_NAMES: Final = f"""
 WITH matching AS MATERIALIZED (
     SELECT account_id FROM addresses

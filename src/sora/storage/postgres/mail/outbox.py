@@ -61,8 +61,8 @@ SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
 """)
 _SEARCH: Final = SqlStatement(f"""
 SELECT {_COLUMNS} FROM outbox AS o LEFT JOIN bodies AS b ON b.id = o.body_id
- WHERE coalesce(lower(o.sender) = lower(%(sender)s::text), true)
-   AND (coalesce(lower(o.recipient) = lower(%(recipient)s::text), true)
+ WHERE coalesce(lower(o.sender COLLATE "C") = lower(%(sender)s::text COLLATE "C"), true)
+   AND (coalesce(lower(o.recipient COLLATE "C") = lower(%(recipient)s::text COLLATE "C"), true)
         OR (o.reason = 'redirect' AND o.account_id = %(forwarder)s::bigint))
    AND (%(domain)s::text IS NULL OR domain_of(o.account_id) = %(domain)s::text)
  ORDER BY o.id DESC LIMIT %(limit)s
