@@ -358,7 +358,7 @@ export default {
   "chart.queues": "Warteschlangen",
   "chart.blocked": "Gesperrte Netze",
   "figure.delivered": "zugestellt",
-  "figure.undelivered": "abgelehnt oder verschoben",
+  "figure.undelivered": "abgelehnt oder zurückgestellt",
   "figure.signed_in": "angenommen",
   "figure.refused": "abgelehnt",
   "figure.connections": "offen",
