@@ -31,7 +31,7 @@ def receive_until(file: str) -> None:
     while not Path(file).exists() or not count:
         try:
             with smtplib.SMTP("127.0.0.1", 25, "other.example.net", timeout=120) as smtp:
-                smtp.sendmail("bob@example.net", USER, make_message("bob@example.net", USER, f"numbered {count}"))
+                smtp.sendmail("bob@example.com", USER, make_message("bob@example.com", USER, f"numbered {count}"))
             count += 1
         except smtplib.SMTPRecipientsRefused as error:
             assert error.recipients[USER][0] < 500, error
@@ -62,7 +62,7 @@ def send_message() -> None:
     """Submit a message for another domain."""
     with smtplib.SMTP_SSL("127.0.0.1", context=TLS, timeout=120) as smtp:
         smtp.login(USER, PASSWORD)
-        smtp.sendmail(USER, "bob@example.net", make_message(USER, "bob@example.net", "outgoing"))
+        smtp.sendmail(USER, "bob@example.com", make_message(USER, "bob@example.com", "outgoing"))
 
 
 if __name__ == "__main__":
