@@ -289,3 +289,41 @@ class OrganizingTests(FolderTests):
 
         await self.create_team()
         await self.visit(visit)
+
+    async def test_draft_whose_saving_was_interrupted_replaces_only_its_own_versions(self) -> None:
+        def save(user: WebmailUser) -> None:
+            modules = f"Promise.all([{write_import('writing/saving.js')}, {write_import('store.js')}])"
+            user.browser.run(
+                f"void (window.saved = {modules}.then(([one, store]) => one.saveDraft(store.state.draft)))"
+            )
+
+        def save_again(user: WebmailUser) -> list[str]:
+            save(user)
+            self.assertTrue(user.browser.run("window.saved"))
+            return sorted(one["Subject"] for one in self.read_messages("Drafts"))
+
+        def visit(user: WebmailUser) -> None:
+            user.sign_in()
+            user.browser.press("c")
+            self.type_into(user, "#write-subject", "First  café")
+            user.hold_answer('"create":{"draft"')
+            save(user)
+            user.wait_until_held()
+            user.release_answer(is_lost=True)
+            [first] = self.read_messages("Drafts")
+            with self.connect() as client:
+                rival = make_message("Phone", more=f"Message-ID: {first['Message-ID']}\r\n")
+                client.append("Drafts", r"(\Draft \Seen)", "", rival)
+            self.type_into(user, "#write-subject", "Second")
+            user.hold_answer('"create":{"draft"')
+            save(user)
+            user.wait_until_held()
+            # The page that comes back knows only what the browser has kept.
+            user.browser.run("addEventListener('beforeunload', (event) => event.stopImmediatePropagation(), true)")
+            user.browser.ask("Page.reload")
+            user.wait("!window.saved")
+            self.type_into(user, "#write-subject", "Third")
+            self.assertEqual(save_again(user), ["Phone", "Third"])
+            user.wait_for_text("Both versions are kept in Drafts.")
+
+        await self.visit(visit)

@@ -33,6 +33,7 @@ const RIGHT_TO_LEFT = /^\P{L}*[\p{sc=Hebrew}\p{sc=Arabic}\p{sc=Syriac}\p{sc=Thaa
  * @property {boolean} [isDiscarded] whether the user has deleted it, so that it must be neither saved nor sent
  * @property {boolean} [isReminded] whether the user wants to send it without a subject or a file
  * @property {boolean} [isRepetition] whether another version was sent, and the user has not agreed to send this one, too
+ * @property {number[]} unconfirmedSums the checksums of the versions that the server may have saved in that way
  * @property {string[]} rivalIds the Emails that another tab or program has saved as versions of the same message
  * @property {boolean} [asksForReceipt] whether recipients are asked to confirm that they have read it
  * @property {boolean} [isReply] whether it has just been begun as an answer, so that the editor shows only what is needed
@@ -85,6 +86,7 @@ export function makeDraft(given = {}) {
     emailId: null,
     messageId: makeMessageId(identity),
     isUncertain: false,
+    unconfirmedSums: [],
     rivalIds: [],
     identityId: identity.id,
     to: [],

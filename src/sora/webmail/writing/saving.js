@@ -84,6 +84,24 @@ async function findVersions(draft, mailboxId) {
   return answer.ids;
 }
 
+/** Return a number that changes with what was written in an Email, and is the same before and after the server has stored it. */
+function sumContent({ subject, to, cc, bcc, attachments, bodyValues }) {
+  const people = [to, cc, bcc].map((list) => (list ?? []).map(({ email }) => email));
+  const texts = Object.values(bodyValues).map(({ value }) => value.trim()).sort();
+  const text = [subject, ...people, (attachments ?? []).map(({ name }) => name).sort(), ...texts].join("|");
+  return [...text.normalize().replace(/\s+/g, "")].reduce((sum, one) => Math.imul(sum ^ one.codePointAt(0), 0x01000193), 1);
+}
+
+/** Return the versions that this draft has saved, and note all others as its rivals. `sums` tell those without a known id. */
+async function separateVersions(draft, mailboxId, sums) {
+  const ids = await findVersions(draft, mailboxId);
+  const properties = ["subject", "to", "cc", "bcc", "attachments", "bodyValues"];
+  const [{ list }] = await call(["Email/get", { ids, properties, fetchTextBodyValues: true, fetchHTMLBodyValues: true }]);
+  const isOwn = (one) => one.id === draft.emailId || (!draft.rivalIds.includes(one.id) && sums.includes(sumContent(one)));
+  draft.rivalIds = list.filter((one) => !isOwn(one)).map(({ id }) => id);
+  return list.filter(isOwn).map(({ id }) => id);
+}
+
 /** Return the Emails that have the Message-ID of a draft and are no drafts. */
 async function findSentVersions({ messageId }) {
   const filter = { header: ["Message-ID", `<${messageId}>`], notKeyword: "$draft" };
@@ -131,9 +149,11 @@ async function store(draft) {
     else if (fate === "gone" && !draft.isUncertain) draft.rivalIds = await findVersions(draft, drafts.id);
     const { version, emailId, isUncertain } = draft;
     const email = toEmail(draft, drafts.id);
-    const versions = draft.isUncertain ? await findVersions(draft, drafts.id) : [emailId];
-    const replaced = versions.filter((id) => id && !draft.rivalIds.includes(id));
-    draft.isUncertain = true;
+    const unconfirmedSums = [...new Set([...draft.unconfirmedSums, sumContent(email)])];
+    const replaced = isUncertain ? await separateVersions(draft, drafts.id, unconfirmedSums) : [emailId].filter(Boolean);
+    Object.assign(draft, { isUncertain: true, unconfirmedSums });
+    // The page may be closed before the answer arrives.
+    if (state.draft === draft) keepCopy(draft);
     const [answer] = await call(["Email/set", { create: { draft: email }, destroy: replaced }]);
     const refused = answer.notCreated?.draft;
     // If the server refuses the new version, it keeps the old ones.
@@ -143,7 +163,9 @@ async function store(draft) {
     draft.savedVersion = version;
     draft.savedAt = Date.now();
     draft.failure = "";
+    draft.unconfirmedSums = [];
     if (draft.version === version) forgetCopy();
+    else if (state.draft === draft) keepCopy(draft);
     return true;
   } catch (error) {
     draft.failure = t("write.not-saved", { reason: describeFailure(error) });
