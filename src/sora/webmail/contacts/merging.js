@@ -1,7 +1,7 @@
 // Compares contacts and joins them. Nothing here needs the page or the server.
 
 import { addEntry, listAddresses, listEntries, listKept, NAME_PARTS } from "./cards.js";
-import { readDate, readName, readPart, readTitle, writePostalAddress } from "./cards.js";
+import { readDate, readLabel, readName, readPart, readTitle, writePostalAddress } from "./cards.js";
 
 /** The properties that describe the stored card and not the person. */
 const TECHNICAL = ["@type", "version", "id", "uid", "addressBookIds", "created", "updated", "prodId", "kind", "name"];
@@ -19,6 +19,9 @@ const listValues = ({ components = [] }) => components.map((one) => one.value);
 const listForms = (address) => [address.full, writePostalAddress({ ...address, full: "" }), listValues(address).join(" ")];
 const listNameWords = (card) => NAME_PARTS.flatMap((kind) => listWords(readPart(card.name, kind)));
 const writeDay = (date) => date.utc?.slice(0, 10).split("-").map(Number).join() ?? [date.year, date.month, date.day].join();
+const isBirth = (entry) => entry.kind === "birth";
+const readDay = (entry) => readDate({ anniversaries: { entry } }, entry.kind) ?? {};
+const includesDate = (date, other) => ["year", "month", "day"].every((part) => !other[part] || other[part] === date[part]);
 
 /** By a property with entries: what an entry says, as texts that are the same however a file has written them. */
 const FACTS = {
@@ -39,6 +42,7 @@ export class CardKnowledge {
     this.facts = new Map(Object.entries(FACTS).map(([name, list]) => [name, new Set(listEntries(card, name).flatMap(list))]));
     const nicknames = listEntries(card, "nicknames").map((one) => one.name);
     this.nameWords = new Set([...[readTitle(card), ...nicknames].flatMap(listWords), ...listNameWords(card)]);
+    this.birth = readDate(card, "birth");
     this.title = squash(readTitle(card));
     this.addresses = listEntries(card, "addresses").map((one) => ({ ...one, text: listForms(one).map(spaceWords).join("|") }));
     this.noteLines = new Set(listEntries(card, "notes").flatMap(({ note }) => note.split("\n").map(foldLine)));
@@ -55,6 +59,7 @@ export class CardKnowledge {
 
   hasEntry(property, entry) {
     if (property === "addresses") return this.hasAddress(entry);
+    if (isBirth(entry) && this.birth && includesDate(this.birth, readDay(entry))) return true;
     return FACTS[property](entry).every((fact) => this.facts.get(property).has(fact));
   }
 
@@ -120,9 +125,27 @@ function addNoteLines(card, lines) {
   else addEntry(card, "notes", { note: lines.join("\n") });
 }
 
+/** Give the entry that a card has already the label and the uses of its duplicate. */
+function addUses(card, property, duplicate) {
+  if (!["emails", "phones", "links", "onlineServices"].includes(property)) return;
+  const entry = listEntries(card, property).find((one) => FACTS[property](one)[0] === FACTS[property](duplicate)[0]);
+  for (const name of ["contexts", "features"]) if (duplicate[name]) entry[name] = { ...duplicate[name], ...entry[name] };
+  const label = readLabel(duplicate);
+  const hasLabel = `, ${readLabel(entry)}, `.toLowerCase().includes(`, ${label}, `.toLowerCase());
+  if (label && !hasLabel) entry.label = [entry.label, label].filter(Boolean).join(", ");
+}
+
+/** A person has one birthday. Take another one if it is the same with more parts, and return whether it is. */
+function completeBirthday(card, other) {
+  const entry = listEntries(card, "anniversaries").find(isBirth);
+  const isSame = includesDate(readDay(other), readDay(entry));
+  if (isSame) Object.assign(entry, other);
+  return isSame;
+}
+
 /**
  * Return a card with all that it says, and all that other cards add. Their other names become nicknames.
- * @returns {{card: object, dropped: string[]}} `dropped`: unknown properties in which the cards differ; the first value stays
+ * @returns {{card: object, dropped: string[]}} `dropped`: "birth" and unknown properties, if they differ; the first value stays
  */
 export function mergeCards(first, others) {
   const [card, dropped] = [structuredClone(first), new Set()];
@@ -138,7 +161,11 @@ export function mergeCards(first, others) {
       if (property in FACTS || property === "addresses") {
         // The key of an organization is another one in the joined card.
         const entries = listEntries(other, property).map(({ organizationId, pref, ...entry }) => entry);
-        for (const entry of entries) if (!known.hasEntry(property, entry)) addEntry(card, property, entry);
+        for (const entry of entries) {
+          if (known.hasEntry(property, entry)) addUses(card, property, entry);
+          else if (!isBirth(entry) || !known.birth) addEntry(card, property, entry);
+          else if (!completeBirthday(card, entry)) dropped.add("birth");
+        }
       } else if (property === "notes") {
         const lines = listEntries(other, property).flatMap(({ note }) => note.split("\n"));
         const added = lines.filter((line) => !line || !known.hasNoteLine(line));

@@ -87,13 +87,14 @@ async function previewMerging(ids) {
     closeDialog();
     attemptChange(() => storeMerged(ids, kept.id));
   };
+  const nameDropped = (dropped) => dropped.map((name) => (name === "birth" ? t("contacts.birthday") : name)).join(", ");
   const content = ({ card, dropped }) => html`<form class="lines contact-import" @submit=${submit}>
     <fieldset><legend>${t("contacts.merge-name")}</legend>${cards.map(choice)}</fieldset>
     <div class="merged">
       <p class="about">${describeWork(card)}</p>
       ${contactFacts(card, [...new Set(cards.flatMap(listGroupsOf))])}
     </div>
-    ${dropped.length ? html`<p class="complaint">${t("contacts.merge-dropped", { names: dropped.join(", ") })}</p>` : nothing}
+    ${dropped.length ? html`<p class="complaint">${t("contacts.merge-dropped", { names: nameDropped(dropped) })}</p>` : nothing}
     <div class="buttons">
       <button type="button" class="named" @click=${closeDialog}>${t("cancel")}</button>
       <button class="primary">${t("contacts.merge")}</button>
