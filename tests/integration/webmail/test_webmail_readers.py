@@ -4,10 +4,11 @@ import json
 from email import message_from_bytes, policy
 from typing import Any
 
-from tests.integration.serving import ANNA, fetched
+from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from tests.integration.serving import ANNA, PASSWORD_HASH, fetched
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_contacts import CHOOSE_FILE
-from tests.integration.webmail.test_webmail_lists import REPLY, FolderTests
+from tests.integration.webmail.test_webmail_lists import REPLY, TEAM, FolderTests
 from tests.integration.webmail.webmail_user import WebmailUser, write_import
 
 MODULES = [
@@ -77,6 +78,9 @@ SHOWN = {
     write_calendar("DTSTART;TZID=Europe/Berlin:20370328T100000\nDURATION:P1D"): "March 29, 2037 at 8:00 AM",
     write_calendar(f"{START}\nDURATION:P99999999999D"): "may show them. DURATION:P99999999999D",
     write_calendar("LOCATION:Hall\u2028West"): "WhereHall West",
+    write_calendar("ORGANIZER:mailto:bob%2Bcal@example.net?subject=x"): "Organizerbob+cal@example.net ",
+    write_calendar("ORGANIZER:mailto:bob%0D%0AX@example.net"): "Organizerbob%0D%0AX@example.net",
+    write_calendar("ORGANIZER:mailto:100%@example.net"): "Organizer100%@example.net",
     "nothing": "No event could be read",
 }
 LATER = {
@@ -156,6 +160,17 @@ class ReaderTests(FolderTests):
         one, other = ({"notes": {"a": {"note": note}}} for note in ("Group A-", "group  a-\nGroup A+"))
         merged = user.browser.run(f"mergeCards(...{json.dumps([one, [other]])})")
         self.assertEqual(merged["card"]["notes"], {"a": {"note": "Group A-\nGroup A+"}})
+        uses = ({}, {"label": "Club", "contexts": {"work": True}}, {"label": "club"}, {"label": "Old"})
+        first, *others = ({"emails": {"a": {"address": "j@x.org", **use}}} for use in uses)
+        merged = user.browser.run(f"mergeCards(...{json.dumps([first, others])})")
+        self.assertEqual(merged["card"]["emails"], {"a": {"address": "j@x.org", **uses[1], "label": "Club, Old"}})
+        yearless, whole, later = (
+            {"anniversaries": {"a": {"kind": "birth", "date": {"month": 1, "day": 2, **year}}}}
+            for year in ({}, {"year": 1950}, {"year": 1988})
+        )
+        for one, other, dropped in ((yearless, whole, []), (whole, yearless, []), (whole, later, ["birth"])):
+            merged = user.browser.run(f"mergeCards(...{json.dumps([one, [other]])})")
+            self.assertEqual(merged, {"card": whole, "dropped": dropped})
 
     def check_contacts(self, user: WebmailUser) -> None:
         """Columns, encodings and duplicates are recognized, and what sora has exported is imported without any."""
@@ -289,4 +304,30 @@ class ReaderTests(FolderTests):
             user.click("Undo")
             wait_for_list(user, "Choir", "J. Roth", "Jo Roth")
 
+        await self.visit(visit)
+
+    async def test_own_answer_does_not_mark_the_invitation_of_a_colleague(self) -> None:
+        boss = "boss@example.org"
+
+        def visit(user: WebmailUser) -> None:
+            for owner, name in ((boss, "Board"), (TEAM, "Fair")):
+                calendar = write_calendar(f"ATTENDEE:mailto:{owner}\nATTENDEE:mailto:{ANNA}").replace("\n", "\r\n")
+                with self.connect(owner) as client:
+                    client.create(name)
+                    message = make_message(name, calendar, more="Content-Type: text/calendar\r\n")
+                    client.append(name, "(invitation-declined)", "", message)
+                    client.setacl(name, ANNA, "lrswite")
+            user.sign_in()
+            answers = (("Board", "Accept"), ("Board", "Decline"), ("Board", "Accept"), ("Fair", "Accept"))
+            for count, (name, answer) in enumerate(answers, 1):
+                self.open_folder(user, name)
+                user.open_message(name)
+                user.click(answer)
+                self.wait_for_count("Sent", count)
+                user.wait("document.querySelector('.answers').ariaBusy !== 'true'")
+            self.wait_for_count("Fair", 1, "KEYWORD invitation-accepted", address=TEAM)
+            self.wait_for_count("Board", 1, "KEYWORD invitation-declined", address=boss)
+
+        await self.create_team()
+        await self.store.accounts.create(boss, PASSWORD_HASH, DEFAULT_MAILBOXES)
         await self.visit(visit)

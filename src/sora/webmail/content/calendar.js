@@ -164,10 +164,21 @@ function addDuration(start, value) {
   return last && { ...last, date: new Date(last.date.getTime() + length) };
 }
 
+/** Return the address in a `mailto:` URI (RFC 6068). Escapes stay if they are wrong, or hide more than one plain address. */
+function readMailto(uri) {
+  const written = uri.replace(/^mailto:/i, "").split("?")[0].trim();
+  try {
+    const address = decodeURIComponent(written);
+    return /^[^\p{C}\s<>,;@]+@[^\p{C}\s<>,;@]+$/u.test(address) ? address : written;
+  } catch {
+    return written;
+  }
+}
+
 function readPerson({ parameters, value }) {
-  const email = /^mailto:/i.test(value) ? value.slice("mailto:".length).trim() : (parameters.EMAIL ?? "");
+  const email = /^mailto:/i.test(value) ? readMailto(value) : (parameters.EMAIL ?? "");
   const name = parameters.CN && parameters.CN !== email ? parameters.CN : null;
-  const sentBy = (parameters["SENT-BY"] ?? "").replace(/^mailto:/i, "");
+  const sentBy = readMailto(parameters["SENT-BY"] ?? "");
   return { name, email, answer: parameters.PARTSTAT?.toLowerCase() ?? "", sentBy };
 }
 

@@ -5,6 +5,7 @@ import { html, nothing } from "../templates.js";
 import { describeFailure } from "../mail/changes.js";
 import { partUrl } from "../mail/emails.js";
 import { isOwnAddress } from "../mail/identities.js";
+import { isOfOthers } from "../mail/mailboxes.js";
 import { notify } from "../notices.js";
 import { changed } from "../store.js";
 import { t } from "../texts/texts.js";
@@ -38,7 +39,8 @@ const joinAddresses = (people) => people.map(({ email }) => email).join(", ");
 
 async function sendAnswer(email, shown, answer) {
   const { event, position } = shown;
-  if (sending.has(event) || findAnswer(email, position) === answer) return;
+  // In a shared mailbox, the answer that was given may be somebody else's.
+  if (sending.has(event) || (findAnswer(email, position) === answer && !isOfOthers(email))) return;
   if (event.method === "COUNTER" && answer === "accepted") {
     const question = t("invitation.confirm-update", { addresses: joinAddresses(listGuests(event)) });
     if (!(await askToConfirm(question, t("write.send")))) return;

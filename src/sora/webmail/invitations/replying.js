@@ -1,8 +1,8 @@
 // Answers an invitation, or the proposal of another time, by mail (RFC 5546 3.2, RFC 6047).
 
 import { changeEmails } from "../mail/changes.js";
-import { findRecipientIdentity, isOwnAddress, listIdentities } from "../mail/identities.js";
-import { hasRight } from "../mail/mailboxes.js";
+import { findRecipientIdentity, isOwnAddress, isPersonalAddress, listIdentities } from "../mail/identities.js";
+import { hasRight, isOfOthers, ownerName } from "../mail/mailboxes.js";
 import { provideTeamSenders } from "../mail/team-senders.js";
 import { t } from "../texts/texts.js";
 import { sendEmail } from "../writing/sending.js";
@@ -47,7 +47,7 @@ function repeatLines({ lines }, names) {
 
 function writeAttendee({ name, email }, parameters) {
   const clean = name?.replace(/[\p{Cc}"]/gu, "");
-  return `ATTENDEE;${parameters}${clean ? `;CN="${clean}"` : ""}:mailto:${email}`;
+  return `ATTENDEE;${parameters}${clean ? `;CN="${clean}"` : ""}:mailto:${email.replace(/[%?#]/g, encodeURIComponent)}`;
 }
 
 /**
@@ -114,7 +114,14 @@ function prepareDecision(email, event, zones, answer) {
   return { identity, from, to, method, calendar: writeCalendar(method, event, zones, listLines) };
 }
 
-/** Send an answer, remember it in a keyword of the message, and return its recipients. */
+/** Whether an answer from an address is that of the account which has the message, and not that of somebody else. */
+function speaksForOwner(email, event, from) {
+  if (!isOfOthers(email)) return true;
+  const isOwner = (one) => one.email.toLowerCase() === ownerName(email).toLowerCase();
+  return isOwner(from) || (!isPersonalAddress(from) && !event.attendees.some(isOwner));
+}
+
+/** Send an answer and return its recipients. A keyword of the message remembers it if it is that of the message's owner. */
 export async function answerEvent(email, { event, zones, position }, answer) {
   await provideTeamSenders();
   const prepare = event.method === "COUNTER" ? prepareDecision : prepareReply;
@@ -138,6 +145,6 @@ export async function answerEvent(email, { event, zones, position }, answer) {
   };
   await sendEmail(identity, content, email.id);
   const keywords = Object.fromEntries(ANSWERS.map((one) => [nameKeyword(one, position), one === answer || null]));
-  if (hasRight(email, "maySetKeywords")) await changeEmails([email.id], { keywords });
+  if (speaksForOwner(email, event, from) && hasRight(email, "maySetKeywords")) await changeEmails([email.id], { keywords });
   return to;
 }
