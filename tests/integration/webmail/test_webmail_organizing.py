@@ -240,7 +240,9 @@ class OrganizingTests(FolderTests):
             self.open_folder(user, "Sales")
             copy = f"copies.copyToTeam(own, {{ email: 'hr@example.org' }}, {{ originId: await shared('{TEAM}') }})"
             self.assertEqual(run(user, copy), "")
-            run(user, f"copies.removeTeamCopies({{ from: [{{ email: '{TEAM}' }}], messageId: ['1@example.net'] }})")
+            for message_id in ("1@example.net", "21@example.net"):
+                cancelled = f"{{ id: own, from: [{{ email: '{TEAM}' }}], messageId: ['{message_id}'] }}"
+                self.assertIs(run(user, f"copies.removeTeamCopies({cancelled})"), True)
             self.wait_for_count("Sales", 1, address=TEAM)
 
         await self.create_team()

@@ -64,12 +64,23 @@ export async function copyToTeam(emailId, identity, answered) {
   }
 }
 
+/** Return what tells Emails apart. A Message-ID alone does not: versions of a draft share it, and anybody can repeat it. */
+async function describeEmails(ids) {
+  const properties = ["messageId", "size", "from", "sentAt", "subject", "preview"];
+  const [{ list }] = await call(["Email/get", { ids, properties }]);
+  return new Map(list.map((email) => [email.id, JSON.stringify(properties.map((name) => email[name]))]));
+}
+
 /** Delete the copies of a message whose sending was cancelled. Returns whether none is left. */
-export async function removeTeamCopies({ from, messageId }) {
+export async function removeTeamCopies({ id: emailId, from, messageId }) {
   if (!messageId || !from || from.some(isPersonalAddress)) return true;
   try {
+    const original = (await describeEmails([emailId])).get(emailId);
+    if (!original) return false;
     for (const { id } of listSharedAccounts()) {
-      const destroy = await findByMessageId(id, messageId[0]);
+      const candidates = await findByMessageId(id, messageId[0]);
+      const described = candidates.length ? await describeEmails(candidates) : new Map();
+      const destroy = candidates.filter((candidate) => described.get(candidate) === original);
       if (destroy.length) await changeObjects(["Email/set", { destroy }]);
     }
     return true;
