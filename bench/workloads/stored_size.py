@@ -16,6 +16,8 @@ def measure_stored_size(measurement: Measurement) -> None:
     messages = [make_message(next(message_numbers), _MESSAGE_OCTETS) for _ in range(count)]
     before = server.measure_stored_octets()
     scripts = (make_delivery(message, make_address(STORED_SIZE_USER)) for message in messages)
+    # Dovecot refuses a delivery while another one creates the inbox.
+    measurement.run_script(*measurement.open_lmtp(1), *next(scripts))
     measurement.prepare((connection, scripts) for connection in measurement.open_lmtp(4))
     server.settle()
     measurement.wait_for_background_work()
