@@ -191,7 +191,10 @@ class AccountRebuild:
                 else:
                     absent.append((box.uid_validity, uid, fingerprint))
                 seen.add(fingerprint)
-        await self._note_moved_and_deleted(absent, sum(present.values(), Counter()))
+        elsewhere = Counter[MessageFingerprint]()
+        for remaining in present.values():
+            elsewhere.update(remaining)
+        await self._note_moved_and_deleted(absent, elsewhere)
         lacking = {validity for validity, uid, _ in absent if (validity, uid) not in self._known}
         is_later = tools.lost_time is not None and self._planned.at > tools.lost_time.since
         changed = [
