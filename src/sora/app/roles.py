@@ -59,7 +59,7 @@ class ProcessRole(Protocol):
 
 @attrs.frozen(kw_only=True)
 class ProcessPlan:
-    """What a process shall do, and what it shares with the others."""
+    """The roles of a process, and the resources that it shares with other processes."""
 
     roles: Collection[RoleName]
     """Without a storage, a process runs its proxies instead."""

@@ -243,7 +243,7 @@ AFFINITY_DELETE: Final = ProcessRequest[UserChoice, None]("affinity delete")
 
 
 class ThrottleHandOver(TypedDict):
-    """What the throttle of another worker knows."""
+    """The state of another worker's throttle."""
 
     told: dict[str, Any]
 

@@ -45,8 +45,8 @@ class ParsingInThreads:
 class ProcessServices:
     """Builds each service on an open storage once, when it is first needed.
 
-    Services keep the settings of the start. What reads files or differs between servers is built anew by a method
-    `make_…`, so that a reload can replace it.
+    Services keep the settings of the start. A method `make_…` builds those anew that read files or differ between
+    servers, so that a reload can replace them.
     """
 
     def __init__(

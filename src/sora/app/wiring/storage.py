@@ -74,7 +74,7 @@ class OpenStorage:
     _reactor: Reactor
     _closers: Closers
     examined: ServerProperties | None = None
-    """What the database was like before it was opened. A server does not keep this."""
+    """The properties of the database before it was opened. A server does not keep them."""
     cells: "CellStores | None" = None
     """The databases of all cells, if the installation has several."""
     is_serving: bool = False

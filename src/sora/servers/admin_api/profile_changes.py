@@ -89,7 +89,7 @@ class ReceivedShareChange:
 
 @attrs.frozen
 class ProfileFields:
-    """What both a new and an existing account can get."""
+    """The fields that can be set for both a new and an existing account."""
 
     name: str | None = body(PERSON_NAME, "The person's name.", None)
     password: str | None = body(CHOSEN_PASSWORD, "The main password.", None)

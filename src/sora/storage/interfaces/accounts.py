@@ -164,7 +164,7 @@ class AccountRow:
 
 @value
 class AccountLabel:
-    """What tells people which account an address is."""
+    """The details by which people recognise an account."""
 
     name: str
     """The sender's name of the primary address."""
@@ -195,7 +195,7 @@ class AccountLocation:
 
 @attrs.frozen(kw_only=True)
 class AccountChangeScope:
-    """What a transaction of `MailStore.change_accounts` is going to change."""
+    """The scope of one transaction of `MailStore.change_accounts`."""
 
     account: AccountId | None = None
     """The account whose addresses, password or status may change. None: it is created, with the first new address."""
