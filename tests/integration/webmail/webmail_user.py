@@ -133,7 +133,7 @@ class WebmailUser:
         self.browser.press("Tab")
         self.browser.write(password)
         self.browser.press("Enter")
-        self.wait("document.querySelector('.menu')")
+        self.wait("document.querySelector('.menu .mailboxes a')")
 
     def sign_in_again(self) -> None:
         """Enter the password in the form that replaces the mail when the sign-in has ended."""
