@@ -101,6 +101,9 @@ def _fill_account(measurement: Measurement) -> None:
     (imap,) = measurement.open_imap(first_user=SEARCHED_ACCOUNT_USER)
     measurement.run_commands(imap, *(f"CREATE {folder}" for folder in _FOLDERS[1:]))
     measurement.driver.run([(imap, _make_appends(measurement.sizes.searched_account))], seconds=float("inf"))
+    if isinstance(measurement.server, SoraServer):
+        # The first JMAP request links the threads, once for the life of these messages.
+        JmapClient(measurement.server, _ADDRESS).call("Email/query", limit=1)
     measurement.server.settle()
     measurement.wait_for_background_work()
     measurement.server.prepared.add("searched account")

@@ -180,10 +180,20 @@ def _draw_letters(dice: random.Random) -> tuple[Any, ...]:
     return alter(dice, octets) if dice.random() < 0.3 else octets, fold_letters
 
 
+def _draw_search(dice: random.Random) -> tuple[bytes, bytes, int, int]:
+    """Return a text, a piece of it that may be altered, and a range."""
+    text = alter(dice)
+    at = dice.randint(0, len(text))
+    needle = text[at : at + dice.choice((0, 1, 2, 3, 8, 300))] + dice.choice((b"", b"", b"e"))
+    start, end = sorted(dice.choice((0, len(text), dice.randint(0, len(text)))) for _ in range(2))
+    return text, needle, start, end
+
+
 ARGUMENTS: dict[str, Callable[[random.Random], tuple[Any, ...]]] = {
     "build_segment": _draw_texts,
     "count_costly_marks": lambda dice: (alter(dice),),
     "extract_base_subject": _read_text,
+    "find_octets": _draw_search,
     "find_parents": _draw_references,
     "join_words": _read_text,
     "parse_usual_addresses": lambda dice: (

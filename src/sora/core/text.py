@@ -7,7 +7,7 @@ from functools import lru_cache
 from itertools import pairwise
 from typing import Final, Literal
 
-from sora.core.compiled import try_compiled
+from sora.core.compiled import prefer_compiled, try_compiled
 
 UNSEEN_LINE: Final = "\n\x1f"
 """Begins a line of a stored text that no reader sees, such as the targets of links. Only IMAP searches it."""
@@ -118,6 +118,12 @@ def replace_letters(octets: bytes, fold: Callable[[str], str]) -> bytes:
     for letter, plain in changes.items():
         octets = octets.replace(letter.encode(), plain.encode())
     return octets
+
+
+@prefer_compiled
+def find_octets(text: bytes, needle: bytes, start: int, end: int) -> int:
+    """Return where `needle` first occurs in a range of a text; -1 if it does not. The range must be within the text."""
+    return text.find(needle, start, end)
 
 
 def list_unchanged_pieces(folded: str) -> list[bytes]:

@@ -5,7 +5,7 @@ from typing import Final
 
 from sora.core import criteria as keys
 from sora.core.ids import MailboxId
-from sora.core.text import fold_for_reader, list_unchanged_pieces, remove_unread, simplify_letters
+from sora.core.text import find_octets, fold_for_reader, list_unchanged_pieces, remove_unread, simplify_letters
 from sora.core.uidset import find_runs
 from sora.core.value import value
 from sora.storage.interfaces.texts import TextSource
@@ -56,7 +56,11 @@ def make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], boo
     pieces = list_unchanged_pieces(needle)[:_PIECES_MAX]
 
     def may_match(stored: bytes) -> bool:
-        return all(map(simplify_letters(stored).__contains__, pieces))
+        simple = simplify_letters(stored)
+        for piece in pieces:
+            if find_octets(simple, piece, 0, len(simple)) < 0:
+                return False
+        return True
 
     def test(table: TextTable, row: int) -> bool:
         for group, column in ((header_fields, "fields"), (body_fields, "body_text")):

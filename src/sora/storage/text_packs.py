@@ -21,6 +21,7 @@ from typing import Final, Self
 import zstandard
 
 from sora.core.errors import Corrupt
+from sora.core.text import find_octets
 from sora.core.value import value
 from sora.mime.description import BodyDescription
 
@@ -142,7 +143,7 @@ class TextTable:
     def contains(self, row: int, column: str, needle: bytes) -> bool:
         """Return whether the value of a column contains a text."""
         data, bounds = self._columns[column]
-        return data.find(needle, bounds[row], bounds[row + 1]) >= 0
+        return find_octets(data, needle, bounds[row], bounds[row + 1]) >= 0
 
     def get_header(self, row: int) -> bytes | None:
         """Return the header; None if it is too large to be stored apart from its body."""

@@ -19,7 +19,7 @@ from typing import Final
 import zstandard
 
 from sora.core.criteria import SHOWN_FIELDS, SearchField
-from sora.core.text import fold_for_reader
+from sora.core.text import find_octets, fold_for_reader
 from sora.storage.packed_search import read_shown_text
 from sora.storage.text_packs import TextSection, TextTable, decompress_section
 
@@ -54,14 +54,14 @@ def build_word_index(frames: bytes, headers_size: int) -> bytes:
 class WordIndex:
     """An index that `build_word_index` has made."""
 
-    def __init__(self, data: bytes) -> None:
-        count, *sizes, frame_count = array("I", data[:_HEAD])
+    def __init__(self, data: memoryview) -> None:
+        count, *sizes, frame_count = data[:_HEAD].cast("I")
         start = _HEAD + 4 * frame_count
         self._data = data
-        self._bodies = array("q", data[start : start + 8 * count])
+        self._bodies = data[start : start + 8 * count].cast("q").tolist()
         self.cut_bodies = frozenset(compress(self._bodies, data[start + 8 * count : start + 9 * count]))
         """The bodies whose texts a limit has cut."""
-        self._frame_bounds = list(accumulate(array("I", data[_HEAD:start]), initial=start + 9 * count))
+        self._frame_bounds = list(accumulate(data[_HEAD:start].cast("I"), initial=start + 9 * count))
         self._field_bounds = list(accumulate(sizes, initial=0))
         self._decompress = zstandard.ZstdDecompressor().decompress
         self._words = self._read_frame(0)
@@ -76,7 +76,7 @@ class WordIndex:
         block, numbers, bounds = -1, array("H"), list[int]()
         for place in sorted(map(SHOWN_FIELDS.index, fields)):
             at, end = self._field_bounds[place : place + 2]
-            while len(found) < len(self._bodies) and (at := words.find(needle, at, end)) >= 0:
+            while len(found) < len(self._bodies) and (at := find_octets(words, needle, at, end)) >= 0:
                 number += words.count(b"\n", counted, at)
                 counted = at
                 if number // _BLOCK != block:

@@ -5,6 +5,7 @@ static PyMethodDef functions[] = {
     {"build_segment", call_build_segment, METH_VARARGS, NULL},
     {"count_costly_marks", call_count_costly_marks, METH_O, NULL},
     {"extract_base_subject", call_extract_base_subject, METH_O, NULL},
+    {"find_octets", call_find_octets, METH_VARARGS, NULL},
     {"find_parents", call_find_parents, METH_O, NULL},
     {"join_words", call_join_words, METH_O, NULL},
     {"parse_usual_addresses", call_parse_usual_addresses, METH_VARARGS, NULL},

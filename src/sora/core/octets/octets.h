@@ -253,5 +253,6 @@ FUNCTION(call_split_date);
 FUNCTION(call_find_parents);
 FUNCTION(call_build_segment);
 FUNCTION(call_replace_letters);
+FUNCTION(call_find_octets);
 
 #endif

@@ -199,7 +199,7 @@ class PackedTextSearch:
 
 
 def _read_index(cache: TextCache | None, pack: TextPackObject) -> WordIndex | None:
-    data = (cache and cache.read(pack.index_name)) or b""
+    data = memoryview((cache and cache.read(pack.index_name)) or b"")
     return WordIndex(index) if blake3(index := data[_DIGEST:]).digest() == data[:_DIGEST] else None
 
 

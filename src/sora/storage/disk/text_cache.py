@@ -15,6 +15,10 @@ _TRIM_SHARE: Final = 16
 _BLOCK: Final = 4_096
 _SUFFIX: Final = ".text-cache"
 """Marks the files of the cache. Others in its directory are neither counted nor deleted."""
+_INDEX_MARK: Final = ".words"
+_INDEX_ADVANTAGE: Final = 3_600
+"""Seconds by which a word index counts as used later. Making it again costs far more than downloading a pack, and
+without this, the packs that one search reads would displace the indexes that were just made of them."""
 
 
 class TextCache:
@@ -67,7 +71,8 @@ class TextCache:
                 # Another process may be trimming too.
                 with contextlib.suppress(OSError):
                     status = entry.stat(follow_symlinks=False)
-                    heapq.heappush(files, (status.st_mtime, status.st_size + _BLOCK, entry.name))
+                    used_at = status.st_mtime + (_INDEX_ADVANTAGE if _INDEX_MARK in entry.name else 0)
+                    heapq.heappush(files, (used_at, status.st_size + _BLOCK, entry.name))
                     octets -= status.st_size + _BLOCK
         while files and octets < 0:
             _, size, name = heapq.heappop(files)

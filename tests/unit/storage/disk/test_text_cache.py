@@ -7,6 +7,7 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from sora.storage.disk.text_cache import TextCache
+from sora.storage.interfaces.texts import TextPackObject
 
 EMPTY_FILE = 4_096
 """The octets that a file counts besides its content."""
@@ -26,6 +27,16 @@ class TextCacheTests(unittest.SynchronousTestCase):
         self.assertEqual(sorted(path.stem for path in self.directory.iterdir()), ["b", "c"])
         cache.trim(0)
         self.assertEqual(os.listdir(self.directory), [])
+
+    def test_word_index_outlasts_the_packs_that_were_read_soon_after_it(self) -> None:
+        cache, index = TextCache(self.directory, 1 << 20), TextPackObject("key", 1, 2, b"a", b"b").index_name
+        for name, moment in ((index, 0), ("soon", 600), ("later", 86_400)):
+            cache.write(name, b"")
+            os.utime(next(self.directory.glob(f"{name}.*")), (moment, moment))
+        cache.trim(2 * EMPTY_FILE)
+        self.assertEqual({path.stem for path in self.directory.iterdir()}, {index, "later"})
+        cache.trim(EMPTY_FILE)
+        self.assertEqual({path.stem for path in self.directory.iterdir()}, {"later"})
 
     def test_disk_cache_for_text_packs_counts_empty_files_towards_its_size_limit(self) -> None:
         cache = TextCache(self.directory, 32 * EMPTY_FILE)
