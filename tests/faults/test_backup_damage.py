@@ -21,7 +21,7 @@ from sora import aio
 from sora.admin.backup import create
 from sora.admin.backup.database_dump import read_facts
 from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
-from sora.admin.backup.restore import choose_backup
+from sora.admin.backup.restore import ChosenBackup, choose_backup
 from sora.config.storage import UploaderSection
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.jobs.packing import BodyPacker
@@ -92,6 +92,11 @@ def has_database(backup: Backup, before: Files, after: Files) -> bool:
     return all(any(after[copy][0] == before[copy][0] for copy in pair) for pair in copies)
 
 
+async def choose_latest(repository: BackupRepository) -> ChosenBackup:
+    """Choose as a restore does after the days by which a round has dated its backups ahead."""
+    return await choose_backup(repository, None, datetime.now(UTC) + timedelta(days=100))
+
+
 class DamageCase(test_backup.BackupCase):
     """A server whose mail is partly in packs."""
 
@@ -114,7 +119,7 @@ class DamageCase(test_backup.BackupCase):
         """Restore the latest backup, check that each damaged message is reported, and return the intact UIDs."""
         name = self.create_database()
         shutil.rmtree(self.directory / "restored", ignore_errors=True)
-        result, _ = await self.run_restore(await choose_backup(repository, None), name)
+        result, _ = await self.run_restore(await choose_latest(repository), name)
         self.rows = server().execute(name, BODIES)
         live, restored = PackingObjectStore(self.objects), PackingObjectStore(self.open_directory("restored"))
         whole = {uid for key, _, uid in self.rows if await restored.get(key) == await live.get(key)}
@@ -150,7 +155,7 @@ class DamageCase(test_backup.BackupCase):
         usable = [backup for backup in backups if has_database(backup, before, place.objects)]
         try:
             repository = await open_repository(create=False)
-            chosen = await choose_backup(repository, None)
+            chosen = await choose_latest(repository)
         except BackupFailed:
             self.assertEqual(usable, [])
             return
