@@ -72,6 +72,9 @@ class Person:
     def count_letters(self) -> Counter[int]:
         return Counter(number for _, number, _ in self.list_copies())
 
+    def list_trash(self) -> set[int]:
+        return {message.text_number for message in self.mail.mailboxes["Trash"].messages.values()}
+
     def find_uids(self, mailbox: str, number: int) -> list[int]:
         return [uid for uid, message in self.mail.mailboxes[mailbox].messages.items() if message.text_number == number]
 

@@ -22,6 +22,8 @@ STEP_MODULES = [import_module(module.name) for module in pkgutil.iter_modules(st
 CHECK_EVERY = 5
 FIRST_STEPS = ("create_account",) * 4 + ("hire_person",) * 3 + ("set_list",)
 ESSENTIAL_STEPS = frozenset({"create_account", "deliver_letter"})
+_HOURS_MAX = 14
+"""The model counts whole days, so the hours that steps let pass must never add up to one."""
 
 
 def choose_step(seed: int, number: int) -> str:
@@ -96,6 +98,8 @@ class SeededRun:
                 # Copies that are still on their way would make the outcome of the step uncertain.
                 eventually(lambda: checks.check_relay(world))
             world.begin_step(number)
+            if world.hours > _HOURS_MAX:
+                STEPS["pass_days"].run(world)
             outcome.failed_step = name
             with contextlib.suppress(NotPossible):
                 STEPS[name].run(world)

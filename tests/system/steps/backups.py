@@ -111,6 +111,7 @@ def _predict_restore(world: World, cell: str) -> SystemModel:
             day, departed = world.departures[name]
             require(present.day - day < GRACE_DAYS and not person.is_deleted and not departed.is_deleted)
             require(_describe_access(departed) == _describe_access(person) and not person.is_from_directory)
+            require(not (world.settings.expires_trash and day < present.day and departed.list_trash()))
             restored.people[name] = copy.deepcopy(departed)
             restored.people[name].addresses = list(person.addresses)
     if cell != present.home:
@@ -188,14 +189,26 @@ def restore_everything(world: World) -> None:
     for person in restored.list_present():
         now = present.people.get(person.name)
         if now is None or now.cell == cell:
+            expired = _expire_restored_trash(world, person, backup)
             fixed = [] if person.name not in backup.people else person.list_copies()
             later = Counter() if is_exact or now is None else now.count_letters()
             most = person.count_letters() + later + world.left_out.get(person.name, Counter())
             if is_exact and now is not None:
                 stored = now.count_letters() + Counter(copy[1] for _, _, copy in now.expunged)
                 world.left_out[person.name] = world.left_out.get(person.name, Counter()) | stored
-            _adopt_mail(world, person, fixed, Counter() if now is None or now.is_deleted else later, most)
+            needed = Counter(number for number in later if number not in expired and now and not now.is_deleted)
+            _adopt_mail(world, person, fixed, needed, most)
     _set_missing_passwords(world)
+
+
+def _expire_restored_trash(world: World, person: Person, backup: SystemModel) -> set[int]:
+    """Return the letters that were in Trash at a backup of an earlier day. They expire when the node starts."""
+    saved = backup.people.get(person.name)
+    if not world.settings.expires_trash or backup.day == world.model.day or saved is None or saved.cell != person.cell:
+        return set()
+    expired = person.list_trash()
+    person.mail.mailboxes["Trash"].messages.clear()
+    return expired
 
 
 def _note_restored_person(world: World, person: Person, *, is_new: bool) -> None:

@@ -78,11 +78,11 @@ def pass_days(world: World) -> None:
 
 def _expire_trash(world: World) -> None:
     """Mail expires after a day in Trash. Nodes look for it each hour, and when they start."""
-    if any(person.mail.mailboxes["Trash"].messages for person in world.model.people.values()):
+    if any(person.list_trash() for person in world.model.people.values()):
         for cell in world.settings.cells:
             restart(world, cell)
     for person in world.model.people.values():
-        for number in {one.text_number for one in person.mail.mailboxes["Trash"].messages.values()}:
+        for number in person.list_trash():
             person.expunge("Trash", number, world.model.day)
     for person in world.model.list_present():
         eventually(partial(checks.check_mail, world, person))
