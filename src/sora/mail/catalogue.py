@@ -36,6 +36,7 @@ from sora.mail.account_settings import (
     read_scripts,
     read_settings,
 )
+from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.contacts import CARD_TYPE, CardContent, iterate_card_pages
 from sora.storage.interfaces.mail_store import MailStore
@@ -278,7 +279,7 @@ class CatalogueWriter:
         at, origin = self._now(), await self.read_origin()
         row = await self._store.accounts.read_account(address)
         before = await self._read_previous_record(row.id)
-        if before is None:
+        if before is None or (before.status == "deleted" and row.status is not AccountStatus.DELETED):
             await self._objects.delete([GONE_PREFIX + row.permanent_id])
         former_boxes = {} if before is None else {box.uid_validity: box for box in before.boxes}
         listing = await self._store.mailboxes.read_listing(row.id)

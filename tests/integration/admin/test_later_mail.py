@@ -5,6 +5,7 @@ from typing import Any
 
 import attrs
 from twisted.internet import reactor
+from twisted.internet.defer import succeed
 
 from sora.admin.backup import backup_location
 from sora.admin.backup import restore as restore_module
@@ -13,12 +14,13 @@ from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_ba
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
 from sora.app.wiring.closers import Closers, close_all
+from sora.app.wiring.database import check_and_migrate
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail import storage_check
 from sora.mail.append import Appender
-from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue import GONE_PREFIX, CatalogueWriter
 from sora.mail.storage_check import StorageCheck
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox
@@ -138,6 +140,45 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual([(row.status, row.messages) for row in rows], [(AccountStatus.SUSPENDED, 1)] * 2)
         self.assertEqual(self.list_contents()[0], "ann inbox old")
         self.assertIn(f"the account {ANN} is active again", "".join(result.warnings))
+
+    async def test_purged_account_gets_no_later_mail_from_the_catalogue_that_an_earlier_restore_has_left(self) -> None:
+        await self.append("left out")
+        await self.replace_database(with_later_mail=False)
+        await self.write_catalogue()
+        server().execute(self.name, "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
+        await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def restore_and_undelete_account(self) -> None:
+        await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        await self.replace_database()
+        self.assertEqual(len(await self.objects.list_keys(prefix=GONE_PREFIX, limit=9)), 1)
+        await self.store.accounts.set_status(self.account, AccountStatus.ACTIVE)
+
+    async def lose_and_rebuild_database(self) -> None:
+        await self.store.stop()
+        self.name = self.create_database()
+        await check_and_migrate(self.configure(self.name), attrs.evolve(self.settings, name=self.name), reactor)
+        self.store = await self.open_store(self.name)
+        await self.import_objects()
+
+    async def test_account_that_was_undeleted_after_a_restore_is_rebuilt(self) -> None:
+        await self.restore_and_undelete_account()
+        await self.write_catalogue()
+        self.assertEqual(await self.objects.list_keys(prefix=GONE_PREFIX, limit=9), [])
+        await self.lose_and_rebuild_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def test_undeleted_account_is_rebuilt_although_an_earlier_version_has_left_its_mark(self) -> None:
+        await self.restore_and_undelete_account()
+        patch = self.patch(self.objects, "delete", lambda _: succeed(None))
+        await self.write_catalogue()
+        patch.restore()
+        await self.lose_and_rebuild_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
 
     async def test_later_private_mailbox_is_not_merged_into_a_shared_one_of_its_name(self) -> None:
         store = self.store

@@ -20,7 +20,7 @@ _TABLES: Final = """
 CREATE TABLE accounts (owner TEXT PRIMARY KEY, record BLOB, at REAL, is_deleted INTEGER);
 CREATE TABLE ids (database TEXT, id INTEGER, owner TEXT, record BLOB, PRIMARY KEY (database, id));
 CREATE INDEX ids_owner ON ids (owner);
-CREATE TABLE gone (owner TEXT PRIMARY KEY);
+CREATE TABLE gone (owner TEXT PRIMARY KEY, at REAL);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, PRIMARY KEY (address, owner));
 CREATE INDEX names_owner ON names (owner);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
@@ -137,13 +137,13 @@ class RebuildPlan:
         """Record that an account had an address at some time."""
         self._database.execute(_NAME_STATEMENT, (address, owner, at, is_primary))
 
-    def add_gone(self, owners: Sequence[str]) -> None:
-        """Record accounts that were deleted for good, before any account is added."""
-        self._database.executemany("INSERT OR IGNORE INTO gone VALUES (?)", [(owner,) for owner in owners])
+    def add_gone(self, marks: Sequence[tuple[str, float]]) -> None:
+        """Record accounts that were deleted for good, each with the time of its mark, before any account is added."""
+        self._database.executemany("INSERT OR IGNORE INTO gone VALUES (?, ?)", marks)
 
-    def remove_gone(self, owner: PermanentId) -> None:
-        """Record that an account is back, before it is added."""
-        self._database.execute("DELETE FROM gone WHERE owner = ?", (owner,))
+    def remove_gone(self, owner: PermanentId, at: float) -> None:
+        """Record that an account was present at some time, before it is added. A later mark stays."""
+        self._database.execute("DELETE FROM gone WHERE owner = ? AND at <= ?", (owner, at))
 
     def claim_object(self, key: str, scope: str, is_used: bool) -> bool:
         """Return whether the body of a dedup scope may have an object. `is_used`: the database has a body with it."""

@@ -3,6 +3,7 @@
 A body that is older than the catalogue but not mentioned in it was deleted, and is not restored.
 """
 
+import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
@@ -114,7 +115,7 @@ class ObjectSurvey:
         others = [name for name in databases if name != self._database]
         self.findings.source = " ".join(sorted(others or databases))
         async for page in self._list_pages(catalogue.GONE_PREFIX):
-            gone = [key.removeprefix(catalogue.GONE_PREFIX) for key, _, _ in page]
+            gone = [(key.removeprefix(catalogue.GONE_PREFIX), modified) for key, _, modified in page]
             await self._run_in_thread(self._plan.add_gone, gone)
         for name in others or databases:
             await self._read_catalogue(name)
@@ -174,12 +175,12 @@ class ObjectSurvey:
             async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
                 known = [listed for listed in page if catalogue.read_key(listed[0])]
                 contents = await self._ask_for_each(known, self._read_object)
-                for (text, _, _), data in zip(known, contents, strict=True):
+                for (text, _, modified), data in zip(known, contents, strict=True):
                     key = catalogue.read_key(text)
                     if key is None or data is None:
                         continue
                     if key.uid_validity is None:
-                        await self._add_account(key, data)
+                        await self._add_account(key, data, modified)
                     else:
                         await self._add_part(key, key.uid_validity, data)
 
@@ -222,7 +223,7 @@ class ObjectSurvey:
 
     # ------------------------------------------------------------ the catalogue
 
-    async def _add_account(self, key: CatalogueKey, data: bytes) -> None:
+    async def _add_account(self, key: CatalogueKey, data: bytes, modified: float) -> None:
         try:
             record = catalogue.decode_record(data)
         except Corrupt as error:
@@ -230,11 +231,16 @@ class ObjectSurvey:
             return
         self.findings.since = min(self.findings.since, record.since)
         self._lost_times.add(record.lost_time)
+        if record.status != "deleted":
+            # Earlier versions have left the mark of an account that was undeleted.
+            await self._run_in_thread(self._plan.remove_gone, record.permanent_id, modified)
         if self._lost_time is not None and record.permanent_id:
             row = await self._store.accounts.find_account(record.permanent_id)
             if row is not None and row.status is not AccountStatus.DELETED:
-                # The restore has undone a deletion, so the account gets its later mail too.
-                await self._run_in_thread(self._plan.remove_gone, record.permanent_id)
+                # The restore has undone a deletion, so the account gets its later mail too. If it was purged, it has no
+                # record of its deletion, but may have an outdated one from before an earlier restore.
+                if record.status == "deleted":
+                    await self._run_in_thread(self._plan.remove_gone, record.permanent_id, math.inf)
                 record = attrs.evolve(record, status=row.status.value)
             elif row is None and self._is_outdated(key, record, margin=label_reading.CLOCK_SKEW):
                 record = attrs.evolve(record, status="deleted")
