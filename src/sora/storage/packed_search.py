@@ -57,10 +57,7 @@ def make_reader_test(step: keys.TextCriterion) -> Callable[[TextTable, int], boo
 
     def may_match(stored: bytes) -> bool:
         simple = simplify_letters(stored)
-        for piece in pieces:
-            if find_octets(simple, piece, 0, len(simple)) < 0:
-                return False
-        return True
+        return all(find_octets(simple, piece, 0, len(simple)) >= 0 for piece in pieces)
 
     def test(table: TextTable, row: int) -> bool:
         for group, column in ((header_fields, "fields"), (body_fields, "body_text")):

@@ -7,7 +7,7 @@ has the mail that they got here.
 import attrs
 
 from sora.admin.migration.bulk_run import BulkRun
-from sora.admin.rebuild.account import RebuildTools
+from sora.admin.rebuild.tools import RebuildTools
 from sora.app.wiring.storage import OpenStorage
 from sora.core.ids import PermanentId
 

@@ -8,11 +8,12 @@ import attrs
 from sora import aio
 from sora.admin import terminal
 from sora.admin.migration.bulk_run import AccountReport, BulkRun
-from sora.admin.rebuild.account import AccountRebuild, RebuildTools
+from sora.admin.rebuild.account import AccountRebuild
 from sora.admin.rebuild.other_cells import OtherCellFinder
 from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.admin.rebuild.stray_bodies import StrayBodyRestorer
 from sora.admin.rebuild.survey import ObjectSurvey, SurveyFindings
+from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import PermanentId
 from sora.mail import catalogue

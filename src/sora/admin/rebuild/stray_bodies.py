@@ -6,8 +6,9 @@ from datetime import UTC, datetime
 from sora.admin.migration.batches import BATCH_SIZE
 from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.mail_files import header_notes
-from sora.admin.rebuild.account import RebuildTools, make_body, read_bodies
+from sora.admin.rebuild.bodies import make_body, read_bodies
 from sora.admin.rebuild.plan import PlannedMessage, StrayBody
+from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import MailboxExists, OverQuota, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.catalogue import CatalogueMessage

@@ -1,0 +1,167 @@
+"""Rebuilds the mailboxes of an account with their former UIDs, and their messages in batches.
+
+The progress is stored as a private annotation of each mailbox. So an interrupted run can continue, and messages that
+the user has deleted since are not restored when the command is repeated.
+"""
+
+import json
+from collections.abc import Container, Sequence
+from datetime import UTC, datetime
+from typing import Final
+
+import attrs
+
+from sora.admin.migration.batches import BATCH_SIZE, is_fatal, split_batches
+from sora.admin.migration.bulk_run import AccountReport
+from sora.admin.rebuild.bodies import make_body, read_bodies
+from sora.admin.rebuild.plan import PlannedAccount, PlannedMessage
+from sora.admin.rebuild.survey import find_hash
+from sora.admin.rebuild.tools import RebuildTools
+from sora.core.errors import MailboxNameInvalid
+from sora.core.ids import MailboxId
+from sora.mail.catalogue import CatalogueMailbox
+from sora.mail.importing import (
+    LostMailbox,
+    MailboxImporter,
+    MessageFingerprint,
+    count_skipped_numbers,
+    describe_lost_mailbox,
+)
+from sora.storage.interfaces.accounts import AccountRow
+from sora.storage.interfaces.annotations import AnnotationDepth
+from sora.storage.interfaces.model import InsertedMessage, MailboxRow, NewMessage
+
+PROGRESS_ENTRY: Final = "/private/vendor/sora/rebuilt"
+MessagePlace = tuple[int, int]
+"""The UIDVALIDITY and UID of a planned message."""
+
+
+@attrs.frozen
+class RebuildProgress:
+    """How far a mailbox was rebuilt."""
+
+    source: str
+    uid_validity: int
+    """The UIDVALIDITY of the former mailbox."""
+    after: int = 0
+    """The last UID of the former mailbox that was processed."""
+    done: bool = False
+
+
+class MailboxRebuilder:
+    """Rebuilds mailboxes in the account that gets the mail of a planned one."""
+
+    def __init__(
+        self, tools: RebuildTools, planned: PlannedAccount, account: AccountRow, report: AccountReport
+    ) -> None:
+        self._tools = tools
+        self._planned = planned
+        self._account = account
+        self._report = report
+        self.importer = MailboxImporter(
+            tools.store.messages, tools.store.mailboxes, tools.appender, account=account.id, address=account.address
+        )
+
+    async def rebuild_mailbox(self, box: CatalogueMailbox, known: Container[MessagePlace]) -> str:
+        """Rebuild a mailbox without the `known` messages, and return its name."""
+        tools, importer = self._tools, self.importer
+        try:
+            # A restored parent may grant rights that were withdrawn since.
+            is_private = tools.lost_time is not None or bool(tools.other_cell)
+            row = await importer.find_or_create_mailbox(box.name, private=is_private)
+        except MailboxNameInvalid:
+            row = await importer.find_or_create_mailbox(f"UIDVALIDITY {box.uid_validity}")
+        progress = await self.read_progress(row)
+        if progress is None or progress.uid_validity != box.uid_validity:
+            progress = RebuildProgress(tools.source, box.uid_validity)
+            await self._write_progress(row.id, progress)
+        if progress.done:
+            return row.name
+        lost = await tools.run_in_plan_thread(self.read_lost_mailbox, box)
+        keeps_uids = await importer.begin_recovery(row, lost)
+        clears_recent = row.recent == 0
+        present = await importer.find_present_messages(row, traced=True)
+        last = progress.after
+        while batch := await tools.run_in_plan_thread(self._read_batch, box, last):
+            last = batch[-1].entry.uid
+            wanted = [one for one in batch if (box.uid_validity, one.entry.uid) not in known]
+            await self._store_messages(row, wanted, present, keeps_uids=keeps_uids)
+            await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last))
+        if clears_recent:
+            await importer.clear_recent(row.id)
+        if row.uid_validity != box.uid_validity and not (keeps_uids and await importer.finish_recovery(row, lost)):
+            self._report.add_remark(row.name, "it has messages with UIDs of its own: imported messages get new ones")
+        await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last, done=True))
+        return row.name
+
+    async def read_progress(self, mailbox: MailboxRow) -> RebuildProgress | None:
+        """Return how far a mailbox was rebuilt; None if this rebuild has not begun with it."""
+        values = await self._tools.store.annotations.read(
+            mailbox.id, self._account.id, [PROGRESS_ENTRY], AnnotationDepth.NOTHING
+        )
+        progress = RebuildProgress(**json.loads(values[PROGRESS_ENTRY])) if PROGRESS_ENTRY in values else None
+        # A mailbox that was completely rebuilt from another catalogue is treated like any other mailbox.
+        return None if progress is not None and progress.done and progress.source != self._tools.source else progress
+
+    async def _write_progress(self, mailbox: MailboxId, progress: RebuildProgress) -> None:
+        value = json.dumps(attrs.asdict(progress)).encode()
+        await self._tools.store.annotations.write(mailbox, self._account.id, {PROGRESS_ENTRY: value})
+
+    def read_lost_mailbox(self, box: CatalogueMailbox) -> LostMailbox:
+        """Return what the plan has of a mailbox. It must run in the plan's thread."""
+        messages: dict[int, MessageFingerprint] = {}
+        last = 0
+        while batch := self._read_batch(box, last):
+            messages.update((one.entry.uid, (find_hash(one.entry.key), one.entry.date)) for one in batch)
+            last = batch[-1].entry.uid
+        age = count_skipped_numbers(self._tools.now - self._planned.at) if self._planned.at else 0
+        return describe_lost_mailbox(box.uid_validity, box.uid_next, box.modseq, messages, age=age)
+
+    def _read_batch(self, box: CatalogueMailbox, after: int) -> list[PlannedMessage]:
+        messages = self._tools.plan.list_messages(self._planned.owner, box.uid_validity, after=after, limit=BATCH_SIZE)
+        return next(split_batches(messages, lambda message: message.size or 0), [])
+
+    async def _store_messages(
+        self,
+        row: MailboxRow,
+        batch: Sequence[PlannedMessage],
+        present: dict[MessageFingerprint, list[int]],
+        *,
+        keeps_uids: bool,
+    ) -> None:
+        """Store the messages of a batch that the mailbox lacks. Raises `OverQuota`."""
+        tools, report = self._tools, self._report
+        missing = []
+        for planned in batch:
+            present_uids = present.get((find_hash(planned.entry.key), planned.entry.date))
+            if present_uids:
+                present_uids.pop(0)
+                report.known += 1
+            else:
+                missing.append(planned)
+        new = []
+        for planned, examined in await read_bodies(tools, missing):
+            if isinstance(examined, str):
+                report.add_problem(f"{row.name}, UID {planned.entry.uid}", examined)
+                continue
+            entry = planned.entry
+            message = NewMessage(
+                row.id,
+                await make_body(tools, self._account, entry.key, examined),
+                trace=entry.trace,
+                flags=entry.flags,
+                keywords=entry.keywords,
+                internal_date=datetime.fromtimestamp(entry.date, UTC),
+                uid=entry.uid if keeps_uids else None,
+            )
+            new.append((message, entry.unique_id))
+        outcomes = await self.importer.insert_messages(new)
+        tools.progress.add_done(len(batch))
+        for (message, _), outcome in zip(new, outcomes, strict=True):
+            if isinstance(outcome, InsertedMessage):
+                report.messages += 1
+                report.octets += message.body.size
+            elif is_fatal(outcome):
+                raise outcome
+            else:
+                report.add_problem(row.name, str(outcome))

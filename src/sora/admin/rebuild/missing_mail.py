@@ -1,0 +1,117 @@
+"""Finds the planned mail that an account lacks after its database was set back."""
+
+from collections import Counter
+from collections.abc import Sequence
+
+import attrs
+
+from sora.admin.rebuild.mailboxes import MailboxRebuilder, MessagePlace
+from sora.admin.rebuild.plan import PlannedAccount
+from sora.admin.rebuild.tools import RebuildTools
+from sora.mail.catalogue import CatalogueMailbox
+from sora.mail.importing import (
+    MODSEQ_GAP,
+    MessageFingerprint,
+)
+from sora.storage.interfaces.accounts import AccountRow
+from sora.storage.interfaces.model import MailboxRow
+
+
+class MissingMailFinder:
+    """Compares a restored account with the plan. A message is missing if the account has it in no mailbox."""
+
+    def __init__(
+        self, tools: RebuildTools, planned: PlannedAccount, account: AccountRow, mailboxes: MailboxRebuilder
+    ) -> None:
+        self._tools = tools
+        self._planned = planned
+        self._account = account
+        self._mailboxes = mailboxes
+        self.known: set[MessagePlace] = set()
+        """The planned messages that the account has, or had deleted."""
+
+    async def list_incomplete_mailboxes(self, boxes: Sequence[CatalogueMailbox]) -> list[CatalogueMailbox]:
+        """Return the planned mailboxes that lack messages or numbers, or were created in the lost time."""
+        tools, account, importer = self._tools, self._account, self._mailboxes.importer
+        rows = (await tools.store.mailboxes.read_listing(account.id)).mailboxes
+        present: dict[str, Counter[MessageFingerprint]] = {}
+        for row in rows:
+            found = await importer.find_present_messages(row, traced=True)
+            present[row.name] = Counter({fingerprint: len(uids) for fingerprint, uids in found.items()})
+        targets = [await self._choose_restored_mailbox(box, rows) for box in boxes]
+        absent: list[tuple[int, int, MessageFingerprint]] = []
+        for box, target in targets:
+            own = Counter[MessageFingerprint]() if target is None else present[target.name]
+            # The catalogues of two databases have one message under two UIDs.
+            seen: set[MessageFingerprint] = set()
+            lost = await tools.run_in_plan_thread(self._mailboxes.read_lost_mailbox, box)
+            for uid, fingerprint in lost.messages.items():
+                if _take_one(own, fingerprint) or (fingerprint in seen and tools.has_several_sources):
+                    self.known.add((box.uid_validity, uid))
+                else:
+                    absent.append((box.uid_validity, uid, fingerprint))
+                seen.add(fingerprint)
+        elsewhere = Counter[MessageFingerprint]()
+        for remaining in present.values():
+            elsewhere.update(remaining)
+        await self._note_moved_and_deleted(absent, elsewhere)
+        lacking = {validity for validity, uid, _ in absent if (validity, uid) not in self.known}
+        is_later = tools.lost_time is not None and self._planned.at > tools.lost_time.since
+        return [
+            box if target is None else attrs.evolve(box, name=target.name)
+            for box, target in targets
+            if box.uid_validity in lacking or (is_later if target is None else _has_higher_numbers(box, target))
+        ]
+
+    async def _note_moved_and_deleted(
+        self, absent: Sequence[tuple[int, int, MessageFingerprint]], elsewhere: Counter[MessageFingerprint]
+    ) -> None:
+        """Note the planned messages that are in other mailboxes, or were deleted after they were last seen.
+
+        One that was seen after its deletion has been restored meanwhile.
+        """
+        tools = self._tools
+        deletions: dict[MessageFingerprint, list[float]] = {}
+        for digest, date, deleted_at in await tools.store.catalogue.list_deleted_messages(self._account.id):
+            deletions.setdefault((digest, date), []).append(deleted_at)
+        for validity, uid, fingerprint in absent:
+            if _take_one(elsewhere, fingerprint):
+                self.known.add((validity, uid))
+            elif times := deletions.get(fingerprint):
+                seen_at = await tools.run_in_plan_thread(tools.plan.find_seen_time, self._planned.owner, validity, uid)
+                if times[-1] >= seen_at:
+                    times.pop()
+                    self.known.add((validity, uid))
+
+    async def _choose_restored_mailbox(
+        self, box: CatalogueMailbox, rows: Sequence[MailboxRow]
+    ) -> tuple[CatalogueMailbox, MailboxRow | None]:
+        """Return a planned mailbox and the one that gets its mail. A shared one gets none for its name alone."""
+        target = _find_restored_mailbox(box, rows)
+        if target is None or target.uid_validity == box.uid_validity or box.name == "INBOX":
+            return box, target
+        if target.id not in await self._tools.store.grants.list_shares(self._account.id):
+            return box, target
+        return await self._choose_restored_mailbox(attrs.evolve(box, name=f"{box.name} (later)"), rows)
+
+
+def _find_restored_mailbox(box: CatalogueMailbox, rows: Sequence[MailboxRow]) -> MailboxRow | None:
+    """Return the mailbox that a planned one was at the moment of the backup, or else the one that has its name."""
+    same = [row for row in rows if row.uid_validity == box.uid_validity]
+    # Imported mailboxes can have one UIDVALIDITY.
+    return same[0] if len(same) == 1 else next((row for row in rows if row.name == box.name), None)
+
+
+def _has_higher_numbers(box: CatalogueMailbox, row: MailboxRow) -> bool:
+    """Tell whether clients may know numbers of a mailbox that it has not skipped."""
+    return box.uid_validity == row.uid_validity and (
+        box.uid_next > row.uid_next or box.modseq + MODSEQ_GAP > row.highest_modseq
+    )
+
+
+def _take_one(counts: Counter[MessageFingerprint], fingerprint: MessageFingerprint) -> bool:
+    """Use up one message of `counts`, and return whether it had one."""
+    if counts[fingerprint] <= 0:
+        return False
+    counts[fingerprint] -= 1
+    return True

@@ -1,0 +1,43 @@
+"""What all parts of a rebuild work with."""
+
+import attrs
+
+from sora.admin.migration.bulk_run import BlockingRunner, RunProgress
+from sora.admin.rebuild.plan import RebuildPlan
+from sora.core.ids import PermanentId
+from sora.mail.append import Appender
+from sora.storage.interfaces.accounts import AccountRow
+from sora.storage.interfaces.catalogue import LostTime
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.objects import ObjectStore
+
+
+@attrs.frozen
+class RebuildTools:
+    """The stores, the plan and the processes that a rebuild uses."""
+
+    store: MailStore
+    objects: ObjectStore
+    appender: Appender
+    plan: RebuildPlan
+    source: str
+    """The names of the databases whose catalogue the plan is based on."""
+    has_several_sources: bool
+    is_own_source: bool
+    """Whether the present database has written this catalogue."""
+    run_in_plan_thread: BlockingRunner
+    """Runs functions that read the plan, in a single thread."""
+    run_examination: BlockingRunner
+    progress: RunProgress
+    began: float
+    """When the present database was created, in seconds since 1970."""
+    now: float
+    """When the rebuild began."""
+    lost_time: LostTime | None
+    """Set if the present database was set back. Its accounts then get only the mail that they lack."""
+    accounts: dict[PermanentId, AccountRow | None] = attrs.Factory(dict)
+    """The accounts that get the mail of the plan's owners; None: the owner was deleted since."""
+    other_cell: str = ""
+    """The cell of `store` and `appender`, if `objects` is not its object store."""
+    tools_of_other_cells: "dict[PermanentId, RebuildTools]" = attrs.Factory(dict)
+    """The tools for those of `accounts` that another cell serves."""
