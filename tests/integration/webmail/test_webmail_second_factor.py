@@ -52,7 +52,7 @@ class WebmailSecondFactorTests(WebmailTests):
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_offers_app_passwords_after_mandatory_two_factor_setup(self) -> None:
         def visit(user: WebmailUser) -> None:
-            factors, domain = self._sora.storage.store.second_factors, ANNA.partition("@")[2]
+            factors, domain = self._sora.roles.storage.store.second_factors, ANNA.partition("@")[2]
             blockingCallFromThread(reactor, factors.set_required, domain, is_required=True)
             enter_password(user)
             user.wait_for_text("requires a second factor")

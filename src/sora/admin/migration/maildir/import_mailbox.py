@@ -172,6 +172,9 @@ class MailboxImport:
         if options.waits_for_uids and self._files.uid_list.uid_validity:
             self._files.files = [file for file in self._files.files if file.uid is not None]
         imported |= await self._find_exported(row, imported)
+        if returned_files := self._find_returned(row, imported):
+            state.detach_files(self._name, returned_files)
+            imported = state.list_messages(self._name)
         new = [file for file in self._files.files if file_names.strip_flags(file.name) not in imported]
         self._report.known += len(self._files.files) - len(new)
         run.progress.add_expected(len(new))
@@ -184,7 +187,7 @@ class MailboxImport:
         if new:
             self._run_blocking = run.workers.run if len(new) >= PROCESSES_FROM_MESSAGES else run.threads.run
             self._uid_next = mailbox_record.uid_next if mailbox_record is not None else 1
-            self._present_messages = await self._importer.find_present_messages(mailbox, uid_from=self._uid_next)
+            self._present_messages = await self._find_unrecorded(mailbox, self._uid_next)
             self._claims_recent = mailbox.recent == 0
             await self._import_files(mailbox, new)
         if options.is_after_move:
@@ -219,9 +222,25 @@ class MailboxImport:
     async def _record_pending(self, row: MailboxRow, uid_from: int) -> None:
         """Record the messages that a killed run has stored, so that later changes of their files count."""
         if pending := self._state.list_pending(self._name):
-            present = await self._importer.find_present_messages(row, uid_from=uid_from)
+            present = await self._find_unrecorded(row, uid_from)
             found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
             self._state.record_messages(self._name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
+
+    async def _find_unrecorded(self, row: MailboxRow, uid_from: int) -> dict[MessageFingerprint, list[int]]:
+        """Return the UIDs, from `uid_from` on, of the messages without a record.
+
+        A message belongs to one file, because it is deleted with that file.
+        """
+        present = await self._importer.find_present_messages(row, uid_from=uid_from)
+        recorded = {done.uid for done in self._state.list_messages(self._name).values()} if present else set()
+        return {fingerprint: [uid for uid in uids if uid not in recorded] for fingerprint, uids in present.items()}
+
+    def _find_returned(self, row: MailboxRow | None, imported: dict[str, ImportedMessage]) -> list[str]:
+        """Return the files that were moved away and back during a move: Dovecot has given them later UIDs."""
+        if not self._options.waits_for_uids or row is None or row.uid_validity != self._files.uid_list.uid_validity:
+            return []
+        uids = {file_names.strip_flags(file.name): file.uid or 0 for file in self._files.files}
+        return [name for name, done in imported.items() if uids.get(name, 0) > done.uid]
 
     async def _find_exported(
         self, row: MailboxRow | None, imported: dict[str, ImportedMessage]
@@ -238,12 +257,13 @@ class MailboxImport:
             return {}
         letters = {word.lower(): letter for letter, word in self._files.keywords.items()}
         stored_flags = await self._importer.read_flags(row)
+        unrecorded_uids = stored_flags.keys() - {done.uid for done in imported.values()}
         unrecorded = {
             name: ImportedMessage(
                 uid, file_names.read_letters(file_names.format_flags(*_replace_keywords(stored_flags[uid], letters)))
             )
             for name, (uid, uid_validity) in numbers_by_name.items()
-            if uid_validity == row.uid_validity and uid in stored_flags
+            if uid_validity == row.uid_validity and uid in unrecorded_uids
         }
         self._state.record_messages(
             self._name, [MessageToRecord(name, name, "", 0, done) for name, done in unrecorded.items()]
@@ -435,9 +455,12 @@ class MailboxImport:
         present_files = {file_names.strip_flags(file.name) for file in self._files.files}
         vanished_files = {file: done.uid for file, done in imported.items() if file not in present_files}
         if vanished_files:
+            # If the run is killed after the deletion, a file that returns must not count as copied.
+            detached_names = self._state.detach_files(self._name, vanished_files)
+            self._state.commit()
             _, uids = await self._messages.remove(mailbox.id, sorted(vanished_files.values()), IMPORT_ACTOR)
             self._report.deleted += len(uids)
-            self._state.forget_files(self._name, vanished_files)
+            self._state.forget_files(self._name, detached_names)
 
     async def _change_flags(self, mailbox: MailboxRow, imported: dict[str, ImportedMessage]) -> None:
         """Apply flag changes that were made in the Maildir since the last run. Changes that were made here stay.

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
+from uuid import uuid4
 
 import attrs
 
@@ -269,6 +270,18 @@ class MaildirStateDatabase:
     def list_pending(self, name: str) -> list[PendingMessage]:
         """Return the messages that a killed run may have stored without recording them."""
         return [PendingMessage(*row) for row in json.loads(self._read_fact(f"pending {name}") or "[]")]
+
+    def detach_files(self, name: str, files: Iterable[str]) -> list[str]:
+        """Give the records of files names that no file can have, and return these names.
+
+        The files then count as new, and their earlier copies as messages to delete.
+        """
+        names = {file: f"/{uuid4().hex}" for file in files}
+        self._database.executemany(
+            "UPDATE messages SET filename = ? WHERE mailbox = ? AND filename = ?",
+            [(detached, name, file) for file, detached in names.items()],
+        )
+        return list(names.values())
 
     def forget_files(self, name: str, files: Iterable[str]) -> None:
         """Delete the records of files that no longer exist."""

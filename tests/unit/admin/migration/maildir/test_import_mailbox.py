@@ -1,5 +1,7 @@
 """Tests of importing a Maildir folder as a mailbox."""
 
+from pathlib import Path
+
 from sora.admin.migration.maildir import reading
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
@@ -84,6 +86,49 @@ class KilledRunTests(AccountCase):
         seen.rename(unseen)
         self.import_maildir(preserve_uids=True)
         self.assertEqual(self.read_flags(), ([0], {}))
+
+
+class ReturningMessageTests(AccountCase):
+    """A user moves a message to another mailbox and back while the account moves. Dovecot gives it a new UID."""
+
+    def run_pass(self) -> list[int]:
+        """Import as a move does, and return the UIDs of INBOX."""
+        self.import_maildir(preserve_uids=True, delete=True, is_part_of_move=True)
+        return list(
+            self.get_result(self.store.mailboxes.open(self.account.id, "INBOX", claim_recent=False)).columns.uids
+        )
+
+    def run_killed_pass(self, step: str) -> None:
+        """Run a pass that ends when it calls a method of the state database."""
+        killing = self.patch(MaildirStateDatabase, step, lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.run_pass)
+        killing.restore()
+
+    def give_uid(self, file: Path, uid: int) -> None:
+        with (self.made.path / "dovecot-uidlist").open("a") as lines:
+            lines.write(f"{uid} :{file.name.partition(':')[0]}\n")
+
+    def test_message_that_returns_between_two_passes_gets_the_uid_that_clients_know(self) -> None:
+        file = self.made.add("", mail("One"), 1, "")
+        self.run_pass()
+        self.give_uid(file, 500)
+        self.assertEqual([self.run_pass(), self.run_pass()], [[500], [500]])
+
+    def test_message_that_returns_after_a_killed_pass_has_deleted_it_is_copied_again(self) -> None:
+        file = self.made.add("", mail("One"), 1, "")
+        self.run_pass()
+        away = file.rename(self.made.path / "tmp" / file.name)
+        self.run_killed_pass("forget_files")
+        self.assertEqual(self.row().messages, 0)
+        away.rename(file)
+        self.assertEqual(len(self.run_pass()), 1)
+
+    def test_message_that_returns_under_another_file_name_is_not_deleted_with_its_old_file(self) -> None:
+        file = self.made.add("", mail("One"), 1, "", arrived=1_600_000_000)
+        self.run_killed_pass("record_messages")
+        file.unlink()
+        self.made.add("", mail("One"), 500, "", arrived=1_600_000_000)
+        self.assertEqual(self.run_pass(), [500])
 
 
 class KeywordTests(AccountCase):
