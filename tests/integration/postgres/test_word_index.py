@@ -6,6 +6,7 @@ from twisted.internet.defer import Deferred, fail
 
 from sora.core.criteria import SearchField, make_reader_criterion
 from sora.mail.part_reader import run_at_once
+from sora.mail.searching import in_packs
 from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition
 from tests.integration.postgres.test_text_packs import MAIL, TextPackCase, make_numbered_mail
@@ -67,6 +68,17 @@ class WordIndexTests(TextPackCase):
         (path,) = (self.folder / "cache").glob("*.words*")
         path.write_bytes(path.read_bytes()[:-9])
         await self.assert_found(self.open_search(), FOUND)
+
+    async def test_index_of_an_earlier_format_is_replaced_in_its_file(self) -> None:
+        earlier_format = self.patch(in_packs, "INDEX_FORMAT", "an earlier format")
+        await self.assert_found(self.open_search(), FOUND)
+        self.delay.callback(None)
+        (path,) = (self.folder / "cache").glob("*.words*")
+        earlier = path.read_bytes()
+        earlier_format.restore()
+        await self.assert_found(self.open_search(), FOUND)
+        self.assertEqual(list((self.folder / "cache").glob("*.words*")), [path])
+        self.assertNotEqual(path.read_bytes(), earlier)
 
     async def test_messages_of_an_unreadable_pack_are_not_reported_as_searched(self) -> None:
         self.empty_caches()

@@ -27,7 +27,7 @@ from sora.storage.disk.text_cache import TextCache
 from sora.storage.interfaces.texts import TextGroup, TextPackObject, TextStore
 from sora.storage.packed_search import list_sections, make_reader_test
 from sora.storage.text_packs import TextTable
-from sora.storage.word_index import WordIndex, build_word_index
+from sora.storage.word_index import INDEX_FORMAT, WordIndex, build_word_index
 
 _PLACED_MAX: Final = 2_000_000
 """Messages whose packs are remembered, at 12 octets each."""
@@ -191,7 +191,7 @@ class PackedTextSearch:
                     if await self._reader.run_in_thread(_read_index, cache, pack) is None:
                         frames = await self._reader.read_frames(pack)
                         index = await self._background(build_word_index, frames, pack.headers_size)
-                        await self._reader.run_in_thread(cache.write, pack.index_name, blake3(index).digest() + index)
+                        await self._reader.run_in_thread(cache.write, pack.index_name, _hash_index(index) + index)
                 del self._unindexed[pack]
         finally:
             self._unindexed.clear()
@@ -200,7 +200,12 @@ class PackedTextSearch:
 
 def _read_index(cache: TextCache | None, pack: TextPackObject) -> WordIndex | None:
     data = memoryview((cache and cache.read(pack.index_name)) or b"")
-    return WordIndex(index) if blake3(index := data[_DIGEST:]).digest() == data[:_DIGEST] else None
+    return WordIndex(index) if _hash_index(index := data[_DIGEST:]) == data[:_DIGEST] else None
+
+
+def _hash_index(index: bytes | memoryview) -> bytes:
+    """Return the hash that precedes an index in the cache. An index of another format fails it, and is built again."""
+    return blake3(index, derive_key_context=INDEX_FORMAT).digest()
 
 
 def _select_uids(group: TextGroup, bodies: set[int]) -> Iterator[int]:

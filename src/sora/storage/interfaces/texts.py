@@ -54,7 +54,7 @@ class TextPackObject:
 
     @property
     def index_name(self) -> str:
-        """The name of its word index in the local cache. The number rises if the format or `fold_for_reader` change."""
+        """The name of its word index in the local cache. All formats share it, so that none is left behind."""
         return f"{self.headers_hash.hex()}{self.bodies_hash.hex()}.words1"
 
     def locate_section(self, section: TextSection) -> tuple[int, int, bytes]:
