@@ -11,6 +11,7 @@ from sora.admin.migration.maildir import scripts, subscriptions_file, writing
 from sora.admin.migration.maildir.export_mailbox import DISK_FULL_ERRORS, ExportOptions, MailboxExport
 from sora.admin.migration.maildir.folder_names import encode_mailbox
 from sora.admin.migration.maildir.import_account import QUOTA_FILE, SPECIAL_USES_FILE
+from sora.admin.migration.maildir.recorded_messages import record_stored_pending
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase, open_state
 from sora.admin.migration.safe_files import PathMissing, PathUnreadable, open_folder
 from sora.core.errors import NoSuchMailbox
@@ -102,6 +103,7 @@ class AccountExport:
         except NoSuchMailbox:
             self._report.add_remark(row.name, "it was deleted meanwhile")
             return
+        await record_stored_pending(self._run.make_importer(self._account), self._state, opened.mailbox)
         entries = await self._store.grants.read_acl_entries(row.id)
         work = MailboxExport(
             self._run, self._exporter, self._state, self._options, self._report, root=root, path=path, opened=opened

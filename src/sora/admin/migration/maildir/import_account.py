@@ -19,6 +19,7 @@ from sora.admin.migration.maildir.folders import (
     is_mailbox_root,
 )
 from sora.admin.migration.maildir.import_mailbox import ImportOptions, MailboxImport
+from sora.admin.migration.maildir.recorded_messages import delete_vanished, record_stored_pending
 from sora.admin.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase, open_state, remove_state
 from sora.admin.migration.safe_files import PathUnreadable, open_folder, open_folder_at, read_control_file
 from sora.core.errors import LimitReached, MailboxNameInvalid, OverQuota, SoraError
@@ -172,18 +173,28 @@ class AccountImport:
             await self._grant_rights(root, folder)
 
     async def _delete_gone(self, rows: dict[str, MailboxRow]) -> None:
-        """Delete imported mailboxes that the Maildir no longer has, children before parents."""
+        """Delete imported mailboxes that the Maildir no longer has, children before parents.
+
+        A mailbox whose children remain only loses its imported messages.
+        """
         maildir_names = set(self._names.values())
         remaining_names = rows.keys() | maildir_names
         for name, mailbox_record in sorted(self._state.list_mailboxes().items(), reverse=True):
             if name in maildir_names or name == INBOX:
                 continue
-            below = any(other.startswith(f"{name}/") for other in remaining_names)
-            if name in rows and rows[name].id == mailbox_record.id and not below:
-                await self._store.mailboxes.delete(self._account.id, name, IMPORT_ACTOR)
-                remaining_names = remaining_names - {name}
-                self._report.add_remark(name, "it no longer exists there, and was deleted")
+            if name in rows and rows[name].id == mailbox_record.id:
+                if any(other.startswith(f"{name}/") for other in remaining_names):
+                    await self._delete_imported_messages(rows[name])
+                else:
+                    await self._store.mailboxes.delete(self._account.id, name, IMPORT_ACTOR)
+                    remaining_names = remaining_names - {name}
+                    self._report.add_remark(name, "it no longer exists there, and was deleted")
             self._state.forget_mailbox(name)
+
+    async def _delete_imported_messages(self, row: MailboxRow) -> None:
+        state = self._state
+        await record_stored_pending(self._importer, state, row)
+        self._report.deleted += await delete_vanished(self._store, state, row, state.list_messages(row.name))
 
     # ------------------------------------------------------------ subscriptions, special uses, rights and quota
 

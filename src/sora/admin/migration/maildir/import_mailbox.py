@@ -30,6 +30,7 @@ from sora.admin.migration.maildir.reading import (
     make_signature,
     read_sizes_and_dates,
 )
+from sora.admin.migration.maildir.recorded_messages import delete_vanished, find_unrecorded, record_stored_pending
 from sora.admin.migration.maildir.state_database import (
     ImportedMailbox,
     ImportedMessage,
@@ -40,7 +41,6 @@ from sora.admin.migration.maildir.state_database import (
 from sora.core.errors import OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
 from sora.mail.importing import (
-    IMPORT_ACTOR,
     ForeignMessage,
     MailboxImporter,
     MailboxNumbering,
@@ -184,10 +184,10 @@ class MailboxImport:
                 self._report.octets += octets
             return
         mailbox = await self._prepare_mailbox()
+        self._uid_next = mailbox_record.uid_next if mailbox_record is not None else 1
         if new:
             self._run_blocking = run.workers.run if len(new) >= PROCESSES_FROM_MESSAGES else run.threads.run
-            self._uid_next = mailbox_record.uid_next if mailbox_record is not None else 1
-            self._present_messages = await self._find_unrecorded(mailbox, self._uid_next)
+            self._present_messages = await find_unrecorded(self._importer, state, mailbox, self._uid_next)
             self._claims_recent = mailbox.recent == 0
             await self._import_files(mailbox, new)
         if options.is_after_move:
@@ -196,7 +196,8 @@ class MailboxImport:
             return
         await self._change_flags(mailbox, imported)
         if options.delete and len(self._report.problems) == problems:
-            await self._delete_gone(mailbox, imported)
+            vanished_files = imported.keys() - {file_names.strip_flags(file.name) for file in self._files.files}
+            self._report.deleted += await delete_vanished(run.storage.store, state, mailbox, vanished_files)
         covers_all_dates = options.since is None and options.until is None
         if self._keeps_uids and covers_all_dates:
             # UIDs of messages that were deleted there are never assigned here. Messages outside the date range may
@@ -216,24 +217,8 @@ class MailboxImport:
         if record is None and not options.dry_run:
             self._state.forget_mailbox(self._name)
         if record is not None and row is not None:
-            await self._record_pending(row, record.uid_next)
+            await record_stored_pending(self._importer, self._state, row)
         return record
-
-    async def _record_pending(self, row: MailboxRow, uid_from: int) -> None:
-        """Record the messages that a killed run has stored, so that later changes of their files count."""
-        if pending := self._state.list_pending(self._name):
-            present = await self._find_unrecorded(row, uid_from)
-            found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
-            self._state.record_messages(self._name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
-
-    async def _find_unrecorded(self, row: MailboxRow, uid_from: int) -> dict[MessageFingerprint, list[int]]:
-        """Return the UIDs, from `uid_from` on, of the messages without a record.
-
-        A message belongs to one file, because it is deleted with that file.
-        """
-        present = await self._importer.find_present_messages(row, uid_from=uid_from)
-        recorded = {done.uid for done in self._state.list_messages(self._name).values()} if present else set()
-        return {fingerprint: [uid for uid in uids if uid not in recorded] for fingerprint, uids in present.items()}
 
     def _find_returned(self, row: MailboxRow | None, imported: dict[str, ImportedMessage]) -> list[str]:
         """Return the files that were moved away and back during a move: Dovecot has given them later UIDs."""
@@ -257,13 +242,12 @@ class MailboxImport:
             return {}
         letters = {word.lower(): letter for letter, word in self._files.keywords.items()}
         stored_flags = await self._importer.read_flags(row)
-        unrecorded_uids = stored_flags.keys() - {done.uid for done in imported.values()}
         unrecorded = {
             name: ImportedMessage(
                 uid, file_names.read_letters(file_names.format_flags(*_replace_keywords(stored_flags[uid], letters)))
             )
             for name, (uid, uid_validity) in numbers_by_name.items()
-            if uid_validity == row.uid_validity and uid in unrecorded_uids
+            if uid_validity == row.uid_validity and uid in stored_flags
         }
         self._state.record_messages(
             self._name, [MessageToRecord(name, name, "", 0, done) for name, done in unrecorded.items()]
@@ -449,18 +433,6 @@ class MailboxImport:
         return outcomes + await importer.store_messages(placed[len(outcomes) :])
 
     # ------------------------------------------------------------ flags
-
-    async def _delete_gone(self, mailbox: MailboxRow, imported: dict[str, ImportedMessage]) -> None:
-        """Delete imported messages that the Maildir no longer has. They can be restored during the grace period."""
-        present_files = {file_names.strip_flags(file.name) for file in self._files.files}
-        vanished_files = {file: done.uid for file, done in imported.items() if file not in present_files}
-        if vanished_files:
-            # If the run is killed after the deletion, a file that returns must not count as copied.
-            detached_names = self._state.detach_files(self._name, vanished_files)
-            self._state.commit()
-            _, uids = await self._messages.remove(mailbox.id, sorted(vanished_files.values()), IMPORT_ACTOR)
-            self._report.deleted += len(uids)
-            self._state.forget_files(self._name, detached_names)
 
     async def _change_flags(self, mailbox: MailboxRow, imported: dict[str, ImportedMessage]) -> None:
         """Apply flag changes that were made in the Maildir since the last run. Changes that were made here stay.

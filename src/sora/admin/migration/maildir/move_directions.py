@@ -17,6 +17,7 @@ from sora.admin.migration.maildir.export_account import export_maildir
 from sora.admin.migration.maildir.export_mailbox import ExportOptions
 from sora.admin.migration.maildir.import_account import import_maildir
 from sora.admin.migration.maildir.import_mailbox import ImportOptions
+from sora.admin.migration.maildir.recorded_messages import record_stored_pending
 from sora.admin.migration.maildir.state_database import (
     ImportedMessage,
     MaildirStateDatabase,
@@ -238,6 +239,7 @@ class MoveToDovecot(MoveDirection):
             if not state.is_complete:
                 raise PathUnreadable("the record of the export is missing, so that late messages cannot be found")
             for row in (await store.mailboxes.read_listing(self.account.id)).mailboxes:
+                await record_stored_pending(tools.run.make_importer(self.account), state, row)
                 exported_uids = {message.uid for message in state.list_messages(row.name).values()}
                 opened = await store.mailboxes.open(self.account.id, row.name, claim_recent=False)
                 late_uids = [uid for uid in opened.columns.uids if uid not in exported_uids]

@@ -281,6 +281,7 @@ class MaildirStateDatabase:
             "UPDATE messages SET filename = ? WHERE mailbox = ? AND filename = ?",
             [(detached, name, file) for file, detached in names.items()],
         )
+        self._database.execute("UPDATE mailboxes SET signature = '' WHERE mailbox = ?", (name,))
         return list(names.values())
 
     def forget_files(self, name: str, files: Iterable[str]) -> None:

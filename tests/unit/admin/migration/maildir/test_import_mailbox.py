@@ -1,8 +1,9 @@
 """Tests of importing a Maildir folder as a mailbox."""
 
+import shutil
 from pathlib import Path
 
-from sora.admin.migration.maildir import reading
+from sora.admin.migration.maildir import import_mailbox, reading
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.storage.interfaces.model import FlagChange
@@ -77,6 +78,14 @@ class KilledRunTests(AccountCase):
         self.assertEqual(self.import_maildir(preserve_uids=True, delete=True).deleted, 1)
         self.assertEqual(self.read_flags(), ([FLAGGED], {}))
 
+    def test_export_writes_no_second_file_for_a_message_that_was_stored_but_not_recorded(self) -> None:
+        file = self.made.add("", mail("One"), 1, "")
+        killing = self.patch(MaildirStateDatabase, "record_messages", lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.import_maildir, preserve_uids=True)
+        killing.restore()
+        self.assertEqual((self.row().messages, self.export_maildir().messages), (1, 0))
+        self.assertEqual([*self.made.path.glob("cur/*"), *self.made.path.glob("new/*")], [file])
+
     def test_export_records_a_renamed_file_so_that_the_next_import_sees_its_flag_removed(self) -> None:
         unseen = self.made.add("", mail("One"), 1, "")
         self.import_maildir(preserve_uids=True)
@@ -86,6 +95,42 @@ class KilledRunTests(AccountCase):
         seen.rename(unseen)
         self.import_maildir(preserve_uids=True)
         self.assertEqual(self.read_flags(), ([0], {}))
+
+
+class VanishedFileTests(AccountCase):
+    """An import with `--delete` after files have vanished from the Maildir."""
+
+    def test_message_stays_if_an_export_has_written_another_file_for_it(self) -> None:
+        file = self.made.add("", mail("One"), 1, "")
+        self.import_maildir(preserve_uids=True)
+        file.unlink()
+        self.assertEqual(self.export_maildir().messages, 1)
+        self.assertEqual((self.import_maildir(preserve_uids=True, delete=True).deleted, self.row().messages), (0, 1))
+
+    def import_parent_and_child(self) -> Path:
+        """Import two mailboxes with a message in each, and return the folder of the parent."""
+        for number, folder in enumerate((".Work", ".Work.Old")):
+            self.made.mailbox(folder, 1_600_000_002 + number, uid_next=1)
+            self.made.add(folder, mail(folder), 1, "")
+        self.import_maildir(preserve_uids=True)
+        return self.made.path / ".Work"
+
+    def test_deleted_mailbox_loses_its_messages_although_its_child_remains(self) -> None:
+        shutil.rmtree(self.import_parent_and_child())
+        self.assertEqual(self.import_maildir(preserve_uids=True, delete=True).deleted, 1)
+        self.assertEqual((self.row("Work").messages, self.row("Work/Old").messages), (0, 1))
+
+    def test_folder_that_returns_after_a_killed_run_has_emptied_its_mailbox_is_copied_again(self) -> None:
+        self.patch(import_mailbox, "make_signature", lambda *_: "unchanged")
+        folder = self.import_parent_and_child()
+        away = folder.rename(self.made.path / "tmp" / "away")
+        killing = self.patch(MaildirStateDatabase, "forget_files", lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.import_maildir, preserve_uids=True, delete=True)
+        killing.restore()
+        self.assertEqual(self.row("Work").messages, 0)
+        away.rename(folder)
+        self.import_maildir(preserve_uids=True, delete=True)
+        self.assertEqual(self.row("Work").messages, 1)
 
 
 class ReturningMessageTests(AccountCase):

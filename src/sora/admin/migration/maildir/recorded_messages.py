@@ -1,0 +1,49 @@
+"""Keeps the state database and a mailbox in step, also if a run is killed between its changes of the two."""
+
+from collections.abc import Collection
+
+from sora.admin.migration.maildir.state_database import MaildirStateDatabase
+from sora.mail.importing import IMPORT_ACTOR, MailboxImporter, MessageFingerprint
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.model import MailboxRow
+
+
+async def find_unrecorded(
+    importer: MailboxImporter, state: MaildirStateDatabase, row: MailboxRow, uid_from: int
+) -> dict[MessageFingerprint, list[int]]:
+    """Return the UIDs, from `uid_from` on, of the messages without a record.
+
+    A message belongs to one file, because it is deleted with that file.
+    """
+    present = await importer.find_present_messages(row, uid_from=uid_from)
+    recorded = {done.uid for done in state.list_messages(row.name).values()} if present else set()
+    return {fingerprint: [uid for uid in uids if uid not in recorded] for fingerprint, uids in present.items()}
+
+
+async def record_stored_pending(importer: MailboxImporter, state: MaildirStateDatabase, row: MailboxRow) -> None:
+    """Record the messages that a killed import has stored, so that they count as copies of their files."""
+    record, pending = state.find_mailbox(row.name), state.list_pending(row.name)
+    if record is not None and pending:
+        present = await find_unrecorded(importer, state, row, record.uid_next)
+        found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
+        state.record_messages(row.name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
+
+
+async def delete_vanished(
+    store: MailStore, state: MaildirStateDatabase, row: MailboxRow, vanished_files: Collection[str]
+) -> int:
+    """Delete the copies of files that the Maildir no longer has, and return their number.
+
+    They can be restored during the grace period.
+    """
+    if not vanished_files:
+        return 0
+    # An export writes a second file for a message whose first one has vanished. That message stays.
+    recorded = state.list_messages(row.name)
+    uids = {recorded.pop(file).uid for file in vanished_files} - {done.uid for done in recorded.values()}
+    # If the run is killed after the deletion, a file that returns must not count as copied.
+    detached_names = state.detach_files(row.name, vanished_files)
+    state.commit()
+    deleted_uids = (await store.messages.remove(row.id, sorted(uids), IMPORT_ACTOR))[1] if uids else ()
+    state.forget_files(row.name, detached_names)
+    return len(deleted_uids)
