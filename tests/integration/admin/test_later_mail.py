@@ -1,5 +1,7 @@
 """A restore keeps the mail that arrived after the backup, however slowly or often it is run."""
 
+import os
+import time
 from shutil import rmtree
 from typing import Any
 
@@ -179,6 +181,16 @@ class LaterMailTests(LaterMailCase):
         patch.restore()
         await self.lose_and_rebuild_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def test_purged_account_is_not_rebuilt_although_a_copy_has_made_its_old_record_look_new(self) -> None:
+        await self.write_catalogue()
+        [(permanent_id,)] = server().execute(self.name, "SELECT permanent_id::text FROM accounts WHERE id > 0")
+        await self.objects.put(GONE_PREFIX + permanent_id, b"")
+        for file in (self.directory / "restored").glob("*/catalogue+/**/*"):
+            copied_at = time.time() + (3_600 if file.name == permanent_id else 3_601)
+            os.utime(file, (copied_at, copied_at))
+        await self.lose_and_rebuild_database()
+        self.assertEqual(self.list_contents(), [])
 
     async def test_later_private_mailbox_is_not_merged_into_a_shared_one_of_its_name(self) -> None:
         store = self.store

@@ -232,8 +232,10 @@ class ObjectSurvey:
         self.findings.since = min(self.findings.since, record.since)
         self._lost_times.add(record.lost_time)
         if record.status != "deleted":
-            # Earlier versions have left the mark of an account that was undeleted.
-            await self._run_in_thread(self._plan.remove_gone, record.permanent_id, modified)
+            # Earlier versions have left the mark of an account that was undeleted. A copy of the bucket can make an
+            # old record look new.
+            written_at = min(modified, record.at + label_reading.STORE_SKEW)
+            await self._run_in_thread(self._plan.remove_gone, record.permanent_id, written_at)
         if self._lost_time is not None and record.permanent_id:
             row = await self._store.accounts.find_account(record.permanent_id)
             if row is not None and row.status is not AccountStatus.DELETED:
