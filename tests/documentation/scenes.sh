@@ -70,6 +70,8 @@ set_up_host() {
     quickstart || [ $? = 75 ]
     systemctl start sora
     quickstart
+    wait_for has_uploaded
+    find /var/lib/sora/objects/objects -type f \( -path '*/domain+/*' -o -path '*/pack+/*' \) > /srv/test-messages
     create_account bob@example.org
     sora-admin mailboxes create --email ann@example.org --mailbox Projects
     for subject in 'Lunch on Friday' 'Invoice 2041'; do send_mail ann@example.org "$subject"; done
@@ -132,6 +134,10 @@ fill_secrets() {
 
 create_account() {
     echo "$PASSWORD" | sora-admin accounts create --email "$1" --password-stdin
+}
+
+wait_for_failed_order() {
+    wait_for sh -c 'sora-admin tls list | grep mail.example.org'
 }
 
 # ---------------------------------------------------------------- what users and senders do
@@ -203,6 +209,8 @@ act_as_thief() {
 # ---------------------------------------------------------------- losses
 
 wait_for_catalogue() {
+    # The test messages of quickstart have labels only if they were uploaded before they were deleted.
+    xargs rm < /srv/test-messages
     printf '[catalogue]\ninterval = "1s"\n' | add_settings
     systemctl restart sora
     wait_for sh -c 'cd /var/lib/sora/objects/objects/catalogue+/*+ && [ -e whole ] && [ "$(ls accounts+ | wc -l)" = 2 ]'
