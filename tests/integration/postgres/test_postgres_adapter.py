@@ -210,10 +210,14 @@ class AdapterTests(DatabaseTests):
 
     async def test_dead_database_connections_leak_no_file_descriptor_or_event_loop_registration(self) -> None:
         await gatherResults([start(self.database.fetch("SELECT pg_sleep(0.02)")) for _ in range(2)])
+        # A connection that is killed while it opens makes the pool pause, and refuse requests meanwhile.
+        await self.until(lambda: len(self.pool.connections) == 2)
         before = len(os.listdir("/proc/self/fd"))
         for _ in range(3):
+            killed = set(self.pool.connections)
             self.kill()
             await self.database.fetch("SELECT 1")
+            await self.until(lambda killed=killed: self.pool.connections and killed.isdisjoint(self.pool.connections))
         await self.until(lambda: self.pool.counters.lost >= 3 and len(os.listdir("/proc/self/fd")) <= before)
         watched = [one for one in reactor.getReaders() if isinstance(one, DatabaseConnection)]
         self.assertEqual([one for one in watched if not one.is_alive], [])
