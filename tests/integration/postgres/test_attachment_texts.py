@@ -68,6 +68,15 @@ class AttachmentTextTests(test_text_pack_jobs.PackJobCase):
         await self.settle(converts=True)
         self.assertEqual(await self.find("mooring"), [1, 3])
 
+    async def test_attachments_that_are_read_during_a_conversion_are_found(self) -> None:
+        await self.add(self.inbox, MAIL, packed=False)
+        await self.settle()
+        self.run_before_recording(self.extract)
+        await self.settle(converts=True)
+        self.assertEqual(await self.find("mooring"), [1, 3])
+        await self.settle(converts=True)
+        self.assertEqual((await self.find("mooring"), self.sql("SELECT FROM body_texts")), ([1, 3], []))
+
     async def test_attachments_are_read_again_after_their_pack_was_lost(self) -> None:
         await self.check_found(packed=True, delay=0)
         await self.objects.delete(await self.list_packs())

@@ -148,6 +148,8 @@ BEGIN
     ELSE
         UPDATE body_texts SET body_text = search_text WHERE body_id = target;
         IF FOUND THEN
+            -- A conversion may have read the former text. It leaves out a body that does not wait, until its next pass.
+            DELETE FROM waiting_texts WHERE body_id = target;
             PERFORM announce_attachment_texts(ARRAY[target]);
         ELSE
             -- A body that was packed meanwhile keeps waiting. One whose texts are lost would be read without end.
