@@ -112,6 +112,29 @@ class ExtractionTests(unittest.TestCase):
         outcome, text = extract_document(pdf, 10, 2**29, 99)
         self.assertEqual((outcome.name, text), ("EXTRACTED", "to MeierSchulze now\nMeier-Schulze\nAnn\npaid\n"))
 
+    def test_the_arabic_ligature_of_lam_and_alef_in_a_pdf_keeps_its_order(self) -> None:
+        glyphs = ["\u0627", "\u0644", "\u0633", "\u0644\u0627", "\u0645"]
+        _, text = extract_document(make_pdf("EDCBA", glyphs=glyphs), 10, 2**29, 99)
+        self.assertEqual(text.strip(), "".join(glyphs))
+
+    def test_comments_and_footnotes_of_an_open_document_follow_their_paragraph(self) -> None:
+        comment = '<annotation xmlns="urn:oasis:names:tc:opendocument:xmlns:office:1.0"><t:p>why</t:p></annotation>'
+        content = f"<t:p>moo{comment}ring<t:note><t:p>yearly</t:p></t:note> fee</t:p>{comment}"
+        _, text = extract_document(make_open_document(content), 10, 2**29, 99)
+        self.assertEqual(text.split(), ["mooring", "fee", "why", "yearly", "why"])
+
+    async def test_headers_notes_and_text_boxes_of_an_rtf_file_are_read_and_divide_no_word(self) -> None:
+        raw = attach_files(
+            a=rb"{\rtf1{\header mooring}}",
+            b=rb"{\rtf1{\footer mooring}}",
+            c=rb"{\rtf1{\*\footnote mooring}}",
+            d=rb"{\rtf1{\*\annotation mooring}}",
+            e=rb"{\rtf1{\shp{\*\shpinst{\shptxt mooring}}}}",
+            f=rb"{\rtf1 moo{\*\annotation why}ring}",
+            g=rb"{\rtf1{\header moo}{\footer ring}{\*\shpinst{\sn mooring}}}",
+        )
+        self.assertEqual((await read_files(raw))[1], [2, 3, 4, 5, 6, 7])
+
     def test_a_long_document_is_cut(self) -> None:
         outcome, text = extract_document(make_open_document("<t:p>word</t:p>" * 9), 10, 2**29, 7)
         self.assertEqual((outcome.name, text), ("CUT", "word\nwo"))

@@ -24,12 +24,14 @@ _OFFICE_STREAMS: Final[dict[str, _OfficeFormat]] = {
 }
 _ODF_TEXT: Final = "urn:oasis:names:tc:opendocument:xmlns:text:1.0 "
 _ODF_PARAGRAPHS: Final = frozenset(_ODF_TEXT + name for name in ("p", "h"))
-_ODF_SPACES: Final = frozenset(_ODF_TEXT + name for name in ("s", "tab", "line-break", "note"))
+_ODF_SPACES: Final = frozenset(_ODF_TEXT + name for name in ("s", "tab", "line-break"))
+_ODF_NOTES: Final = frozenset((_ODF_TEXT + "note", "urn:oasis:names:tc:opendocument:xmlns:office:1.0 annotation"))
 _ELEMENT_DEPTH_MAX: Final = 1_000
 _PIECE: Final = 65_536
 _LINE_END_HYPHEN: Final = "\ufffe"
 """PDFium's character for a hyphen at the end of a line, which it joins with the next."""
 _DIVIDED_WORD: Final = re.compile(rf"(?<!\S)[^\s{_LINE_END_HYPHEN}]*+{_LINE_END_HYPHEN}\S*+")
+_ALEF_AND_LAM: Final = re.compile("[\u0622\u0623\u0625\u0627]\u0644")
 
 
 def load_reader(data: bytes, memory: int) -> Callable[[], Iterator[str]]:
@@ -63,7 +65,7 @@ def _read_pdf(data: bytes) -> Iterator[str]:
     for index in range(len(document)):
         try:
             page = document[index]
-            text = page.get_textpage().get_text_range()
+            text = _read_page_text(page.get_textpage())
         except pypdfium2.PdfiumError:
             is_damaged = True
             continue
@@ -73,6 +75,20 @@ def _read_pdf(data: bytes) -> Iterator[str]:
         page.close()
     if is_damaged:
         raise FileSkipped(ExtractionOutcome.DAMAGED)
+
+
+def _read_page_text(page: Any) -> str:
+    """Return the text of a `PdfTextPage`. PDFium reverses the letters of the Arabic ligature of lam and alef."""
+    from pypdfium2 import raw
+
+    text: str = page.get_text_range()
+
+    def restore_ligature(pair: re.Match[str]) -> str:
+        index = raw.FPDFText_GetCharIndexFromTextIndex(page, pair.start())
+        is_one_glyph = 0 <= index < page.count_chars() - 1 and page.get_charbox(index) == page.get_charbox(index + 1)
+        return pair[0][::-1] if is_one_glyph else pair[0]
+
+    return _ALEF_AND_LAM.sub(restore_ligature, text)
 
 
 def _read_annotations(page: Any) -> Iterator[str]:
@@ -146,7 +162,9 @@ class _OpenDocumentReader:
 
     def __init__(self) -> None:
         self._texts: list[str] = []
-        self._depth = self._open_paragraphs = 0
+        self._notes: list[str] = []
+        """Footnotes and comments follow their paragraph, so that they divide no word or phrase."""
+        self._depth = self._open_paragraphs = self._open_notes = 0
         self._parser = expat.ParserCreate(namespace_separator=" ")
         self._parser.StartElementHandler = self._start_element
         self._parser.EndElementHandler = self._end_element
@@ -163,6 +181,7 @@ class _OpenDocumentReader:
         self._depth += 1
         if self._depth > _ELEMENT_DEPTH_MAX:
             raise FileSkipped(ExtractionOutcome.TOO_LARGE)
+        self._open_notes += name in _ODF_NOTES
         if name in _ODF_PARAGRAPHS or name in _ODF_SPACES:
             self._add_text(" ")
         self._open_paragraphs += name in _ODF_PARAGRAPHS
@@ -172,10 +191,14 @@ class _OpenDocumentReader:
         if name in _ODF_PARAGRAPHS:
             self._add_text("\n")
             self._open_paragraphs -= 1
+        self._open_notes -= name in _ODF_NOTES
+        if self._notes and not self._open_paragraphs:
+            self._texts += self._notes
+            self._notes = []
 
     def _add_text(self, text: str) -> None:
         if self._open_paragraphs:
-            self._texts.append(text)
+            (self._notes if self._open_notes else self._texts).append(text)
 
     def _refuse_entity(self, *_: object) -> None:
         raise FileSkipped(ExtractionOutcome.DAMAGED)

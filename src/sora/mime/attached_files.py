@@ -69,7 +69,7 @@ def read_file(
     elif media_type in ("message/rfc822", "message/global") or (_HEADER.match(start) and _MAIL_FIELD.search(start)):
         message = data
     elif data.startswith(b"{\\rtf"):
-        text, kind = read_rtf(data)
+        text, kind = read_rtf(data, with_side_texts=True)
         return html_to_text(text)[0] if kind == "text/html" else text, []
     elif is_described:
         return "", []

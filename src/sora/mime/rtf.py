@@ -19,6 +19,8 @@ _TOKEN: Final = re.compile(rb"\\([a-z]{1,32}+)(-?\d{1,10}+)? ?|\\'([0-9a-fA-F]{2
 _HIDDEN_GROUPS: Final = frozenset(
     b"* fonttbl colortbl stylesheet info pict object header footer listtable revtbl filetbl".split()
 )
+_SIDE_GROUPS: Final = frozenset(b"header footer footnote annotation shptxt".split())
+"""Text beside the running text: headers, footers, footnotes, comments and text boxes."""
 _CHARACTERS: Final = {
     **dict.fromkeys((b"par", b"line", b"row", b"\n", b"\r"), "\n"),
     **dict.fromkeys((b"tab", b"cell"), "\t"),
@@ -83,6 +85,7 @@ class _RtfGroup:
     is_hidden: bool = False
     is_only_rtf: bool = False
     """Whether the text replaces HTML for readers of RTF."""
+    is_side_text: bool = False
     font: int = 0
     fallback_size: int = 1
     """Octets that follow a Unicode character for older readers."""
@@ -91,13 +94,15 @@ class _RtfGroup:
 class _RtfReader:
     """Collects the text of one document."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, with_side_texts: bool) -> None:
         self.is_html = False
+        self._with_side_texts = with_side_texts
         self._group = _RtfGroup()
         self._outer_groups: list[_RtfGroup] = []
         self._code_page = 1252
         self._font_pages: dict[int, int] = {}
-        self._pieces: list[str] = []
+        self._running_pieces: list[str] = []
+        self._side_pieces: list[str] = []
         self._octets = bytearray()
         self._skipped = 0
 
@@ -116,8 +121,13 @@ class _RtfReader:
             else:
                 self._apply_control(word or symbol, int(number or 1))
         self._decode_octets()
+        shown = "".join(self._running_pieces + self._side_pieces)
         # Characters beyond 16 bits are written as two surrogates.
-        return "".join(self._pieces).encode("utf-16", "surrogatepass").decode("utf-16", "replace").replace("\0", "")
+        return shown.encode("utf-16", "surrogatepass").decode("utf-16", "replace").replace("\0", "")
+
+    @property
+    def _pieces(self) -> list[str]:
+        return self._side_pieces if self._group.is_side_text else self._running_pieces
 
     @property
     def _is_shown(self) -> bool:
@@ -140,6 +150,9 @@ class _RtfReader:
             if self._is_shown:
                 self._pieces.append(_CHARACTERS.get(word) or chr(number % 0x10000))
             self._skipped = self._group.fallback_size if word == b"u" else 0
+        elif word in _SIDE_GROUPS and self._with_side_texts:
+            self._group = attrs.evolve(self._group, is_hidden=False, is_side_text=True)
+            self._side_pieces.append("\n")
         elif word in _HIDDEN_GROUPS:
             self._group = attrs.evolve(self._group, is_hidden=True)
         elif word == b"htmltag":
@@ -158,8 +171,11 @@ class _RtfReader:
             self.is_html = True
 
 
-def read_rtf(rtf: bytes) -> tuple[str, str]:
-    """Return the text of a document and its media type: the HTML from which it was made, else its plain text."""
-    reader = _RtfReader()
+def read_rtf(rtf: bytes, *, with_side_texts: bool = False) -> tuple[str, str]:
+    """Return the text of a document and its media type: the HTML from which it was made, else its plain text.
+
+    `with_side_texts`: append its headers, footers, footnotes, comments and text boxes.
+    """
+    reader = _RtfReader(with_side_texts=with_side_texts)
     text = reader.read_text(rtf)
     return text, "text/html" if reader.is_html else "text/plain"

@@ -3,17 +3,24 @@
 import io
 import zipfile
 from base64 import encodebytes
+from collections.abc import Sequence
 
 
-def make_pdf(text: str, *, annotations: str = "", pages: tuple[int, ...] = (3,)) -> bytes:
-    """Return a page without a table of objects, which readers then make themselves. Only page 3 exists."""
+def make_pdf(text: str, *, annotations: str = "", pages: tuple[int, ...] = (3,), glyphs: Sequence[str] = ()) -> bytes:
+    """Return a page without a table of objects, which readers then make themselves. Only page 3 exists.
+
+    `glyphs`: the characters that A, B, C and so on in `text` stand for.
+    """
     tree = f"/Count {len(pages)}/Kids[{' '.join(f'{page} 0 R' for page in pages)}]"
-    font = "<</Font<</F<</Type/Font/Subtype/Type1/BaseFont/Courier>>>>>>"
+    font = "<</Font<</F<</Type/Font/Subtype/Type1/BaseFont/Courier/ToUnicode 5 0 R>>>>>>"
     drawing = f"BT /F 9 Tf 9 9 Td ({text}) Tj ET"
+    pairs = "".join(f"<{code:x}><{glyph.encode('utf-16-be').hex()}>" for code, glyph in enumerate(glyphs, ord("A")))
+    characters = f"{len(glyphs)} beginbfchar {pairs} endbfchar"
     return (
         f"%PDF-1.4\n1 0 obj<</Type/Catalog/Pages 2 0 R>>endobj\n2 0 obj<</Type/Pages{tree}>>endobj\n"
         f"3 0 obj<</Type/Page/Parent 2 0 R/MediaBox[0 0 500 500]/Resources{font}"
         f"/Annots[{annotations}]/Contents 4 0 R>>endobj\n"
+        f"5 0 obj<</Length {len(characters)}>>stream\n{characters}\nendstream endobj\n"
         f"4 0 obj<</Length {len(drawing)}>>stream\n{drawing}\nendstream endobj\ntrailer<</Root 1 0 R>>"
     ).encode()
 
