@@ -3,6 +3,7 @@
 import fnmatch
 import os
 from collections.abc import Collection, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Final
 
@@ -11,8 +12,8 @@ from sora.admin.migration.maildir import scripts, subscriptions_file, writing
 from sora.admin.migration.maildir.export_mailbox import DISK_FULL_ERRORS, ExportOptions, MailboxExport
 from sora.admin.migration.maildir.folder_names import encode_mailbox
 from sora.admin.migration.maildir.import_account import QUOTA_FILE, SPECIAL_USES_FILE
-from sora.admin.migration.maildir.recorded_messages import record_stored_pending
-from sora.admin.migration.maildir.state_database import MaildirStateDatabase, open_state
+from sora.admin.migration.maildir.recorded_messages import use_state
+from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.admin.migration.safe_files import PathMissing, PathUnreadable, open_folder
 from sora.core.errors import NoSuchMailbox
 from sora.core.mailbox.names import INBOX
@@ -103,7 +104,6 @@ class AccountExport:
         except NoSuchMailbox:
             self._report.add_remark(row.name, "it was deleted meanwhile")
             return
-        await record_stored_pending(self._run.make_importer(self._account), self._state, opened.mailbox)
         entries = await self._store.grants.read_acl_entries(row.id)
         work = MailboxExport(
             self._run, self._exporter, self._state, self._options, self._report, root=root, path=path, opened=opened
@@ -165,14 +165,10 @@ async def export_maildir(run: BulkRun, options: ExportOptions, report: AccountRe
     account = await store.accounts.read_account(report.account)
     if not (options.dry_run or options.is_after_move):
         make_maildir(Path(report.path))
-    state = open_state(report, account, is_written=not options.dry_run, is_maildir=True)
-    bodies = run.storage.make_bulk_reader()
-    try:
-        exporter = MailboxExporter(store.messages, bodies)
-        await AccountExport(run, exporter, state, options, account=account, report=report).export_account()
-    finally:
-        bodies.close()
-        state.close()
+    async with use_state(run, report, account, is_written=not options.dry_run, is_maildir=True) as state:
+        with closing(run.storage.make_bulk_reader()) as bodies:
+            exporter = MailboxExporter(store.messages, bodies)
+            await AccountExport(run, exporter, state, options, account=account, report=report).export_account()
     if options.sieve_path is not None:
         if options.dry_run:
             report.scripts = len(await store.scripts.list_script_rows(account.id))

@@ -19,8 +19,8 @@ from sora.admin.migration.maildir.folders import (
     is_mailbox_root,
 )
 from sora.admin.migration.maildir.import_mailbox import ImportOptions, MailboxImport
-from sora.admin.migration.maildir.recorded_messages import delete_vanished, record_stored_pending
-from sora.admin.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase, open_state, remove_state
+from sora.admin.migration.maildir.recorded_messages import delete_vanished, use_state
+from sora.admin.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase, remove_state
 from sora.admin.migration.safe_files import PathUnreadable, open_folder, open_folder_at, read_control_file
 from sora.core.errors import LimitReached, MailboxNameInvalid, OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
@@ -184,17 +184,13 @@ class AccountImport:
                 continue
             if name in rows and rows[name].id == mailbox_record.id:
                 if any(other.startswith(f"{name}/") for other in remaining_names):
-                    await self._delete_imported_messages(rows[name])
+                    files = self._state.list_messages(name)
+                    self._report.deleted += await delete_vanished(self._store, self._state, rows[name], files)
                 else:
                     await self._store.mailboxes.delete(self._account.id, name, IMPORT_ACTOR)
                     remaining_names = remaining_names - {name}
                     self._report.add_remark(name, "it no longer exists there, and was deleted")
             self._state.forget_mailbox(name)
-
-    async def _delete_imported_messages(self, row: MailboxRow) -> None:
-        state = self._state
-        await record_stored_pending(self._importer, state, row)
-        self._report.deleted += await delete_vanished(self._store, state, row, state.list_messages(row.name))
 
     # ------------------------------------------------------------ subscriptions, special uses, rights and quota
 
@@ -333,13 +329,10 @@ async def import_maildir(run: BulkRun, options: ImportOptions, report: AccountRe
     options = attrs.evolve(
         options, is_after_move=is_after_move, waits_for_uids=options.is_part_of_move and not is_after_move
     )
-    state = open_state(report, account, is_written=not options.dry_run, is_maildir=options.public)
-    try:
+    async with use_state(run, report, account, is_written=not options.dry_run, is_maildir=options.public) as state:
         await AccountImport(run, state, options, account=account, report=report).import_account()
         if options.sieve_path is not None and not is_after_move:
             await _import_scripts(run, report, account, Path(options.sieve_path), dry_run=options.dry_run)
-    finally:
-        state.close()
     if options.clean and not options.dry_run:
         remove_state(Path(report.path) / FILE_NAME)
 

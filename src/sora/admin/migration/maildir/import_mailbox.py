@@ -30,7 +30,7 @@ from sora.admin.migration.maildir.reading import (
     make_signature,
     read_sizes_and_dates,
 )
-from sora.admin.migration.maildir.recorded_messages import delete_vanished, find_unrecorded, record_stored_pending
+from sora.admin.migration.maildir.recorded_messages import delete_vanished, find_unrecorded
 from sora.admin.migration.maildir.state_database import (
     ImportedMailbox,
     ImportedMessage,
@@ -156,7 +156,7 @@ class MailboxImport:
         `row` is the mailbox if the account has it already.
         """
         run, options, state = self._run, self._options, self._state
-        mailbox_record = await self._find_record(row)
+        mailbox_record = self._find_record(row)
         now = await run.threads.run(make_signature, self._root, self._folder.path)
         imported = state.list_messages(self._name) if mailbox_record is not None else {}
         if mailbox_record is not None and now and now == mailbox_record.signature:
@@ -207,7 +207,7 @@ class MailboxImport:
         self._record_mailbox(mailbox, now if covers_all_dates and len(self._report.problems) == problems else "")
         state.commit()
 
-    async def _find_record(self, row: MailboxRow | None) -> ImportedMailbox | None:
+    def _find_record(self, row: MailboxRow | None) -> ImportedMailbox | None:
         """Return the record of the last run, or delete one that is no longer valid."""
         options = self._options
         record = None if options.again else self._state.find_mailbox(self._name)
@@ -216,8 +216,6 @@ class MailboxImport:
             record = None
         if record is None and not options.dry_run:
             self._state.forget_mailbox(self._name)
-        if record is not None and row is not None:
-            await record_stored_pending(self._importer, self._state, row)
         return record
 
     def _find_returned(self, row: MailboxRow | None, imported: dict[str, ImportedMessage]) -> list[str]:

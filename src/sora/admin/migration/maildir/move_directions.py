@@ -4,6 +4,7 @@ import os
 import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 from typing import Any, Final, TypeVar
 
@@ -17,13 +18,8 @@ from sora.admin.migration.maildir.export_account import export_maildir
 from sora.admin.migration.maildir.export_mailbox import ExportOptions
 from sora.admin.migration.maildir.import_account import import_maildir
 from sora.admin.migration.maildir.import_mailbox import ImportOptions
-from sora.admin.migration.maildir.recorded_messages import record_stored_pending
-from sora.admin.migration.maildir.state_database import (
-    ImportedMessage,
-    MaildirStateDatabase,
-    MessageToRecord,
-    open_state,
-)
+from sora.admin.migration.maildir.recorded_messages import use_state
+from sora.admin.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord
 from sora.admin.migration.safe_files import PathUnreadable
 from sora.core.account_name import parse_listed_name
 from sora.mail.importing import ExportedMessage, MailboxExporter
@@ -233,22 +229,17 @@ class MoveToDovecot(MoveDirection):
     async def _save_late_mail(self) -> AccountReport:
         """Store messages that arrived here late in Dovecot, if its mail is no Maildir. Raises `PathUnreadable`."""
         tools, store, report = self.tools, self.tools.run.storage.store, AccountReport(self.user, self.location.maildir)
-        state = open_state(report, self.account, is_written=True)
-        bodies = tools.run.storage.make_bulk_reader()
-        try:
+        async with use_state(tools.run, report, self.account, is_written=True) as state:
             if not state.is_complete:
                 raise PathUnreadable("the record of the export is missing, so that late messages cannot be found")
-            for row in (await store.mailboxes.read_listing(self.account.id)).mailboxes:
-                await record_stored_pending(tools.run.make_importer(self.account), state, row)
-                exported_uids = {message.uid for message in state.list_messages(row.name).values()}
-                opened = await store.mailboxes.open(self.account.id, row.name, claim_recent=False)
-                late_uids = [uid for uid in opened.columns.uids if uid not in exported_uids]
-                async for part in MailboxExporter(store.messages, bodies).read_messages(row.id, late_uids):
-                    for message in part:
-                        await self._save_message(report, state, row.name, message)
-        finally:
-            bodies.close()
-            state.close()
+            with closing(tools.run.storage.make_bulk_reader()) as bodies:
+                for row in (await store.mailboxes.read_listing(self.account.id)).mailboxes:
+                    exported_uids = {message.uid for message in state.list_messages(row.name).values()}
+                    opened = await store.mailboxes.open(self.account.id, row.name, claim_recent=False)
+                    late_uids = [uid for uid in opened.columns.uids if uid not in exported_uids]
+                    async for part in MailboxExporter(store.messages, bodies).read_messages(row.id, late_uids):
+                        for message in part:
+                            await self._save_message(report, state, row.name, message)
         return report
 
     async def _save_message(

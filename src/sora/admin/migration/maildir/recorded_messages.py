@@ -1,9 +1,12 @@
 """Keeps the state database and a mailbox in step, also if a run is killed between its changes of the two."""
 
-from collections.abc import Collection
+from collections.abc import AsyncIterator, Collection
+from contextlib import asynccontextmanager, closing
 
-from sora.admin.migration.maildir.state_database import MaildirStateDatabase
+from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.maildir.state_database import MaildirStateDatabase, open_state
 from sora.mail.importing import IMPORT_ACTOR, MailboxImporter, MessageFingerprint
+from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import MailboxRow
 
@@ -20,13 +23,22 @@ async def find_unrecorded(
     return {fingerprint: [uid for uid in uids if uid not in recorded] for fingerprint, uids in present.items()}
 
 
-async def record_stored_pending(importer: MailboxImporter, state: MaildirStateDatabase, row: MailboxRow) -> None:
-    """Record the messages that a killed import has stored, so that they count as copies of their files."""
-    record, pending = state.find_mailbox(row.name), state.list_pending(row.name)
-    if record is not None and pending:
-        present = await find_unrecorded(importer, state, row, record.uid_next)
-        found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
-        state.record_messages(row.name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
+@asynccontextmanager
+async def use_state(
+    run: BulkRun, report: AccountReport, account: AccountRow, *, is_written: bool, is_maildir: bool = False
+) -> AsyncIterator[MaildirStateDatabase]:
+    """Keep the state database open while the context lasts; for the arguments and errors see `open_state`.
+
+    The messages that a killed import has stored are recorded first, so that they count as copies of their files.
+    """
+    with closing(open_state(report, account, is_written=is_written, is_maildir=is_maildir)) as state:
+        records = state.list_mailboxes()
+        for row in (await run.storage.store.mailboxes.read_listing(account.id)).mailboxes:
+            if row.name in records and (pending := state.list_pending(row.name)):
+                present = await find_unrecorded(run.make_importer(account), state, row, records[row.name].uid_next)
+                found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
+                state.record_messages(row.name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
+        yield state
 
 
 async def delete_vanished(
