@@ -38,6 +38,7 @@ async def use_state(
                 present = await find_unrecorded(run.make_importer(account), state, row, records[row.name].uid_next)
                 found = [(one, present.get((bytes.fromhex(one.hash), one.arrived))) for one in pending]
                 state.record_messages(row.name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
+                state.record_pending(row.name, ())
         yield state
 
 

@@ -6,6 +6,7 @@ from pathlib import Path
 from sora.admin.migration.maildir import import_mailbox, reading
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
+from sora.mail.importing import IMPORT_ACTOR
 from sora.storage.interfaces.model import FlagChange
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.admin.migration.maildir.account import AccountCase
@@ -77,6 +78,17 @@ class KilledRunTests(AccountCase):
         gone.unlink()
         self.assertEqual(self.import_maildir(preserve_uids=True, delete=True).deleted, 1)
         self.assertEqual(self.read_flags(), ([FLAGGED], {}))
+
+    def test_message_that_returns_in_sora_is_not_taken_for_the_one_that_a_killed_run_has_stored(self) -> None:
+        file = self.made.add("", mail("One"), 1, "")
+        killing = self.patch(MaildirStateDatabase, "record_messages", lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.import_maildir, preserve_uids=True)
+        killing.restore()
+        self.get_result(self.store.messages.copy(self.row().id, [1], self.row("Trash").id))
+        file.unlink()
+        self.assertEqual(self.import_maildir(preserve_uids=True, delete=True).deleted, 1)
+        self.get_result(self.store.messages.move(self.row("Trash").id, [1], self.row().id, IMPORT_ACTOR))
+        self.assertEqual((self.import_maildir(preserve_uids=True, delete=True).deleted, self.row().messages), (0, 1))
 
     def test_export_writes_no_second_file_for_a_message_that_was_stored_but_not_recorded(self) -> None:
         file = self.made.add("", mail("One"), 1, "")

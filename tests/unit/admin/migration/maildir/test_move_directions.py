@@ -1,0 +1,53 @@
+"""Tests of the move back to a Dovecot whose mail is no Maildir, so that the Maildir here is a copy."""
+
+from types import SimpleNamespace
+from typing import Any
+
+from sora.admin.migration.maildir.dovecot import DovecotMailLocation
+from sora.admin.migration.maildir.import_mailbox import ImportOptions
+from sora.admin.migration.maildir.move_directions import MoveToDovecot, MoveTools
+from sora.admin.migration.maildir.state_database import MaildirStateDatabase
+from tests.integration.admin.dovecot_maildir import mail
+from tests.unit.admin.migration.maildir.account import ANN, AccountCase
+
+
+class MoveBackTests(AccountCase):
+    """Ann's message `One` was copied from Dovecot."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.made.add("", mail("One"), 1, "")
+        self.import_maildir(preserve_uids=True)
+        self.saved: list[tuple[str, bytes]] = []
+        self.steps: list[str] = []
+        self.location = DovecotMailLocation(str(self.made.path), None, is_copy=True)
+        dovecot: Any = SimpleNamespace(
+            find_mail_location=lambda *_, **__: self.location,
+            save_message=lambda _, mailbox, raw: self.saved.append((mailbox, raw)),
+        )
+        self.tools = MoveTools(
+            run=self.make_run(),
+            dovecot=dovecot,
+            staging="",
+            options=ImportOptions(size_max=100_000, preserve_uids=True, delete=True, is_part_of_move=True),
+            report_step=lambda _, text: self.steps.append(text),
+        )
+
+    def fetch_late_mail(self) -> None:
+        self.get_result(MoveToDovecot(self.tools, self.account, ANN, self.location).fetch_late_mail())
+
+    def test_late_message_is_saved_in_dovecot_once(self) -> None:
+        self.get_result(
+            self.tools.run.make_appender().append(self.row().id, mail("Late"), account=self.account.id, address=ANN)
+        )
+        self.fetch_late_mail()
+        self.fetch_late_mail()
+        self.assertEqual(self.saved, [("INBOX", mail("Late"))])
+
+    def test_message_that_a_killed_import_has_stored_is_not_saved_in_dovecot_again(self) -> None:
+        self.made.add("", mail("Two"), 2, "")
+        killing = self.patch(MaildirStateDatabase, "record_messages", lambda *_: 1 / 0)
+        self.assertRaises(self.failureException, self.import_maildir, preserve_uids=True)
+        killing.restore()
+        self.fetch_late_mail()
+        self.assertEqual((self.row().messages, self.saved), (2, []))
