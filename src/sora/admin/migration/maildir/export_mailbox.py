@@ -19,6 +19,7 @@ from sora.admin.migration.bulk_run import AccountReport, BulkRun
 from sora.admin.migration.maildir import acl_file, file_names, keyword_letters, uidlist, unique_ids, writing
 from sora.admin.migration.maildir.folder_names import FolderLayout
 from sora.admin.migration.maildir.reading import MaildirFile, list_mailbox
+from sora.admin.migration.maildir.recorded_messages import find_misleading_names
 from sora.admin.migration.maildir.state_database import (
     ImportedMailbox,
     ImportedMessage,
@@ -133,6 +134,9 @@ class MailboxExport:
             state.forget_mailbox(name)
         # A run that was killed may have written messages without recording them.
         unnoted = {file: done for file, done in self._find_exported(files.files).items() if file not in before}
+        unnoted_uids = {file: done.uid for file, done in unnoted.items()}
+        for file in await find_misleading_names(self._run.storage.store, self._row, unnoted_uids):
+            del unnoted[file]
         state.record_messages(name, [MessageToRecord(file, file, "", 0, done) for file, done in unnoted.items()])
         before |= unnoted
         present_files = {file_names.strip_flags(file.name): file for file in files.files}

@@ -30,7 +30,7 @@ from sora.admin.migration.maildir.reading import (
     make_signature,
     read_sizes_and_dates,
 )
-from sora.admin.migration.maildir.recorded_messages import delete_vanished, find_unrecorded
+from sora.admin.migration.maildir.recorded_messages import delete_vanished, find_misleading_names, find_unrecorded
 from sora.admin.migration.maildir.state_database import (
     ImportedMailbox,
     ImportedMessage,
@@ -240,12 +240,14 @@ class MailboxImport:
             return {}
         letters = {word.lower(): letter for letter, word in self._files.keywords.items()}
         stored_flags = await self._importer.read_flags(row)
+        uids = {name: uid for name, (uid, validity) in numbers_by_name.items() if validity == row.uid_validity}
+        misleading_names = await find_misleading_names(self._run.storage.store, row, uids)
         unrecorded = {
             name: ImportedMessage(
                 uid, file_names.read_letters(file_names.format_flags(*_replace_keywords(stored_flags[uid], letters)))
             )
-            for name, (uid, uid_validity) in numbers_by_name.items()
-            if uid_validity == row.uid_validity and uid in stored_flags
+            for name, uid in uids.items()
+            if uid in stored_flags and name not in misleading_names
         }
         self._state.record_messages(
             self._name, [MessageToRecord(name, name, "", 0, done) for name, done in unrecorded.items()]

@@ -1,14 +1,15 @@
 """Keeps the state database and a mailbox in step, also if a run is killed between its changes of the two."""
 
-from collections.abc import AsyncIterator, Collection
+from collections.abc import AsyncIterator, Collection, Mapping
 from contextlib import asynccontextmanager, closing
 
 from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.maildir.file_names import make_exported_name, strip_sizes
 from sora.admin.migration.maildir.state_database import MaildirStateDatabase, open_state
-from sora.mail.importing import IMPORT_ACTOR, MailboxImporter, MessageFingerprint
+from sora.mail.importing import IMPORT_ACTOR, PAGE, MailboxImporter, MessageFingerprint
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.model import MailboxRow
+from sora.storage.interfaces.model import FetchWant, MailboxRow
 
 
 async def find_unrecorded(
@@ -40,6 +41,20 @@ async def use_state(
                 state.record_messages(row.name, [one.make_record(uids.pop(0)) for one, uids in found if uids])
                 state.record_pending(row.name, ())
         yield state
+
+
+async def find_misleading_names(store: MailStore, row: MailboxRow, uids_by_file: Mapping[str, int]) -> set[str]:
+    """Return the exported files whose names have the numbers of a message in a mailbox, but not its date.
+
+    They were moved there from another mailbox: imported mailboxes can have the same UIDVALIDITY.
+    """
+    uids, names = sorted(set(uids_by_file.values())), {}
+    for start in range(0, len(uids), PAGE):
+        for message in await store.messages.fetch(row.id, uids[start : start + PAGE], FetchWant.INTERNAL_DATE):
+            if message.internal_date is not None:
+                arrived = message.internal_date.timestamp()
+                names[message.uid] = make_exported_name(message.uid, row.uid_validity, arrived)
+    return {file for file, uid in uids_by_file.items() if uid in names and names[uid] != strip_sizes(file)}
 
 
 async def delete_vanished(

@@ -119,6 +119,26 @@ class VanishedFileTests(AccountCase):
         self.assertEqual(self.export_maildir().messages, 1)
         self.assertEqual((self.import_maildir(preserve_uids=True, delete=True).deleted, self.row().messages), (0, 1))
 
+    def test_exported_file_that_is_moved_to_a_mailbox_with_the_same_uid_validity_is_imported(self) -> None:
+        self.move_exported_file()
+        self.import_maildir(preserve_uids=True, delete=True)
+        self.assertEqual((self.row().messages, self.row("Work").messages), (0, 2))
+
+    def test_export_takes_no_file_from_a_mailbox_with_the_same_uid_validity_for_its_message(self) -> None:
+        self.move_exported_file().unlink()
+        self.assertEqual(self.export_maildir(patterns=("Work",)).messages, 1)
+
+    def move_exported_file(self) -> Path:
+        """Move an exported file from INBOX to Work, and return the file that has the same numbers there."""
+        work = self.made.mailbox(".Work", 1_600_000_001, uid_next=1)
+        first, second = self.made.add("", mail("One"), 1, ""), self.made.add(".Work", mail("Two"), 1, "")
+        self.import_maildir(preserve_uids=True)
+        first.unlink()
+        self.export_maildir()
+        [exported] = self.made.path.glob("*/*.sora*")
+        exported.rename(work / "cur" / exported.name)
+        return second
+
     def import_parent_and_child(self) -> Path:
         """Import two mailboxes with a message in each, and return the folder of the parent."""
         for number, folder in enumerate((".Work", ".Work.Old")):
