@@ -156,6 +156,8 @@ class MailboxImport:
         `row` is the mailbox if the account has it already.
         """
         run, options, state = self._run, self._options, self._state
+        if options.waits_for_uids and row is not None:
+            await self._detach_lost(row)
         mailbox_record = self._find_record(row)
         now = await run.threads.run(make_signature, self._root, self._folder.path)
         imported = state.list_messages(self._name) if mailbox_record is not None else {}
@@ -206,6 +208,13 @@ class MailboxImport:
             await self._importer.number_mailbox(mailbox, MailboxNumbering(numbers.uid_validity, numbers.uid_next))
         self._record_mailbox(mailbox, now if covers_all_dates and len(self._report.problems) == problems else "")
         state.commit()
+
+    async def _detach_lost(self, row: MailboxRow) -> None:
+        """Make files count as new whose copies the mailbox has lost before the switch, for example by a restore."""
+        stored_uids = (await self._importer.read_flags(row)).keys()
+        recorded = self._state.list_messages(self._name)
+        if lost_files := [file for file, done in recorded.items() if done.uid not in stored_uids]:
+            self._state.detach_files(self._name, lost_files)
 
     def _find_record(self, row: MailboxRow | None) -> ImportedMailbox | None:
         """Return the record of the last run, or delete one that is no longer valid."""

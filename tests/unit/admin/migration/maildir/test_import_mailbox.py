@@ -208,6 +208,18 @@ class ReturningMessageTests(AccountCase):
         self.assertEqual(self.run_pass(), [500])
 
 
+class RestoredDatabaseTests(AccountCase):
+    """The account has lost a copied message, as by a restore, which also raises UIDNEXT."""
+
+    def test_move_copies_the_message_again_although_its_folder_is_unchanged(self) -> None:
+        self.patch(import_mailbox, "make_signature", lambda *_: "unchanged")
+        self.made.add("", mail("One"), 1, "")
+        self.import_maildir(preserve_uids=True, delete=True, is_part_of_move=True)
+        self.get_result(self.store.messages.remove(self.row().id, [1], IMPORT_ACTOR))
+        passes = [self.import_maildir(preserve_uids=True, delete=True, is_part_of_move=True) for _ in range(2)]
+        self.assertEqual(([report.messages for report in passes], self.row().messages), ([1, 0], 1))
+
+
 class KeywordTests(AccountCase):
     """Keywords of both servers."""
 
