@@ -102,8 +102,11 @@ class AccountImport:
                 await self._import_mailbox(root, folder, rows.get(folder.name))
             if self._options.dry_run or self._options.is_after_move:
                 return
-            if self._options.delete and not self._report.problems and not self._options.patterns:
+            deletes = self._options.delete and not self._options.patterns
+            if deletes and not self._report.problems:
                 await self._delete_gone(rows)
+            elif deletes and self._options.is_part_of_move and all(isinstance(one, MaildirFolder) for one in folders):
+                await self._delete_second_copies(rows)
             if data:
                 await self._apply_subscriptions(file, data, set(listing.subscriptions), rows, first=first)
             await self._assign_special_uses(root)
@@ -191,6 +194,14 @@ class AccountImport:
                     remaining_names = remaining_names - {name}
                     self._report.add_remark(name, "it no longer exists there, and was deleted")
             self._state.forget_mailbox(name)
+
+    async def _delete_second_copies(self, rows: dict[str, MailboxRow]) -> None:
+        """Delete those messages of vanished mailboxes that were also copied to other mailboxes, as after a renaming."""
+        state = self._state
+        for name, record in state.list_mailboxes().items():
+            if name not in self._names.values() and name in rows and rows[name].id == record.id:
+                files = state.find_copied_twice(name, state.list_messages(name))
+                self._report.deleted += await delete_vanished(self._store, state, rows[name], files)
 
     # ------------------------------------------------------------ subscriptions, special uses, rights and quota
 

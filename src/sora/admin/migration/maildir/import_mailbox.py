@@ -5,7 +5,7 @@ batches are then stored one after the other. So UIDs ascend, and the last record
 """
 
 from collections import deque
-from collections.abc import AsyncIterator, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from datetime import datetime
 from operator import itemgetter
 from typing import Final
@@ -197,8 +197,8 @@ class MailboxImport:
             state.commit()
             return
         await self._change_flags(mailbox, imported)
-        if options.delete and len(self._report.problems) == problems:
-            vanished_files = imported.keys() - {file_names.strip_flags(file.name) for file in self._files.files}
+        if options.delete:
+            vanished_files = self._choose_vanished(imported, has_problems=len(self._report.problems) > problems)
             self._report.deleted += await delete_vanished(run.storage.store, state, mailbox, vanished_files)
         covers_all_dates = options.since is None and options.until is None
         if self._keeps_uids and covers_all_dates:
@@ -233,6 +233,18 @@ class MailboxImport:
             return []
         uids = {file_names.strip_flags(file.name): file.uid or 0 for file in self._files.files}
         return [name for name, done in imported.items() if uids.get(name, 0) > done.uid]
+
+    def _choose_vanished(self, imported: dict[str, ImportedMessage], *, has_problems: bool) -> Collection[str]:
+        """Return the vanished files whose copies are to be deleted.
+
+        A file with a problem may be a vanished one under another name. Then only a move deletes messages, because no
+        run follows the switch, and only those of which the account has another copy.
+        """
+        files = imported.keys() - {file_names.strip_flags(file.name) for file in self._files.files}
+        if not (files and has_problems):
+            return files
+        is_listed = all(file not in MESSAGE_FOLDERS for file, _ in self._files.complaints)
+        return self._state.find_copied_twice(self._name, files) if is_listed and self._options.is_part_of_move else ()
 
     async def _find_exported(
         self, row: MailboxRow | None, imported: dict[str, ImportedMessage]

@@ -8,7 +8,7 @@ and s3_uploaded_at. A message was copied if it has a `uid`, for the account that
 import json
 import os
 import sqlite3
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 from typing import Final
@@ -239,6 +239,18 @@ class MaildirStateDatabase:
             "SELECT filename, uid, flags FROM messages WHERE mailbox = ? AND uid IS NOT NULL", (name,)
         )
         return {file: ImportedMessage(uid, letters or "") for file, uid, letters in rows}
+
+    def find_copied_twice(self, name: str, files: Collection[str]) -> list[str]:
+        """Return those files of a mailbox whose content was also copied from another file, in any mailbox."""
+        hashes, other_hashes = {}, set()
+        for mailbox, file, digest in self._database.execute(
+            "SELECT mailbox, filename, hash FROM messages WHERE uid IS NOT NULL AND hash != ''"
+        ):
+            if mailbox == name and file in files:
+                hashes[file] = digest
+            elif not file.startswith("/"):
+                other_hashes.add(digest)
+        return [file for file, digest in hashes.items() if digest in other_hashes]
 
     def record_messages(self, name: str, messages: Iterable[MessageToRecord]) -> None:
         """Store the records of copied messages."""

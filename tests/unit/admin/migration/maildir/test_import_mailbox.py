@@ -220,6 +220,55 @@ class RestoredDatabaseTests(AccountCase):
         self.assertEqual(([report.messages for report in passes], self.row().messages), ([1, 0], 1))
 
 
+class MoveWithProblemsTests(AccountCase):
+    """INBOX has a file that cannot be copied, and the user refiles mail between two passes of a move."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.work = self.made.mailbox(".Work", 1_600_000_002, uid_next=1)
+        self.made.add("", b"", 1, "")
+        self.file = self.made.add("", mail("One"), 2, "")
+        self.made.add(".Work", mail("Two"), 1, "")
+        self.run_passes()
+
+    def run_passes(self) -> None:
+        for _ in range(2):
+            self.assertTrue(self.import_maildir(preserve_uids=True, delete=True, is_part_of_move=True).problems)
+
+    def move_file(self, folder: Path) -> Path:
+        with (folder / "dovecot-uidlist").open("a") as lines:
+            lines.write(f"500 :{self.file.name.partition(':')[0]}\n")
+        return self.file.rename(folder / "cur" / self.file.name)
+
+    def test_moved_message_is_only_in_its_new_mailbox(self) -> None:
+        self.move_file(self.work)
+        self.run_passes()
+        self.assertEqual((self.row().messages, self.row("Work").messages), (0, 2))
+
+    def test_message_that_was_moved_away_and_back_is_there_once(self) -> None:
+        self.move_file(self.made.path)
+        self.run_passes()
+        self.assertEqual(self.row().messages, 1)
+
+    def test_message_stays_if_its_moved_file_cannot_be_copied(self) -> None:
+        self.move_file(self.work).write_bytes(b"")
+        self.run_passes()
+        self.assertEqual((self.row().messages, self.row("Work").messages), (1, 1))
+
+    def test_message_in_two_mailboxes_stays_in_one_that_cannot_be_listed(self) -> None:
+        self.made.add(".Work", mail("One"), 2, "")
+        self.run_passes()
+        (self.work / "cur").rename(self.work / "tmp" / "cur")
+        (self.work / "cur").symlink_to("tmp/cur")
+        self.run_passes()
+        self.assertEqual((self.row().messages, self.row("Work").messages), (1, 2))
+
+    def test_messages_of_a_renamed_mailbox_are_only_under_the_new_name(self) -> None:
+        self.work.rename(self.made.path / ".Job")
+        self.run_passes()
+        self.assertEqual((self.row("Work").messages, self.row("Job").messages), (0, 1))
+
+
 class KeywordTests(AccountCase):
     """Keywords of both servers."""
 
