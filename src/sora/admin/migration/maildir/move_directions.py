@@ -89,6 +89,10 @@ class MoveDirection(ABC):
         """Whether the user has moved already."""
 
     @abstractmethod
+    async def find_problems(self) -> list[str]:
+        """Return the problems that are known before the new server is changed."""
+
+    @abstractmethod
     async def prepare(self) -> None:
         """Do what is necessary before the first pass."""
 
@@ -127,6 +131,9 @@ class MoveToSora(MoveDirection):
     @property
     def has_moved(self) -> bool:
         return self.account.moved_at is not None
+
+    async def find_problems(self) -> list[str]:
+        return []
 
     async def prepare(self) -> None:
         """Do nothing."""
@@ -168,9 +175,11 @@ class MoveToDovecot(MoveDirection):
     def has_moved(self) -> bool:
         return self.account.moved_at is None
 
+    async def find_problems(self) -> list[str]:
+        """Import the mail that only Dovecot has. Without the record of the import, an export writes all mail again."""
+        return await self._import_arrived()
+
     async def prepare(self) -> None:
-        if self.location.is_copy:
-            await self._import_arrived()
         await self._export_to_dovecot(empty=True)
         await self._raise_modseqs()
 

@@ -15,7 +15,6 @@ import attrs
 from twisted.internet.defer import CancelledError
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.maildir.move_directions import MoveFailed, MoveToDovecot, MoveTools, MoveToSora
 from sora.admin.migration.safe_files import PathUnreadable
 from sora.core.errors import SoraError
@@ -82,15 +81,16 @@ class AccountMoves:
         )
         move = (MoveToDovecot if plan.to_dovecot else MoveToSora)(tools, account, user, home)
         if move.has_moved:
-            self._check_report(await move.fetch_late_mail(), plan)
+            self._check_problems((await move.fetch_late_mail()).problems, plan)
             await self._accounts.set_backend(account.id, plan.backend)
             self._report_step(user, f"{_describe_backend(plan.backend)}, and has moved already")
             return
         self._report_step(user, f"{_describe_backend(account.backend)} until now; the mail is being copied")
+        self._check_problems(await move.find_problems(), plan)
         await move.prepare()
         for _ in range(PASSES_MAX):
             began = time.monotonic()
-            self._check_report(await move.run_pass(), plan)
+            self._check_problems((await move.run_pass()).problems, plan)
             if time.monotonic() - began < SHORT_PASS:
                 break
         began = time.monotonic()
@@ -98,7 +98,7 @@ class AccountMoves:
             await move.wait_until_quiet()
             for number in range(LAST_PASSES_MAX):
                 report = await move.run_pass()
-                self._check_report(report, plan)
+                self._check_problems(report.problems, plan)
                 if number and not (report.messages or report.flagged or report.deleted):
                     break
             else:
@@ -113,8 +113,8 @@ class AccountMoves:
         await move.fetch_late_mail()
 
     @staticmethod
-    def _check_report(report: AccountReport, plan: MovePlan) -> None:
-        if report.problems and not plan.ignores_problems:
+    def _check_problems(problems: Sequence[str], plan: MovePlan) -> None:
+        if problems and not plan.ignores_problems:
             raise MoveFailed("some mail could not be copied; --despite-problems moves the user without it")
 
     @asynccontextmanager

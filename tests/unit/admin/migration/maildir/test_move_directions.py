@@ -6,7 +6,8 @@ from typing import Any
 from sora.admin.migration.maildir.dovecot import DovecotMailLocation
 from sora.admin.migration.maildir.import_mailbox import ImportOptions
 from sora.admin.migration.maildir.move_directions import MoveToDovecot, MoveTools
-from sora.admin.migration.maildir.state_database import MaildirStateDatabase
+from sora.admin.migration.maildir.moves import AccountMoves, MovePlan
+from sora.admin.migration.maildir.state_database import FILE_NAME, MaildirStateDatabase
 from tests.integration.admin.dovecot_maildir import mail
 from tests.unit.admin.migration.maildir.account import ANN, AccountCase
 
@@ -51,3 +52,12 @@ class MoveBackTests(AccountCase):
         killing.restore()
         self.fetch_late_mail()
         self.assertEqual((self.row().messages, self.saved), (2, []))
+
+    def test_move_without_the_record_of_the_import_is_refused_before_it_writes_a_second_file(self) -> None:
+        self.get_result(self.store.accounts.pause(self.account.id, 30))
+        self.get_result(self.store.accounts.move_to_backend(self.account.id, "sora", is_served_here=True))
+        (self.made.path / FILE_NAME).unlink()
+        move = AccountMoves(self.tools).move_user(ANN, MovePlan(backend="", to_dovecot=True))
+        self.assertFalse(self.get_result(move))
+        self.assertIn("some mail could not be copied", self.steps[-1])
+        self.assertEqual(len([*self.made.path.glob("cur/*"), *self.made.path.glob("new/*")]), 1)
