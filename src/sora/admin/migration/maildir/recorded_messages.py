@@ -48,7 +48,7 @@ async def find_misleading_names(store: MailStore, row: MailboxRow, uids_by_file:
 
     They were moved there from another mailbox: imported mailboxes can have the same UIDVALIDITY.
     """
-    uids, names = sorted(set(uids_by_file.values())), {}
+    uids, names = sorted(set(uids_by_file.values())), dict[int, str]()
     for start in range(0, len(uids), PAGE):
         for message in await store.messages.fetch(row.id, uids[start : start + PAGE], FetchWant.INTERNAL_DATE):
             if message.internal_date is not None:
