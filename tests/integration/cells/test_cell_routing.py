@@ -193,6 +193,7 @@ class CellRoutingTests(CellTests):
 
     def ask_as_administrator(self) -> None:
         self.assertGreater(self.call_api("GET", f"/accounts/{BEN}")[1]["account_id"], 2**40)
+        self.assertEqual(self.call_api("GET", f"/accounts/{BEN}/messages")[0], 200)
         first = self.call_api("GET", "/accounts?limit=1")[1]
         second = self.call_api("GET", f"/accounts?limit=1&after={first['next_after']}")[1]
         self.assertEqual([page["accounts"][0]["email"] for page in (first, second)], [ANN, BEN])

@@ -41,7 +41,7 @@ from sora.storage.postgres.connection.server_checks import (
     examine_server,
 )
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings
-from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed
+from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed, make_silent_feed
 from sora.storage.postgres.schema.migrate import (
     PACKS_DELTA,
     TEXT_PACKS_DELTA,
@@ -411,7 +411,6 @@ class CellStores:
                 raise ConfigurationInvalid([text])
             # The nodes of the cell decide whether its settings are safe.
             examined = await examine_server(settings, reactor, unsafe=True)
-            silent_feed = ForwardedFeed(ChangePage())
             # Lookups need no bodies, so a mistake in the pool's object store does not hold up mail.
             store = await open_database(
                 configuration,
@@ -419,7 +418,7 @@ class CellStores:
                 reactor,
                 closers,
                 None,
-                silent_feed,
+                make_silent_feed(),
                 cells=self,
                 checks_objects=not self.is_serving,
             )

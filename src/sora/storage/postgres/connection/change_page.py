@@ -52,7 +52,7 @@ class ChangePage:
         self._lock = descriptor
         if descriptor is None:
             # Unlike a bytearray, a mapping needs memory only for the cells that are used.
-            memory, self.shared_memory = mmap.mmap(-1, _SIZE, mmap.MAP_PRIVATE), bytearray(shared_size)
+            memory, self.shared_memory = mmap.mmap(-1, _SIZE + slot * CELLS, mmap.MAP_PRIVATE), bytearray(shared_size)
         else:
             (watchers,) = _NUMBER.unpack(os.pread(descriptor, _NUMBER.size, _NUMBER.size * _WATCHERS))
             memory = mmap.mmap(descriptor, _SIZE + watchers * CELLS)

@@ -76,6 +76,11 @@ class ForwardedFeed(FeedListeners):
         self._change_page.set_watch(0, self._greatest_urgency)
 
 
+def make_silent_feed() -> ForwardedFeed:
+    """Return the feed of a database whose changes nobody forwards. It is never connected."""
+    return ForwardedFeed(ChangePage(slot=1))
+
+
 def _count_listener(counter: Counter[K], key: K, cancel: Callable[[], None]) -> Callable[[], None]:
     """Count a listener, and return the function that ends its subscription once."""
     counter[key] += 1
