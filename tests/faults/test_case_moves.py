@@ -2,6 +2,7 @@
 
 import os
 import random
+import shutil
 from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
@@ -36,6 +37,20 @@ class CopiedMoveTests(test_moves.LiveMoveTests):
     more = "namespace inbox {\n  inbox = yes\n  separator = /\n}\n"
     if SKIP_LONG:
         skip = SKIP_LONG
+
+    async def test_move_back_without_the_record_is_refused_until_the_mail_of_dovecot_is_set_aside(self) -> None:
+        sender, reader = await self.start_workers()
+        await self.wait_for_progress(sender, reader)
+        self.assertEqual(await in_thread(self.migrate, *TO_SORA), 0, self.said)
+        shutil.rmtree(self.copies / ANNA)
+        self.assertEqual(await in_thread(self.migrate, *TO_DOVECOT, "--despite-problems"), 1, self.said)
+        self.assertIn("the mail that Dovecot still has could be lost", self.said)
+        mail = self.copies.parent / ANNA / "mdbox"
+        mail.rename(mail.with_name("aside"))
+        shutil.rmtree(self.copies / ANNA)
+        self.assertEqual(await in_thread(self.migrate, *TO_DOVECOT, "--despite-problems"), 0, self.said)
+        await self.wait_for_progress(sender, reader)
+        await self.assert_nothing_lost(sender, reader)
 
 
 class EncryptedMoveTests(test_moves.LiveMoveTests):

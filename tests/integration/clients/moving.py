@@ -33,6 +33,8 @@ class MovingTests(ProxyTests):
     """Dovecot's `mail_location`."""
     more = ""
     """Additional Dovecot configuration."""
+    said = ""
+    """The output of the last `migrate`."""
 
     async def _set_up(self) -> None:
         await super()._set_up()

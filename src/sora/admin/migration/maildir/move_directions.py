@@ -90,7 +90,7 @@ class MoveDirection(ABC):
 
     @abstractmethod
     async def find_problems(self) -> list[str]:
-        """Return the problems that are known before the new server is changed."""
+        """Return the problems that are known before the new server is changed. Raises `MoveFailed`."""
 
     @abstractmethod
     async def prepare(self) -> None:
@@ -105,8 +105,8 @@ class MoveDirection(ABC):
         """Wait until the user has no connections to the old server. Raises `MoveFailed`."""
 
     @abstractmethod
-    async def finish(self) -> None:
-        """Complete the move after the last pass."""
+    async def finish(self) -> list[str]:
+        """Complete the move after the last pass, and return the problems."""
 
     @abstractmethod
     async def fetch_late_mail(self) -> AccountReport:
@@ -143,8 +143,8 @@ class MoveToSora(MoveDirection):
         self.tools.run.on_report(report)
         return report
 
-    async def finish(self) -> None:
-        """Do nothing."""
+    async def finish(self) -> list[str]:
+        return []
 
     async def wait_until_quiet(self) -> None:
         tools, user = self.tools, self.user
@@ -177,7 +177,18 @@ class MoveToDovecot(MoveDirection):
 
     async def find_problems(self) -> list[str]:
         """Import the mail that only Dovecot has. Without the record of the import, an export writes all mail again."""
-        return await self._import_arrived()
+        problems = await self._import_arrived()
+        if problems and self.location.is_copy:
+            await self._require_record_or_no_mail()
+        return problems
+
+    async def _require_record_or_no_mail(self) -> None:
+        """Raise `MoveFailed` if the copy would get other UIDs than Dovecot has: `doveadm` then deletes mailboxes."""
+        tools, report = self.tools, AccountReport(self.user, self.location.maildir)
+        async with use_state(tools.run, report, self.account, is_written=False) as state:
+            is_recorded = state.is_complete
+        if not is_recorded and (await tools.run_in_thread(lambda: tools.dovecot.count_mail(self.user)))[1]:
+            raise MoveFailed("without the record of the import, the mail that Dovecot still has could be lost")
 
     async def prepare(self) -> None:
         await self._export_to_dovecot(empty=True)
@@ -215,9 +226,12 @@ class MoveToDovecot(MoveDirection):
         await self.tools.run.storage.store.accounts.disconnect(self.account.id)
         await aio.sleep(self.tools.run.clock, PROXY_CLOSE_TIME)
 
-    async def finish(self) -> None:
+    async def finish(self) -> list[str]:
         tools, store = self.tools, self.tools.run.storage.store
-        await self._run_export_pass(UID_GAP)
+        report = await self._run_export_pass(UID_GAP)
+        # Even if the record of the import was lost, that of the export now tells which messages arrive late.
+        async with use_state(tools.run, report, self.account, is_written=True) as state:
+            state.record_end()
         if self.location.is_copy:
             await tools.run_in_thread(lambda: tools.dovecot.restore_copy(self.user, self.location.maildir))
         rows = await store.scripts.list_script_rows(self.account.id)
@@ -226,6 +240,7 @@ class MoveToDovecot(MoveDirection):
         scripts = {name: text for (_, name), text in texts.items()}
         if scripts:
             await tools.run_in_thread(lambda: tools.dovecot.replace_scripts(self.user, scripts, active))
+        return report.problems
 
     async def fetch_late_mail(self) -> AccountReport:
         report = await (

@@ -45,7 +45,7 @@ class MovePlan:
 
 
 async def move_users(tools: MoveTools, users: Sequence[str], plan: MovePlan) -> bool:
-    """Move users; returns whether the new server serves all of them."""
+    """Move users; returns whether all of them have moved with their mail."""
     moves = AccountMoves(tools)
     return all(await aio.run_for_each(users, lambda user: moves.move_user(user, plan), concurrency=tools.run.jobs))
 
@@ -60,9 +60,9 @@ class AccountMoves:
         self._report_step = tools.report_step
 
     async def move_user(self, user: str, plan: MovePlan) -> bool:
-        """Move a user, or continue an interrupted move; returns whether the new server serves the user."""
+        """Move a user, or continue an interrupted move; returns whether the user has moved with the mail."""
         try:
-            await self._run_move(user, plan)
+            return await self._run_move(user, plan)
         except (MoveFailed, PathUnreadable) as error:
             self._report_step(user, f"not moved: {error}")
             return False
@@ -71,9 +71,8 @@ class AccountMoves:
                 raise
             self._report_step(user, f"not moved: {error}")
             return False
-        return True
 
-    async def _run_move(self, user: str, plan: MovePlan) -> None:
+    async def _run_move(self, user: str, plan: MovePlan) -> bool:
         account = await self._accounts.read_account(user)
         tools = self._tools
         home = await tools.run_in_thread(
@@ -84,7 +83,7 @@ class AccountMoves:
             self._check_problems((await move.fetch_late_mail()).problems, plan)
             await self._accounts.set_backend(account.id, plan.backend)
             self._report_step(user, f"{_describe_backend(plan.backend)}, and has moved already")
-            return
+            return True
         self._report_step(user, f"{_describe_backend(account.backend)} until now; the mail is being copied")
         self._check_problems(await move.find_problems(), plan)
         await move.prepare()
@@ -103,14 +102,19 @@ class AccountMoves:
                     break
             else:
                 raise MoveFailed("the mail changes all the time; do programs use it without the proxies?")
-            await move.finish()
+            self._check_problems(await move.finish(), plan)
             if not await self._accounts.move_to_backend(account.id, plan.backend, is_served_here=not plan.to_dovecot):
                 raise MoveFailed("the pause has ended too soon; call the command again")
         self._report_step(
             user, f"{_describe_backend(plan.backend)}; connections waited for {time.monotonic() - began:.1f} s"
         )
         await aio.sleep(self._clock, LATE_ARRIVAL_TIME)
-        await move.fetch_late_mail()
+        try:
+            self._check_problems((await move.fetch_late_mail()).problems, plan)
+        except (MoveFailed, PathUnreadable) as error:
+            self._report_step(user, f"moved, but repeat the command for the mail that arrived late: {error}")
+            return False
+        return True
 
     @staticmethod
     def _check_problems(problems: Sequence[str], plan: MovePlan) -> None:

@@ -24,6 +24,7 @@ class MoveBackTests(AccountCase):
         self.location = DovecotMailLocation(str(self.made.path), None, is_copy=True)
         dovecot: Any = SimpleNamespace(
             find_mail_location=lambda *_, **__: self.location,
+            count_mail=lambda _: (1, 1, 100),
             save_message=lambda _, mailbox, raw: self.saved.append((mailbox, raw)),
         )
         self.tools = MoveTools(
@@ -57,7 +58,7 @@ class MoveBackTests(AccountCase):
         self.get_result(self.store.accounts.pause(self.account.id, 30))
         self.get_result(self.store.accounts.move_to_backend(self.account.id, "sora", is_served_here=True))
         (self.made.path / FILE_NAME).unlink()
-        move = AccountMoves(self.tools).move_user(ANN, MovePlan(backend="", to_dovecot=True))
+        move = AccountMoves(self.tools).move_user(ANN, MovePlan(backend="", to_dovecot=True, ignores_problems=True))
         self.assertFalse(self.get_result(move))
-        self.assertIn("some mail could not be copied", self.steps[-1])
+        self.assertIn("the mail that Dovecot still has could be lost", self.steps[-1])
         self.assertEqual(len([*self.made.path.glob("cur/*"), *self.made.path.glob("new/*")]), 1)
