@@ -7,6 +7,7 @@
     catalogue/DATABASE/whole                                 exists once the catalogue describes every account
     catalogue/DATABASE/mark                                  a number that the database knows, unless it was set back
     catalogue/gone/PERMANENT-ID                              an account that was deleted for good, and must stay so
+    catalogue/purged/PERMANENT-ID/TIME                       what it had until then stays gone, even if it returns
     catalogue/heirs/PERMANENT-ID                             the id of the account that got its mail in a rebuild
     catalogue/since                                          when the first of the rebuilt databases began
 
@@ -45,11 +46,13 @@ from sora.storage.interfaces.objects import ObjectStore
 
 PREFIX: Final = "catalogue/"
 GONE_PREFIX: Final = f"{PREFIX}gone/"
+PURGED_PREFIX: Final = f"{PREFIX}purged/"
 HEIR_PREFIX: Final = f"{PREFIX}heirs/"
 SINCE_KEY: Final = f"{PREFIX}since"
 UIDS_PER_PART: Final = 1_000
 """UIDs that one object covers."""
 _KEYS_PAGE: Final = 1_000
+_PURGE_KEY: Final = re.compile(rf"{PURGED_PREFIX}([0-9a-f-]+)/([0-9]+\.[0-9]+)")
 _KEY: Final = re.compile(rf"{PREFIX}([0-9a-f]+)/(?:accounts/([0-9]+)|messages/([0-9]+)/([0-9]+)/[0-9]+|whole)")
 
 
@@ -131,6 +134,12 @@ def read_key(text: str) -> CatalogueKey | None:
     if owner is not None:
         return CatalogueKey(match[1], AccountId(owner), uid_validity)
     return CatalogueKey(match[1], None if account is None else AccountId(account))
+
+
+def read_purge_key(text: str) -> tuple[str, float] | None:
+    """Return the permanent id and the time in the key of a mark below `PURGED_PREFIX`; None for other keys."""
+    match = _PURGE_KEY.fullmatch(text)
+    return None if match is None else (match[1], float(match[2]))
 
 
 def make_account_key(database: str, account: AccountId) -> str:
@@ -332,13 +341,18 @@ class CatalogueWriter:
         permanent_id = record.permanent_id if record else await self._store.catalogue.find_purged_id(account)
         # The account may have returned from a backup, under another number.
         if permanent_id and not await self._store.accounts.find_account(permanent_id):
-            await self.mark_gone(permanent_id)
+            await self.mark_purged(permanent_id)
         await self.delete_objects(make_parts_prefix(name, account))
         await self._objects.delete([make_account_key(name, account)])
 
     async def mark_gone(self, permanent_id: PermanentId) -> None:
         """Keep a rebuild from restoring an account, until the account returns to this database."""
         await self._objects.put(GONE_PREFIX + permanent_id, b"")
+
+    async def mark_purged(self, permanent_id: PermanentId) -> None:
+        """Do as `mark_gone`. If the account returns from a backup, its older records and labels still do not count."""
+        await self._objects.put(f"{PURGED_PREFIX}{permanent_id}/{self._now():.3f}", b"")
+        await self.mark_gone(permanent_id)
 
     async def _read_previous_record(self, account: AccountId) -> CatalogueRecord | None:
         data = await self._objects.get(make_account_key((await self.read_origin()).name, account))

@@ -84,9 +84,10 @@ class LaterMailCase(BackupCase):
         return origin.name
 
     async def import_objects(self) -> RebuildTotals:
+        self.shown_problems: list[str] = []
         stores = OpenStores(self.store, PackingObjectStore(self.objects))
         async with open_bulk_run(stores, self.configure(self.name), reactor) as run:
-            return await run_rebuild(run, RebuildOptions(folder="Recovered"))
+            return await run_rebuild(run, RebuildOptions(folder="Recovered", on_problem=self.shown_problems.append))
 
     def list_contents(self) -> list[str]:
         return sorted(line.lower().replace("@example.org", "") for (line,) in server().execute(self.name, CONTENTS))
@@ -152,6 +153,28 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    async def purge_and_restore_account(self) -> None:
+        await self.write_catalogue()
+        server().execute(self.name, "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
+        await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
+        await self.replace_database(with_later_mail=False)
+        await self.write_catalogue()
+
+    async def test_purged_account_that_has_returned_gets_only_mail_from_after_its_return(self) -> None:
+        await self.append("left out")
+        await self.replace_database(with_later_mail=False)
+        await self.purge_and_restore_account()
+        await self.append("new")
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox new", "ann inbox old"])
+
+    async def test_label_brings_no_mail_of_a_purged_account_that_has_returned(self) -> None:
+        await self.append("purged")
+        await save_present_mail(OpenStores(self.store, self.objects))
+        await self.purge_and_restore_account()
+        await self.import_objects()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
     async def restore_and_undelete_account(self) -> None:
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
         self.settings = attrs.evolve(self.settings, name=self.name)
@@ -160,12 +183,12 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual(len(await self.objects.list_keys(prefix=GONE_PREFIX, limit=9)), 1)
         await self.store.accounts.set_status(self.account, AccountStatus.ACTIVE)
 
-    async def lose_and_rebuild_database(self) -> None:
+    async def lose_and_rebuild_database(self) -> RebuildTotals:
         await self.store.stop()
         self.name = self.create_database()
         await check_and_migrate(self.configure(self.name), attrs.evolve(self.settings, name=self.name), reactor)
         self.store = await self.open_store(self.name)
-        await self.import_objects()
+        return await self.import_objects()
 
     async def test_account_that_was_undeleted_after_a_restore_is_rebuilt(self) -> None:
         await self.restore_and_undelete_account()
@@ -183,14 +206,31 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
     async def test_purged_account_is_not_rebuilt_although_a_copy_has_made_its_old_record_look_new(self) -> None:
-        await self.write_catalogue()
+        await save_present_mail(OpenStores(self.store, self.objects))
+        [(permanent_id,)] = server().execute(self.name, "SELECT permanent_id::text FROM accounts WHERE id > 0")
+        await CatalogueWriter(self.store, self.objects).mark_purged(permanent_id)
+        self.copy_bucket(permanent_id)
+        self.assertEqual((await self.lose_and_rebuild_database()).problems, [])
+        self.assertEqual(self.list_contents(), [])
+
+    async def test_rebuild_names_an_active_account_that_has_only_the_mark_of_an_earlier_version(self) -> None:
+        await save_present_mail(OpenStores(self.store, self.objects))
         [(permanent_id,)] = server().execute(self.name, "SELECT permanent_id::text FROM accounts WHERE id > 0")
         await self.objects.put(GONE_PREFIX + permanent_id, b"")
-        for file in (self.directory / "restored").glob("*/catalogue+/**/*"):
-            copied_at = time.time() + (3_600 if file.name == permanent_id else 3_601)
-            os.utime(file, (copied_at, copied_at))
-        await self.lose_and_rebuild_database()
+        self.copy_bucket(permanent_id)
+        [problem] = (await self.lose_and_rebuild_database()).problems
+        self.assertEqual(self.shown_problems, [problem])
+        self.assertRegex(problem, f"{ANN}: .*{GONE_PREFIX}{permanent_id}")
         self.assertEqual(self.list_contents(), [])
+        await self.objects.delete([GONE_PREFIX + permanent_id])
+        await self.import_objects()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    def copy_bucket(self, first_name: str) -> None:
+        """Give the catalogue the times of a copy that is made in an hour, and begins with the object `first_name`."""
+        for file in (self.directory / "restored").glob("*/catalogue+/**/*"):
+            copied_at = time.time() + (3_600 if file.name == first_name else 3_601)
+            os.utime(file, (copied_at, copied_at))
 
     async def test_later_private_mailbox_is_not_merged_into_a_shared_one_of_its_name(self) -> None:
         store = self.store

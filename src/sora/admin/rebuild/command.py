@@ -56,7 +56,7 @@ def import_s3(
     from sora.admin.migration import bulk_run
     from sora.admin.rebuild.run import RebuildOptions, run_rebuild
 
-    options = RebuildOptions(only=frozenset(emails), **chosen)
+    options = RebuildOptions(only=frozenset(emails), on_problem=(lambda _: None) if as_json else print_note, **chosen)
 
     async def work(run: "BulkRun") -> bool:
         total = await run_rebuild(run, options)

@@ -92,7 +92,9 @@ class LabelReader:
         owner = self._find_recorded_owner(named, location.uid_validity)
         record = self._find_witness(owner, modified)
         box = next((box for box in (record.boxes if record else ()) if box.uid_validity == location.uid_validity), None)
-        if record is None:
+        if self._plan.was_purged_after(named.permanent_id, modified, by_store=size is not None):
+            is_deleted = True
+        elif record is None:
             is_deleted = self._is_gone(named, modified)
         elif box is None:
             is_deleted = self._was_deleted(record, modified, CLOCK_SKEW)
@@ -119,6 +121,8 @@ class LabelReader:
         holders = self._plan.find_holders(key)
         owners = []
         for named in named_owners:
+            if self._plan.was_purged_after(named.permanent_id, modified, by_store=True):
+                continue
             owner = self._find_recorded_owner(named)
             record = self._find_witness(owner, modified)
             if self._is_gone(named, modified) if record is None else self._was_deleted(record, modified, UPLOAD_MARGIN):

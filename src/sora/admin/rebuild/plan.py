@@ -21,6 +21,8 @@ CREATE TABLE accounts (owner TEXT PRIMARY KEY, record BLOB, at REAL, is_deleted 
 CREATE TABLE ids (database TEXT, id INTEGER, owner TEXT, record BLOB, PRIMARY KEY (database, id));
 CREATE INDEX ids_owner ON ids (owner);
 CREATE TABLE gone (owner TEXT PRIMARY KEY, at REAL);
+CREATE TABLE purges (owner TEXT, at REAL, stored_at REAL);
+CREATE INDEX purges_owner ON purges (owner);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, PRIMARY KEY (address, owner));
 CREATE INDEX names_owner ON names (owner);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
@@ -141,6 +143,10 @@ class RebuildPlan:
         """Record accounts that were deleted for good, each with the time of its mark, before any account is added."""
         self._database.executemany("INSERT OR IGNORE INTO gone VALUES (?, ?)", marks)
 
+    def add_purges(self, purges: Sequence[tuple[str, float, float]]) -> None:
+        """Record accounts that were purged, each with that time by the host's clock and by the object store's."""
+        self._database.executemany("INSERT INTO purges VALUES (?, ?, ?)", purges)
+
     def remove_gone(self, owner: PermanentId, at: float) -> None:
         """Record that an account was present at some time, before it is added. A later mark stays."""
         self._database.execute("DELETE FROM gone WHERE owner = ? AND at <= ?", (owner, at))
@@ -213,6 +219,11 @@ class RebuildPlan:
         statement = "SELECT owner, record FROM ids WHERE database = ? AND id = ?"
         row = self._database.execute(statement, (database, id)).fetchone()
         return None if row is None else (row[0], decode_record(row[1]))
+
+    def was_purged_after(self, owner: PermanentId, at: float, *, by_store: bool = False) -> bool:
+        """Tell whether an account was purged after a time of a host's clock, or with `by_store` the object store's."""
+        times = self._database.execute("SELECT at, stored_at FROM purges WHERE owner = ?", (owner,))
+        return any(at < (stored_at if by_store else purged_at) for purged_at, stored_at in times)
 
     def is_gone(self, owner: PermanentId) -> bool:
         """Tell whether an account was deleted for good."""

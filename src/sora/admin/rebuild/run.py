@@ -1,6 +1,6 @@
 """Runs a rebuild: surveys the object store, then rebuilds accounts, `jobs` at a time."""
 
-from collections.abc import Container, Sequence
+from collections.abc import Callable, Container, Sequence
 from typing import Final
 
 import attrs
@@ -48,6 +48,8 @@ class RebuildOptions:
     dry_run: bool = False
     earlier_objects: Container[str] = frozenset()
     """The objects of the backup that was restored."""
+    on_problem: Callable[[str], None] = lambda _: None
+    """Called with each problem that is in no account's report."""
 
 
 @attrs.define
@@ -128,14 +130,21 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
 async def _rebuild_all(
     run: BulkRun, tools: RebuildTools, findings: SurveyFindings, options: RebuildOptions
 ) -> RebuildTotals:
-    total = RebuildTotals(objects=findings.objects, deleted=findings.deleted_count, problems=findings.unreadable)
+    total = RebuildTotals(objects=findings.objects, deleted=findings.deleted_count, complete=not findings.disputes)
+
+    def add_problems(*problems: str) -> None:
+        for problem in problems:
+            total.problems.append(problem)
+            options.on_problem(problem)
+
+    add_problems(*findings.unreadable, *findings.disputes)
     planned: list[PlannedAccount] = [
         account
         for account in await tools.run_in_plan_thread(tools.plan.list_accounts)
         if not options.only or account.address in options.only
     ]
     for address in options.only - {account.address for account in planned}:
-        total.problems.append(f"{address}: the object store knows no such account")
+        add_problems(f"{address}: the object store knows no such account")
     strays = 0 if options.only else await tools.run_in_plan_thread(tools.plan.count_strays)
     tools.progress.add_expected(strays)
     for account in planned:
@@ -177,7 +186,7 @@ async def _rebuild_all(
     tools.progress.clear_line()
     total.recovered, total.unclaimed = report.messages, work.unclaimed_count
     total.complete = total.complete and not work.unclaimed_count and not work.is_quota_full
-    total.problems += report.problems
+    add_problems(*report.problems)
     return total
 
 
@@ -221,7 +230,9 @@ async def _renew_catalogue(
     replaced = [owner for owner, row in tools.accounts.items() if row is None or row.permanent_id != owner]
     for owner in (*replaced, *await tools.run_in_plan_thread(tools.plan.list_deleted)):
         row = await tools.store.accounts.find_account(owner)
-        if row is None or row.status is AccountStatus.DELETED:
+        if row is None:
+            await cataloguer.mark_purged(owner)
+        elif row.status is AccountStatus.DELETED:
             await cataloguer.mark_gone(owner)
     await tools.objects.put(catalogue.SINCE_KEY, str(findings.since).encode())
     for name in lost:

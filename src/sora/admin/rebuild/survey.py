@@ -17,6 +17,7 @@ from sora.admin.rebuild.label_reading import CatalogueSpan, LabelReader, ListedO
 from sora.admin.rebuild.plan import RebuildPlan
 from sora.admin.terminal import TerminalProgress
 from sora.core.errors import Corrupt
+from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
 from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
@@ -50,6 +51,8 @@ class SurveyFindings:
     source: str = ""
     """The names of the databases whose catalogue was read."""
     unreadable: list[str] = attrs.Factory(list)
+    disputes: list[str] = attrs.Factory(list)
+    """Contradictions between objects, which the operator must settle."""
     databases: dict[str, bool] = attrs.Factory(dict)
     """The databases in the catalogue, and whether the accounts of each are complete."""
     since: float = float("inf")
@@ -94,6 +97,8 @@ class ObjectSurvey:
         self._lost_time = origin.lost_time
         self._earlier_objects = earlier_objects
         self._lost_times: set[tuple[float, ...]] = set()
+        self._marked_records: dict[PermanentId, tuple[str, CatalogueRecord]] = {}
+        """The latest record of each account that is marked as gone, with its key."""
         self._plan = plan
         self._objects = objects
         self._store = store
@@ -114,11 +119,10 @@ class ObjectSurvey:
         # unless it was restored to an earlier moment.
         others = [name for name in databases if name != self._database]
         self.findings.source = " ".join(sorted(others or databases))
-        async for page in self._list_pages(catalogue.GONE_PREFIX):
-            gone = [(key.removeprefix(catalogue.GONE_PREFIX), modified) for key, _, modified in page]
-            await self._run_in_thread(self._plan.add_gone, gone)
+        await self._read_marks()
         for name in others or databases:
             await self._read_catalogue(name)
+        await self._report_disputed_accounts()
         with suppress(ValueError, Corrupt):
             self.findings.since = min(self.findings.since, float(await self._objects.get(catalogue.SINCE_KEY) or "inf"))
         until = (
@@ -144,6 +148,33 @@ class ObjectSurvey:
             for start in range(0, len(held), REQUESTS_AT_ONCE):
                 await self._survey_packs(held[start : start + REQUESTS_AT_ONCE])
         return self.findings
+
+    async def _read_marks(self) -> None:
+        """Read which accounts are gone, and when accounts were purged."""
+        async for page in self._list_pages(catalogue.GONE_PREFIX):
+            gone = [(key.removeprefix(catalogue.GONE_PREFIX), modified) for key, _, modified in page]
+            await self._run_in_thread(self._plan.add_gone, gone)
+        async for page in self._list_pages(catalogue.PURGED_PREFIX):
+            # A copy of the bucket can make a mark look new.
+            purges = [
+                (*purge, min(modified, purge[1] + label_reading.STORE_SKEW))
+                for key, _, modified in page
+                if (purge := catalogue.read_purge_key(key))
+            ]
+            await self._run_in_thread(self._plan.add_purges, purges)
+
+    async def _report_disputed_accounts(self) -> None:
+        """Name the accounts that are gone by their mark, but present by their latest record, and without a purge.
+
+        Earlier versions have left such a mark for a purged account, and also for one that was undeleted.
+        """
+        for owner, (key, record) in self._marked_records.items():
+            is_left_out = record.status != "deleted" and await self._run_in_thread(self._plan.is_gone, owner)
+            if is_left_out and await self._store.accounts.find_account(owner) is None:
+                self.findings.disputes.append(
+                    f"{record.address}: it is left out, because it may have been purged. If so, delete the object"
+                    f" {key}, else {catalogue.GONE_PREFIX}{owner}, and repeat the command"
+                )
 
     async def _read_end(self, database: str) -> float:
         """Return when a database's final catalogue was written; 0 if it has none."""
@@ -231,11 +262,30 @@ class ObjectSurvey:
             return
         self.findings.since = min(self.findings.since, record.since)
         self._lost_times.add(record.lost_time)
+        if await self._run_in_thread(self._plan.was_purged_after, record.permanent_id, record.at):
+            record = attrs.evolve(record, status="deleted")
+        else:
+            await self._weigh_mark(key, record, modified)
+            record = await self._adapt_to_restore(key, record)
+        owner = await self._run_in_thread(self._plan.add_account, key.database, record)
+        for box in record.boxes:
+            await self._run_in_thread(self._plan.add_mailbox, owner, box)
+
+    async def _weigh_mark(self, key: CatalogueKey, record: CatalogueRecord, modified: float) -> None:
+        """Disregard the mark of an account as gone if a record of the present account is newer."""
+        owner = record.permanent_id
+        if not await self._run_in_thread(self._plan.is_gone, owner):
+            return
+        if owner not in self._marked_records or self._marked_records[owner][1].at <= record.at:
+            self._marked_records[owner] = catalogue.make_account_key(key.database, record.account), record
         if record.status != "deleted":
             # Earlier versions have left the mark of an account that was undeleted. A copy of the bucket can make an
             # old record look new.
             written_at = min(modified, record.at + label_reading.STORE_SKEW)
-            await self._run_in_thread(self._plan.remove_gone, record.permanent_id, written_at)
+            await self._run_in_thread(self._plan.remove_gone, owner, written_at)
+
+    async def _adapt_to_restore(self, key: CatalogueKey, record: CatalogueRecord) -> CatalogueRecord:
+        """Return a record with the status that its account has after a restore."""
         if self._lost_time is not None and record.permanent_id:
             row = await self._store.accounts.find_account(record.permanent_id)
             if row is not None and row.status is not AccountStatus.DELETED:
@@ -246,9 +296,7 @@ class ObjectSurvey:
                 record = attrs.evolve(record, status=row.status.value)
             elif row is None and self._is_outdated(key, record, margin=label_reading.CLOCK_SKEW):
                 record = attrs.evolve(record, status="deleted")
-        owner = await self._run_in_thread(self._plan.add_account, key.database, record)
-        for box in record.boxes:
-            await self._run_in_thread(self._plan.add_mailbox, owner, box)
+        return record
 
     def _is_outdated(self, key: CatalogueKey, record: CatalogueRecord, *, margin: float) -> bool:
         """Tell whether the present database wrote a record before the moment to which it was set back."""
