@@ -153,6 +153,14 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    async def test_mail_that_arrived_and_was_deleted_just_after_a_restore_stays_deleted_in_the_next(self) -> None:
+        await self.replace_database(with_later_mail=False)
+        uid = await self.append("deleted")
+        await save_present_mail(OpenStores(self.store, self.objects))
+        await self.store.messages.remove(self.inbox, [uid], NOBODY)
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
     async def purge_and_restore_account(self) -> None:
         await self.write_catalogue()
         server().execute(self.name, "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")

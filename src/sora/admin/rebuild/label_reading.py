@@ -36,15 +36,18 @@ class CatalogueSpan:
     """Whether the catalogue has all accounts."""
     lost_times: tuple[tuple[float, ...], ...] = ()
     """The times that one of its databases lacked."""
+    is_final: bool = False
+    """Whether the catalogue of each replaced database has all its mail."""
 
     def covers(self, modified: float) -> bool:
         """Tell whether the catalogue would have a body of this time, and its account."""
-        is_lost = any(_is_within(times, modified) for times in self.lost_times)
+        is_lost = any(self.is_within(times, modified) for times in self.lost_times)
         return self.is_complete and self.since < modified < self.until and not is_lost
 
-
-def _is_within(lost_time: tuple[float, ...], modified: float) -> bool:
-    return bool(lost_time) and lost_time[0] - STORE_SKEW < modified < lost_time[1] + STORE_SKEW
+    def is_within(self, lost_time: tuple[float, ...], modified: float) -> bool:
+        """Tell whether a body may be from a lost time. The last ones need no label if a final catalogue has them."""
+        margin = 0.0 if self.is_final else STORE_SKEW
+        return bool(lost_time) and lost_time[0] - STORE_SKEW < modified < lost_time[1] + margin
 
 
 class LabelReader:
@@ -142,7 +145,7 @@ class LabelReader:
         latest = max(records, key=lambda record: record.at, default=None)
         if latest is None or latest.status == "deleted":
             return latest
-        witnesses = [record for record in records if not _is_within(record.lost_time, modified)]
+        witnesses = [record for record in records if not self._span.is_within(record.lost_time, modified)]
         return max(witnesses, key=lambda record: record.at, default=attrs.evolve(latest, boxes=(), at=0.0))
 
     def _find_recorded_owner(self, named: LabelledOwner, uid_validity: int | None = None) -> PermanentId | None:

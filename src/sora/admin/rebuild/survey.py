@@ -131,7 +131,9 @@ class ObjectSurvey:
         ends = {name: await self._read_end(name) for name in others}
         until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
         is_complete = bool(others or databases) and all(databases[name] for name in others or databases)
-        self._span = CatalogueSpan(self.findings.since, until, is_complete, tuple(self._lost_times))
+        self._span = CatalogueSpan(
+            self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final
+        )
         self._labels = LabelReader(self._plan, self._span, self.findings.source)
         for name in others or databases:
             await self._read_supplements(name, ends.get(name, 0.0))
