@@ -123,8 +123,10 @@ class UserDirectoryLookup(LookupWrapper):
             await self._users.editor.update_account(link, own, keeps_addresses=True)
         elif person.is_enabled and own.addresses[:1] != person.addresses[:1]:
             raise AccountExists(describe_contest(person.addresses[0], claims[person.addresses[0]]))
-        else:
+        elif await self._users.cells.belongs_here(address):
             await self._users.editor.create_account(own)
+        else:
+            await self._users.cells.locate_in_other_cell(address)
         if not await self.lookup.find_recipients([address]):
             raise AccountExists(f"{address} is taken")
         return True

@@ -23,7 +23,14 @@ from sora.auth.certificate import CertificateNames
 from sora.auth.tokens import TokenIdentity
 from sora.auth.usable_credentials import PAGE_PROTOCOL
 from sora.config.load import parse_configuration
-from sora.core.errors import AccountExists, AuthenticationFailed, DirectoryUnavailable, Impossible, NoSuchAccount
+from sora.core.errors import (
+    AccountExists,
+    AccountMoved,
+    AuthenticationFailed,
+    DirectoryUnavailable,
+    Impossible,
+    NoSuchAccount,
+)
 from sora.core.rights import RightsEdit, parse_rights
 from sora.directory.group_links import link_group, unlink_group
 from sora.directory.people import PasswordVerdict
@@ -748,6 +755,23 @@ class OtherCellDirectoryTests(CellTests):
             self.assertFalse(
                 await one.user_directory.confirm_address(login, BEN, b"of the next holder", accepts_alias=False)
             )
+
+    async def test_new_person_gets_an_account_in_the_home_although_another_cell_has_the_catch_all(self) -> None:
+        self.sql("directory", f"CREATE TABLE people AS SELECT unnest(ARRAY['{BEN}', '{CY}']) AS address")
+        self.addCleanup(self.sql, "directory", "DROP TABLE people")
+        query = "SELECT address AS id, address, NULL::text[] AS aliases, '' AS password_hash FROM people"
+        cells = await self.open_cells(
+            f'[directory]\ndomains = ["example.org"]\ntimeout = "30s"\n[directory.sql]\nquery = "{query}"\n'
+            f'name = "{self.databases["directory"]}"\nhosts = ["{database.server().directory}"]\n'
+        )
+        one, two = [(await cells.open_cell(cell)).store for cell in ("one", "two")]
+        await one.accounts.create(ANNA, "hash", DEFAULT_MAILBOXES, aliases=["*@example.org"])
+        await cells.directory.place("two", domains=["example.org"])
+        await cells.router.refresh()
+        self.assertTrue((await one.accounts.find_recipients([BEN, "*@example.org"]))[BEN].is_elsewhere)
+        await self.assertFailure(one.accounts.find_login_account(CY), AccountMoved)
+        for address in (BEN, CY):
+            self.assertFalse((await two.accounts.find_recipients([address]))[address].is_elsewhere)
 
     async def test_parts_of_a_group_in_two_cells_have_one_permanent_id(self) -> None:
         name, group = self.databases["directory"], "$board@example.org"

@@ -56,16 +56,31 @@ class LinksOfCells:
         name = await self._cell.router.find_cell(address)
         return None if name == self._cell.name else name
 
+    async def _find_other_home(self, address: str) -> str | None:
+        """Return the cell in which an address belongs, unless it is this one.
+
+        The route of a new address leads to the domain's catch-all account, which need not be in the domain's home.
+        """
+        if self._cell is None:
+            return None
+        router, domain = self._cell.router, address.rpartition("@")[2]
+        name = await router.find_cell(address)
+        if self._reach_store is not None and name is not None and name == await router.find_cell(domain):
+            placement = await router.ask(lambda: router.directory.find_placement(domain))
+            if placement is not None and placement.home != name:
+                name = await router.ask(lambda: router.directory.find_reservation(address)) or placement.home
+        return None if name == self._cell.name else name
+
     async def _open_links(self, cell: str | None) -> DirectoryLinkStore:
         if cell is None or self._reach_store is None:
             return self._links
         return _make_links(await self._reach_store(cell))
 
     async def belongs_here(self, address: str) -> bool:
-        return await self._find_other_cell(address) is None
+        return await self._find_other_home(address) is None
 
     async def locate_in_other_cell(self, address: str) -> AccountLocation | None:
-        cell = await self._find_other_cell(address)
+        cell = await self._find_other_home(address)
         if cell is None or self._reach_store is None:
             return None
         found = await (await self._reach_store(cell)).accounts.locate_address(address)
