@@ -9,7 +9,7 @@ from typing import Any
 from tests.model.account import DELETED
 from tests.system import checks, letters
 from tests.system.clients import BlockingJmapClient, LineClient, eventually, expect
-from tests.system.model import DEFAULT_MAILBOXES, Person
+from tests.system.model import DEFAULT_MAILBOXES, GRACE_DAYS, Person
 from tests.system.steps.people import ADDRESSES, set_quota
 from tests.system.steps.table import step
 from tests.system.world import World, require
@@ -248,7 +248,8 @@ def restore_letter(world: World) -> None:
     )
     keys = [one["id"] for one in listed["messages"] if letters.parse_number(one["subject"]) == number]
     expect(keys, f"deleted mail cannot be restored: {person.address} {mailbox}: letter {number}")
-    if world.chance(40):
+    # What only a hold keeps is for the operator alone.
+    if world.chance(40) and world.model.day - restored[0][0] < GRACE_DAYS:
         world.call_user_api(person, "POST /deleted/messages/restore", ids=keys[:1])
     else:
         world.operate(
