@@ -9,13 +9,15 @@ from pathlib import Path
 from twisted.internet.defer import Deferred
 from twisted.internet.task import react
 
-from sora.app.wiring.storage import open_for_administration
 from sora.config.load import load_configuration
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.protocols.sasl.passwords import hash_password
 
 
 async def _create_accounts(reactor: object, config: str, password: str, *addresses: str) -> None:
+    # The test of the whole system loads this module beside older releases, which have that function elsewhere.
+    from sora.app.wiring.storage import open_for_administration
+
     configuration = load_configuration(Path(config))
     storage = await open_for_administration(configuration, reactor)
     try:
