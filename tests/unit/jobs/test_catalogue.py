@@ -122,9 +122,11 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         for _ in range(3):
             self.successResultOf(self.store.bodies.collect_garbage(grace=-1.0, generation=1.0, limit=10))
         self.run_cycle()
+        [purge] = [key for key in self.objects.objects if catalogue.read_purge_key(key)]
+        self.assertTrue(purge.startswith(f"{catalogue.PURGED_PREFIX}{record.permanent_id}/"))
         self.assertEqual(
             set(self.objects.objects),
-            {catalogue.make_completion_key(self.name), catalogue.make_mark_key(self.name), mark},
+            {catalogue.make_completion_key(self.name), catalogue.make_mark_key(self.name), mark, purge},
         )
 
     def test_stopping_job_renews_the_mark_only_if_mail_has_arrived(self) -> None:
