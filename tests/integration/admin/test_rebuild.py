@@ -126,10 +126,10 @@ class RebuildCase(DatabaseTests):
         """Write the catalogue of all accounts to the object store."""
         cataloguer = CatalogueWriter(self.store, self.objects)
         for one in await self.store.catalogue.claim_accounts(age=-1.0, limit=100):
-            if one.address is not None:
+            if one.address:
                 await cataloguer.write_account(one.address)
                 await self.store.catalogue.record_written_state(one.account, one.state)
-            else:
+            elif one.address is None:
                 await cataloguer.remove_account(one.account)
                 await self.store.catalogue.record_written_state(one.account, None)
         self.assertTrue(await cataloguer.mark_complete())

@@ -184,6 +184,15 @@ class RebuildOwnerTests(OwnerCase):
             due = await self.store.catalogue.claim_accounts(age=3600, limit=9)
             self.assertEqual([one.address for one in due], [alias])
 
+    async def test_account_without_an_address_neither_holds_up_the_catalogue_nor_counts_as_purged(self) -> None:
+        await self.catalogue()
+        self.sql("DELETE FROM addresses WHERE address LIKE 'a%'")
+        await self.catalogue()
+        self.sql("DELETE FROM catalogued")
+        await self.catalogue()
+        self.assertEqual(await self.store.catalogue.claim_accounts(age=3600, limit=1), [])
+        self.assertEqual(await self.objects.list_keys(prefix=catalogue.PURGED_PREFIX, limit=1), [])
+
     async def test_purged_account_that_has_returned_from_a_backup_is_rebuilt(self) -> None:
         await self.catalogue()
         permanent_id = (await self.store.accounts.read_account(ANNA)).permanent_id

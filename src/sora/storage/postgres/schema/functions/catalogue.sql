@@ -48,12 +48,15 @@ BEGIN
          WHERE c.looked_at < now() - make_interval(secs => age)
         RETURNING c.account_id, c.state
     )
-    SELECT t.account_id, d.address, coalesce(compute_account_state(t.account_id), ''), t.state
-      FROM taken AS t LEFT JOIN addresses AS d ON d.account_id = t.account_id AND d.is_primary
+    -- The rows that a move has left can lose their address. They count as unchanged until they are deleted.
+    SELECT t.account_id, CASE WHEN a.id IS NOT NULL THEN coalesce(d.address, '') END,
+           CASE WHEN d.address IS NULL THEN t.state ELSE coalesce(compute_account_state(t.account_id), '') END, t.state
+      FROM taken AS t LEFT JOIN accounts AS a ON a.id = t.account_id
+      LEFT JOIN addresses AS d ON d.account_id = t.account_id AND d.is_primary
      ORDER BY t.account_id;
 END $$;
 COMMENT ON FUNCTION next_catalogued IS
-    'Claim up to `step` accounts that were not examined for `age` seconds. A deleted account has no address.';
+    'Claim up to `step` accounts that were not examined for `age` seconds. A purged account has the address NULL.';
 
 -- A row has few bodies, so that the job reads a large copy in small steps.
 CREATE OR REPLACE FUNCTION note_unlabelled(accounts bigint[], bodies bigint[]) RETURNS void LANGUAGE plpgsql AS $$
