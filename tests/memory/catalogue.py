@@ -46,6 +46,11 @@ class MemoryCatalogue:
         raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
 
     @returns_fired_deferred
+    def list_deleted_mailboxes(self, account: AccountId, *, age: float) -> list[tuple[str, int]]:
+        """Only rebuilds read this part of a record, and they are tested with PostgreSQL."""
+        return []
+
+    @returns_fired_deferred
     def read_unlabelled(self, *, bodies_max: int) -> UnlabelledPage:
         raise NotImplementedError("only rebuilds need this, which are tested with PostgreSQL")
 

@@ -6,6 +6,7 @@ from shutil import rmtree
 from typing import Any
 
 import attrs
+from blake3 import blake3
 from twisted.internet import reactor
 from twisted.internet.defer import succeed
 
@@ -160,6 +161,22 @@ class LaterMailTests(LaterMailCase):
         await self.store.messages.remove(self.inbox, [uid], NOBODY)
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def test_catalogue_that_an_incomplete_import_has_left_brings_back_no_deleted_mail(self) -> None:
+        await self.store.mailboxes.create(self.account, NewMailbox("Taxes"))
+        await self.append("deleted", "Taxes")
+        await self.append("kept")
+        unclaimed = message("of nobody")
+        await self.objects.put(f"global/00/{blake3(unclaimed).hexdigest()}.0", unclaimed)
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox kept", "ann inbox old", "ann taxes deleted"])
+        self.assertEqual((await self.import_objects()).unclaimed, 1)
+        await self.store.mailboxes.delete(self.account, "Taxes", NOBODY)
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox kept", "ann inbox old"])
+        self.assertNotIn(
+            "Taxes", [box.name for box in (await self.store.mailboxes.read_listing(self.account)).mailboxes]
+        )
 
     async def purge_and_restore_account(self) -> None:
         await self.write_catalogue()

@@ -227,6 +227,17 @@ class RebuildCopyTests(SupplementCase):
         await CatalogueWriter(self.store, self.objects).write_all_accounts(is_final=True)
         self.assertEqual(await self.rebuild_places(), ["anna INBOX"])
 
+    async def test_mail_in_a_mailbox_that_was_deleted_seconds_before_the_last_record_stays_deleted(self) -> None:
+        await self.deliver(SECRET, self.account)
+        await self.store.mailboxes.create(self.bob, NewMailbox("Brief"))
+        await self.append("Brief", make_message("Labelled"), account=self.bob)
+        await self.upload()
+        await self.store.messages.copy(await self.find_box(self.account), [1], await self.find_box(self.bob, "Brief"))
+        await self.write_supplements()
+        await self.store.mailboxes.delete(self.bob, "Brief", NOBODY)
+        await self.catalogue()
+        self.assertEqual(await self.rebuild_places(), ["anna INBOX"])
+
     async def test_moved_message_is_not_doubled_because_another_account_has_copied_its_body(self) -> None:
         await self.deliver(SECRET, self.account, self.bob)
         await self.deliver(make_message("Other"), self.account)

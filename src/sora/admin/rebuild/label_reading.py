@@ -71,12 +71,11 @@ class LabelReader:
     def _is_provisional(self, key: str, at: float, location: CatalogueLocation) -> bool:
         """Tell whether a later record has a message under another UIDVALIDITY, which a rebuild assigns at its end."""
         record = self._plan.find_account(location.permanent_id)
-        return (
-            record is not None
-            and at < record.at
-            and any(box.name == location.mailbox and box.uid_validity != location.uid_validity for box in record.boxes)
-            and location.permanent_id in self._plan.find_holders(key)
-        )
+        if record is None or at >= record.at:
+            return False
+        validities = dict(record.deleted_boxes) | {box.name: box.uid_validity for box in record.boxes}
+        is_renumbered = validities.get(location.mailbox, location.uid_validity) != location.uid_validity
+        return is_renumbered and location.permanent_id in self._plan.find_holders(key)
 
     def add_message(self, body: ListedObject, location: CatalogueLocation) -> bool:
         """Add the message that a label locates, unless it was deleted; returns whether the plan has it."""
@@ -100,7 +99,8 @@ class LabelReader:
         elif record is None:
             is_deleted = self._is_gone(named, modified)
         elif box is None:
-            is_deleted = self._was_deleted(record, modified, CLOCK_SKEW)
+            is_named = any(validity == location.uid_validity for _, validity in record.deleted_boxes)
+            is_deleted = self._was_deleted(record, modified, 0.0 if is_named else CLOCK_SKEW)
         else:
             is_deleted = location.uid < box.uid_next or record.status == "deleted"
         if is_deleted:

@@ -21,16 +21,17 @@ CREATE TABLE accounts (owner TEXT PRIMARY KEY, record BLOB, at REAL, is_deleted 
 CREATE TABLE ids (database TEXT, id INTEGER, owner TEXT, record BLOB, PRIMARY KEY (database, id));
 CREATE INDEX ids_owner ON ids (owner);
 CREATE TABLE gone (owner TEXT PRIMARY KEY, at REAL);
+CREATE TABLE imported (database TEXT, owner TEXT, PRIMARY KEY (database, owner));
 CREATE TABLE purges (owner TEXT, at REAL, stored_at REAL);
 CREATE INDEX purges_owner ON purges (owner);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, PRIMARY KEY (address, owner));
 CREATE INDEX names_owner ON names (owner);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
-                    PRIMARY KEY (owner, uid_validity));
+                    is_wanted INTEGER, PRIMARY KEY (owner, uid_validity));
 CREATE INDEX boxes_validity ON boxes (uid_validity);
 CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, date INTEGER, flags INTEGER,
                        keywords TEXT, trace BLOB, unique_id TEXT, size INTEGER, content TEXT, seen_at REAL,
-                       PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
+                       is_wanted INTEGER, PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
 CREATE TABLE claims (key TEXT PRIMARY KEY, scope TEXT);
 CREATE INDEX messages_content ON messages (content);
 CREATE TABLE supplemented (content TEXT, owner TEXT, PRIMARY KEY (content, owner)) WITHOUT ROWID;
@@ -43,16 +44,22 @@ _MATCH_STATEMENT: Final = """
 UPDATE messages SET key = CASE WHEN size IS NULL THEN ? ELSE key END, size = coalesce(size, ?) WHERE content = ?
 """
 _MESSAGE_STATEMENT: Final = """
-INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-    ON CONFLICT DO UPDATE SET seen_at = max(seen_at, excluded.seen_at)
+INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT DO UPDATE SET seen_at = max(seen_at, excluded.seen_at),
+                              flags = CASE WHEN is_wanted THEN flags ELSE excluded.flags END,
+                              keywords = CASE WHEN is_wanted THEN keywords ELSE excluded.keywords END,
+                              is_wanted = is_wanted OR excluded.is_wanted
 """
 _NAME_STATEMENT: Final = """
 INSERT INTO names VALUES (?, ?, ?, ?)
     ON CONFLICT DO UPDATE SET at = excluded.at, is_primary = excluded.is_primary WHERE excluded.at > at
 """
 _MAILBOX_STATEMENT: Final = """
-INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?)
-    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq)
+INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq),
+                              name = CASE WHEN is_wanted THEN name ELSE excluded.name END,
+                              special_use = CASE WHEN is_wanted THEN special_use ELSE excluded.special_use END,
+                              is_wanted = is_wanted OR excluded.is_wanted
 """
 # The first row of each account has its latest primary address.
 _NAMES_STATEMENT: Final = """
@@ -147,6 +154,10 @@ class RebuildPlan:
         """Record accounts that were purged, each with that time by the host's clock and by the object store's."""
         self._database.executemany("INSERT INTO purges VALUES (?, ?, ?)", purges)
 
+    def add_imported(self, database: str, owners: Sequence[str]) -> None:
+        """Record accounts whose mail a later database has taken over from the catalogue of `database`."""
+        self._database.executemany("INSERT OR IGNORE INTO imported VALUES (?, ?)", [(database, one) for one in owners])
+
     def remove_gone(self, owner: PermanentId, at: float) -> None:
         """Record that an account was present at some time, before it is added. A later mark stays."""
         self._database.execute("DELETE FROM gone WHERE owner = ? AND at <= ?", (owner, at))
@@ -156,9 +167,9 @@ class RebuildPlan:
         self._database.execute("INSERT OR IGNORE INTO claims VALUES (?, ?)", (key, "" if is_used else scope))
         return self._database.execute("SELECT scope FROM claims WHERE key = ?", (key,)).fetchall() == [(scope,)]
 
-    def add_mailbox(self, owner: PermanentId, box: CatalogueMailbox) -> None:
-        """Add a mailbox. One that the plan has already only gets the higher numbers."""
-        row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq
+    def add_mailbox(self, owner: PermanentId, box: CatalogueMailbox, *, is_wanted: bool = True) -> None:
+        """Add a mailbox. One that the plan has already only gets the higher numbers. `is_wanted`: rebuild it."""
+        row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq, is_wanted
         self._database.execute(_MAILBOX_STATEMENT, row)
 
     def add_messages(
@@ -168,12 +179,17 @@ class RebuildPlan:
         entries: Sequence[CatalogueMessage],
         size: int | None,
         seen_at: float,
+        *,
+        is_wanted: bool = True,
     ) -> None:
-        """Add messages, except those whose UIDs the plan has already. Their mailbox had them at the time `seen_at`."""
+        """Add messages, except those whose UIDs the plan has already. Their mailbox had them at the time `seen_at`.
+
+        Messages that are not wanted are not rebuilt. They only tell whose their bodies are.
+        """
         rows = (
             (
                 *(owner, uid_validity, entry.uid, entry.key, entry.date, entry.flags, json.dumps(entry.keywords)),
-                *(entry.trace, entry.unique_id, size, find_content_name(entry.key), seen_at),
+                *(entry.trace, entry.unique_id, size, find_content_name(entry.key), seen_at, is_wanted),
             )
             for entry in entries
         )
@@ -229,6 +245,15 @@ class RebuildPlan:
         """Tell whether an account was deleted for good."""
         return bool(self._list_column("SELECT owner FROM gone WHERE owner = ?", owner))
 
+    def is_imported(self, database: str, owner: PermanentId) -> bool:
+        """Tell whether a later database has taken over an account's mail from the catalogue of `database`."""
+        return bool(self._list_column("SELECT owner FROM imported WHERE database = ? AND owner = ?", database, owner))
+
+    def list_unimported_databases(self, owner: PermanentId) -> list[str]:
+        """Return the databases whose catalogues have a record of an account that no later database has taken over."""
+        statement = "SELECT database FROM ids WHERE owner = ? EXCEPT SELECT database FROM imported WHERE owner = ?"
+        return self._list_column(statement, owner, owner)
+
     def is_deleted(self, owner: PermanentId) -> bool:
         """Tell whether an account was deleted, for good or not."""
         record = self.find_account(owner)
@@ -279,12 +304,18 @@ class RebuildPlan:
 
     def list_mailboxes(self, owner: PermanentId) -> list[CatalogueMailbox]:
         """Return the mailboxes of an account, ordered by name."""
-        statement = "SELECT name, special_use, uid_validity, uid_next, modseq FROM boxes WHERE owner = ? ORDER BY name"
+        statement = (
+            "SELECT name, special_use, uid_validity, uid_next, modseq FROM boxes "
+            "WHERE owner = ? AND is_wanted ORDER BY name"
+        )
         return [CatalogueMailbox(*row) for row in self._database.execute(statement, (owner,))]
 
     def count_messages(self, owner: PermanentId) -> tuple[int, int, int]:
         """Return the number of messages with an object, the octets of these objects, and the number without one."""
-        statement = "SELECT count(size), coalesce(sum(size), 0), count(*) - count(size) FROM messages WHERE owner = ?"
+        statement = (
+            "SELECT count(size), coalesce(sum(size), 0), count(*) - count(size) FROM messages "
+            "WHERE owner = ? AND is_wanted"
+        )
         count, octets, lost_count = self._database.execute(statement, (owner,)).fetchone()
         return count, octets, lost_count
 
@@ -292,7 +323,7 @@ class RebuildPlan:
         """Return up to `limit` messages of a mailbox with UIDs above `after`, ascending by UID."""
         rows = self._database.execute(
             "SELECT uid, key, date, flags, keywords, trace, unique_id, size FROM messages "
-            "WHERE owner = ? AND uid_validity = ? AND uid > ? ORDER BY uid LIMIT ?",
+            "WHERE owner = ? AND uid_validity = ? AND uid > ? AND is_wanted ORDER BY uid LIMIT ?",
             (owner, uid_validity, after, limit),
         )
         return [

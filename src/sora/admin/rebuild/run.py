@@ -1,6 +1,7 @@
 """Runs a rebuild: surveys the object store, then rebuilds accounts, `jobs` at a time."""
 
 from collections.abc import Callable, Container, Sequence
+from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -14,7 +15,7 @@ from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.admin.rebuild.stray_bodies import StrayBodyRestorer
 from sora.admin.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.admin.rebuild.tools import RebuildTools
-from sora.core.errors import OverQuota, SoraError
+from sora.core.errors import NoSuchAccount, OverQuota, SoraError
 from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.account_settings import list_missing_members
@@ -111,12 +112,14 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             lost_time=origin.lost_time,
         )
         total = await _rebuild_all(run, tools, survey_result, options)
+        writes = origin.lost_time is None or run.configuration.catalogue.enabled
         if total.complete and not options.only and not options.dry_run:
             lost_databases = [name for name in survey_result.databases if name != origin.name]
-            writes = origin.lost_time is None or run.configuration.catalogue.enabled
             await _renew_catalogue(tools, cataloguer, survey_result, lost_databases, writes=writes)
             if origin.lost_time is not None:
                 await storage.store.catalogue.forget_lost_time()
+        elif writes and not tools.is_own_source:
+            await _mark_imported_accounts(tools, cataloguer)
         if origin.lost_time is not None:
             total.not_restored = list(LATER_CHANGES)
         if not survey_result.is_final:
@@ -162,6 +165,8 @@ async def _rebuild_all(
             report.mailboxes = len(await tools.run_in_plan_thread(tools.plan.list_mailboxes, account.owner))
         elif not await _rebuild_account(cells, account, report):
             total.complete = False
+        elif not report.problems:
+            tools.completed.append(account.owner)
         tools.progress.clear_line()
         total.accounts += 1
         total.messages += report.messages
@@ -218,6 +223,19 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
     return True
 
 
+async def _mark_imported_accounts(tools: RebuildTools, cataloguer: CatalogueWriter) -> None:
+    """The earlier catalogues stay for the rest of the work, and must not bring back what these accounts delete."""
+    for owner in tools.completed:
+        row = tools.accounts.get(owner)
+        databases = await tools.run_in_plan_thread(tools.plan.list_unimported_databases, owner)
+        if row is None or not databases:
+            continue
+        with suppress(NoSuchAccount):
+            if row.permanent_id in tools.tools_of_other_cells or await cataloguer.write_account(row.address):
+                for database in databases:
+                    await cataloguer.mark_imported(database, owner)
+
+
 async def _renew_catalogue(
     tools: RebuildTools, cataloguer: CatalogueWriter, findings: SurveyFindings, lost: Sequence[str], *, writes: bool
 ) -> None:
@@ -237,5 +255,5 @@ async def _renew_catalogue(
     await tools.objects.put(catalogue.SINCE_KEY, str(findings.since).encode())
     for name in lost:
         # Its mark stays, for the day on which a dump of it is loaded again.
-        for part in ("whole", "accounts/", "messages/", SUPPLEMENTS_PART):
+        for part in ("whole", "accounts/", "messages/", SUPPLEMENTS_PART, catalogue.IMPORTED_PART):
             await cataloguer.delete_objects(f"{catalogue.PREFIX}{name}/{part}")

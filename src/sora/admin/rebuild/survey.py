@@ -7,6 +7,7 @@ import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -204,6 +205,9 @@ class ObjectSurvey:
         await self._survey_bodies(bodies, {body.key: body.label for held in pack_contents for body in held})
 
     async def _read_catalogue(self, database: str) -> None:
+        prefix = catalogue.make_imported_prefix(database)
+        async for page in self._list_pages(prefix):
+            await self._run_in_thread(self._plan.add_imported, database, [one[0].removeprefix(prefix) for one in page])
         for kind in ("accounts", "messages"):
             async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
                 known = [listed for listed in page if catalogue.read_key(listed[0])]
@@ -270,8 +274,9 @@ class ObjectSurvey:
             await self._weigh_mark(key, record, modified)
             record = await self._adapt_to_restore(key, record)
         owner = await self._run_in_thread(self._plan.add_account, key.database, record)
+        is_wanted = not await self._run_in_thread(self._plan.is_imported, key.database, owner)
         for box in record.boxes:
-            await self._run_in_thread(self._plan.add_mailbox, owner, box)
+            await self._run_in_thread(partial(self._plan.add_mailbox, owner, box, is_wanted=is_wanted))
 
     async def _weigh_mark(self, key: CatalogueKey, record: CatalogueRecord, modified: float) -> None:
         """Disregard the mark of an account as gone if a record of the present account is newer."""
@@ -320,7 +325,9 @@ class ObjectSurvey:
         except Corrupt as error:
             self.findings.unreadable.append(f"{record.address}: {error}")
             return
-        await self._run_in_thread(self._plan.add_messages, owner, uid_validity, entries, None, record.at)
+        is_wanted = not await self._run_in_thread(self._plan.is_imported, key.database, owner)
+        add = partial(self._plan.add_messages, is_wanted=is_wanted)
+        await self._run_in_thread(add, owner, uid_validity, entries, None, record.at)
 
     # ------------------------------------------------------------ bodies
 

@@ -37,6 +37,8 @@ class RebuildTools:
     """Set if the present database was set back. Its accounts then get only the mail that they lack."""
     accounts: dict[PermanentId, AccountRow | None] = attrs.Factory(dict)
     """The accounts that get the mail of the plan's owners; None: the owner was deleted since."""
+    completed: list[PermanentId] = attrs.Factory(list)
+    """The owners that were rebuilt without a problem."""
     other_cell: str = ""
     """The cell of `store` and `appender`, if `objects` is not its object store."""
     tools_of_other_cells: "dict[PermanentId, RebuildTools]" = attrs.Factory(dict)

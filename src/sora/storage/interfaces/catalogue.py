@@ -82,7 +82,7 @@ class ExaminedAccount:
 
     account: AccountId
     address: str | None
-    """The primary address; None: the account no longer exists."""
+    """The primary address; None: the account no longer exists. Empty: it has none, and counts as unchanged."""
     state: str
     """A text that changes whenever data changes that the catalogue contains."""
     is_changed: bool
@@ -110,6 +110,9 @@ class CatalogueStore(Protocol):
 
         Each has its hash, its internal date and the time of its deletion, both in seconds since 1970.
         """
+
+    def list_deleted_mailboxes(self, account: AccountId, *, age: float) -> "Deferred[list[tuple[str, int]]]":
+        """Return the names and UIDVALIDITYs of the mailboxes that an account has deleted in the last `age` seconds."""
 
     def identify_accounts(self, accounts: Collection[AccountId]) -> "Deferred[dict[AccountId, PermanentId]]":
         """Return the permanent ids of those of some accounts that exist."""

@@ -64,11 +64,15 @@ SELECT encode(b.hash, 'hex'), floor(extract(epoch FROM t.internal_date))::bigint
   JOIN bodies AS b ON b.id = t.body_id
  ORDER BY t.expunged_at
 """)
+_DELETED_MAILBOXES: Final = SqlStatement("""
+SELECT name, uid_validity FROM former_mailboxes
+ WHERE account_id = %(account)s AND deleted_at > now() - make_interval(secs => %(age)s) AND restored_at IS NULL
+""")
 _IDS: Final = SqlStatement("SELECT id, permanent_id::text FROM accounts WHERE id = ANY (%(accounts)s::bigint[])")
 _PURGED_ID: Final = SqlStatement("SELECT max(purged_id::text) FROM catalogued WHERE account_id = %(account)s")
 _WHOLE: Final = SqlStatement("""
-SELECT NOT EXISTS (SELECT FROM accounts AS a LEFT JOIN catalogued AS c ON c.account_id = a.id
-                    WHERE a.id > 0 AND coalesce(c.state, '') = '')
+SELECT NOT EXISTS (SELECT FROM addresses AS a LEFT JOIN catalogued AS c USING (account_id)
+                    WHERE a.is_primary AND account_id > 0 AND coalesce(c.state, '') = '')
 """)
 _WRITTEN: Final = SqlStatement("""
 UPDATE catalogued
@@ -139,6 +143,11 @@ class PostgresCatalogue(SqlStore):
     async def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int, float]]:
         rows = await self._database.fetch(_DELETED, {"account": account})
         return [(bytes.fromhex(digest), date, deleted_at) for digest, date, deleted_at in rows]
+
+    @returns_deferred
+    async def list_deleted_mailboxes(self, account: AccountId, *, age: float) -> list[tuple[str, int]]:
+        rows = await self._database.fetch(_DELETED_MAILBOXES, {"account": account, "age": float(age)})
+        return [(name, uid_validity) for name, uid_validity in rows]
 
     @returns_deferred
     async def identify_accounts(self, accounts: Collection[AccountId]) -> dict[AccountId, PermanentId]:
