@@ -6,9 +6,9 @@ from twisted.internet.defer import Deferred, fail
 
 from sora.core.criteria import SearchField, make_reader_criterion
 from sora.mail.part_reader import run_at_once
-from sora.mail.searching import in_packs
 from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition
+from sora.storage import word_index
 from tests.integration.postgres.test_text_packs import MAIL, TextPackCase, make_numbered_mail
 
 LETTERS = (
@@ -62,15 +62,18 @@ class WordIndexTests(TextPackCase):
         self.patch(self.reader, "read_sections", lambda *_, **__: fail(AssertionError("the texts are read")))
         await self.assert_found(self.open_search(), {case: uids for case, uids in FOUND.items() if " " not in case[1]})
 
-    async def test_damaged_index_is_not_used(self) -> None:
+    async def test_damaged_index_is_not_used_but_built_again(self) -> None:
         await self.assert_found(self.open_search(), FOUND)
         self.delay.callback(None)
         (path,) = (self.folder / "cache").glob("*.words*")
-        path.write_bytes(path.read_bytes()[:-9])
-        await self.assert_found(self.open_search(), FOUND)
+        intact = path.read_bytes()
+        for damaged in (b"", intact[:100], intact[: -len(intact) // 4]):
+            path.write_bytes(damaged)
+            await self.assert_found(self.open_search(), FOUND)
+            self.assertEqual(path.read_bytes(), intact)
 
     async def test_index_of_an_earlier_format_is_replaced_in_its_file(self) -> None:
-        earlier_format = self.patch(in_packs, "INDEX_FORMAT", "an earlier format")
+        earlier_format = self.patch(word_index, "INDEX_FORMAT", "an earlier format")
         await self.assert_found(self.open_search(), FOUND)
         self.delay.callback(None)
         (path,) = (self.folder / "cache").glob("*.words*")

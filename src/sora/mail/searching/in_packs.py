@@ -12,7 +12,6 @@ from itertools import compress
 from typing import Any, Final
 
 import attrs
-from blake3 import blake3
 
 from sora import aio
 from sora.core import limits
@@ -27,7 +26,7 @@ from sora.storage.disk.text_cache import TextCache
 from sora.storage.interfaces.texts import TextGroup, TextPackObject, TextStore
 from sora.storage.packed_search import list_sections, make_reader_test
 from sora.storage.text_packs import TextTable
-from sora.storage.word_index import INDEX_FORMAT, WordIndex, build_word_index
+from sora.storage.word_index import WordIndex, build_word_index
 
 _PLACED_MAX: Final = 2_000_000
 """Messages whose packs are remembered, at 12 octets each."""
@@ -42,7 +41,6 @@ _UNINDEXED_MAX: Final = 10_000
 _INDEX_DELAY: Final = 1.0
 """Seconds after a search until indexes are built."""
 _SLICE_SECONDS: Final = 0.005
-_DIGEST: Final = 32
 
 
 @attrs.define
@@ -188,24 +186,21 @@ class PackedTextSearch:
             while self._unindexed:
                 pack = next(iter(self._unindexed))
                 with contextlib.suppress(SoraError):
-                    if await self._reader.run_in_thread(_read_index, cache, pack) is None:
+                    if not await self._reader.run_in_thread(_has_index, cache, pack):
                         frames = await self._reader.read_frames(pack)
                         index = await self._background(build_word_index, frames, pack.headers_size)
-                        await self._reader.run_in_thread(cache.write, pack.index_name, _hash_index(index) + index)
+                        await self._reader.run_in_thread(cache.write, pack.index_name, index)
                 del self._unindexed[pack]
         finally:
             self._unindexed.clear()
             self._is_indexing = False
 
 
-def _read_index(cache: TextCache | None, pack: TextPackObject) -> WordIndex | None:
-    data = memoryview((cache and cache.read(pack.index_name)) or b"")
-    return WordIndex(index) if _hash_index(index := data[_DIGEST:]) == data[:_DIGEST] else None
-
-
-def _hash_index(index: bytes | memoryview) -> bytes:
-    """Return the hash that precedes an index in the cache. An index of another format fails it, and is built again."""
-    return blake3(index, derive_key_context=INDEX_FORMAT).digest()
+def _has_index(cache: TextCache, pack: TextPackObject) -> bool:
+    with contextlib.suppress(Corrupt), cache.open_ranges(pack.index_name) as read:
+        WordIndex(read)
+        return True
+    return False
 
 
 def _select_uids(group: TextGroup, bodies: set[int]) -> Iterator[int]:
@@ -227,24 +222,45 @@ def _ask_indexes(
     """Add what indexes decide to `answers`, and the bodies that may have a phrase to `candidates`; None: no index."""
     for pack, found in answers.items():
         yield
-        if (index := _read_index(cache, pack)) is None:
+        if cache is None:
             candidates[pack] = None
             continue
-        phrases = {}
-        for step in steps:
-            if step not in found:
-                words = step.needle.split(" ")
-                bodies = index.find_bodies(step.shown_fields, words[0])
-                for word in words[1:]:
-                    yield
-                    bodies = bodies and bodies & index.find_bodies(step.shown_fields, word)
-                if bodies and len(words) > 1:
-                    phrases[step] = bodies
-                else:
-                    found[step] = StepMatches(bodies, set(index.cut_bodies - bodies))
+        phrases: dict[TextCriterion, set[int]] = {}
+        try:
+            with cache.open_ranges(pack.index_name) as read:
+                index = WordIndex(read)
+                try:
+                    yield from _ask_index(index, steps, found, phrases)
+                except Corrupt:
+                    # With its intact head, it would not be built again.
+                    cache.delete(pack.index_name)
+                    raise
+        except Corrupt:
+            candidates[pack] = None
+        else:
+            if phrases:
+                candidates[pack] = phrases
+
+
+def _ask_index(
+    index: WordIndex,
+    steps: Sequence[TextCriterion],
+    answers: dict[TextCriterion, StepMatches],
+    phrases: dict[TextCriterion, set[int]],
+) -> Iterator[None]:
+    for step in steps:
+        if step not in answers:
+            # Long words are rare, and cost an index least.
+            words = sorted(step.needle.split(" "), key=len, reverse=True)
+            bodies = index.find_bodies(step.shown_fields, words[0])
+            for word in words[1:]:
                 yield
-        if phrases:
-            candidates[pack] = phrases
+                bodies = bodies and bodies & index.find_bodies(step.shown_fields, word)
+            if bodies and len(words) > 1:
+                phrases[step] = bodies
+            else:
+                answers[step] = StepMatches(bodies, set(index.cut_bodies - bodies))
+            yield
 
 
 def _scan_texts(

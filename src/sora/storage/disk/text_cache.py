@@ -7,6 +7,7 @@ import contextlib
 import heapq
 import os
 import threading
+from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Final
 
@@ -38,6 +39,28 @@ class TextCache:
                 return file.read()
         except OSError:
             return None
+
+    @contextlib.contextmanager
+    def open_ranges(self, name: str) -> Iterator[Callable[[int, int], bytes]]:
+        """Give a function that reads up to so many octets from a position of a file. A missing file seems empty."""
+
+        def read_range(start: int, size: int) -> bytes:
+            try:
+                # A damaged file can name any size, for which memory would be reserved.
+                return os.pread(descriptor, min(size, file_size), start)
+            except OSError:
+                return b""
+
+        descriptor, file_size = -1, 0
+        try:
+            with contextlib.suppress(OSError):
+                descriptor = os.open(self._make_path(name), os.O_RDONLY)
+                os.utime(descriptor)
+                file_size = os.fstat(descriptor).st_size
+            yield read_range
+        finally:
+            if descriptor >= 0:
+                os.close(descriptor)
 
     def write(self, name: str, data: bytes) -> None:
         """Add or replace a file."""
