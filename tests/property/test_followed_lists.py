@@ -111,6 +111,15 @@ class FollowedListsTests(test_changes.RandomChanges):
             asked = self.chance.sample(queries, 10)
             self.assertEqual(self.read_answers(asked), self.compute_answers(asked), f"round {round}")
 
+    def test_sorting_only_the_matches_gives_the_same_lists_as_reading_all_messages(self) -> None:
+        for _ in range(40):
+            self.change()
+        answers = []
+        for cost in (0, 1_000_000):
+            self.patch(email_query, "LOOKUP_COST", cost)
+            answers.append(self.compute_answers(self.make_queries()))
+        self.assertEqual(*answers)
+
 
 class WithoutHistoryTests(FollowedListsTests):
     """The same if the versions of mailboxes must be compared, and mailboxes are not opened one by one."""

@@ -17,6 +17,8 @@ from sora.mail.emails.sliced_work import Pause
 
 LOGGED_MAX: Final = 16_000
 """Entries of a log. After more changes, counts and lists are computed from all messages."""
+LOOKUP_COST: Final = 32
+"""Looking one Email up costs as much as reading so many messages in a row."""
 _FOLLOWED_MIN: Final = 1_000
 _BLOCK_SIZE: Final = 1_024
 """Messages that are compared at once."""
@@ -25,7 +27,7 @@ _BLOCKS_PER_TURN: Final = 8
 
 def measure_followed_max(message_count: int) -> int:
     """Return for how many of so many messages separate lookups cost less than reading all of them."""
-    return _FOLLOWED_MIN + message_count // 32
+    return _FOLLOWED_MIN + message_count // LOOKUP_COST
 
 
 class MailboxMessages(NamedTuple):

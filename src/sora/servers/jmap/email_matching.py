@@ -71,6 +71,8 @@ class EmailFilterEvaluator:
 
     async def run(self) -> set[int]:
         """Return the Emails that match."""
+        if len(self._program) == 1 and isinstance(self._program[0], ContainsText):
+            return await self._find_matches(self._program[0], None)
         everything = await self._collect_visible(self._scope)
         # Backwards, each operator precedes its operands, so that it needs one set however many they are.
         operators = [_OpenOperator(FilterOperator.OR, 1, set())]
@@ -234,7 +236,8 @@ def _find_scope(view: AccountView, program: FilterProgram) -> list[MailboxView]:
     if all(step.operator is FilterOperator.AND for step in program if isinstance(step, Combination)):
         for step in program:
             if isinstance(step, InMailboxes) and step.is_within:
-                boxes = [box for box in boxes if box.row.id in step.mailboxes]
+                # An Email can be in several mailboxes, so a second such condition narrows nothing.
+                return [box for box in boxes if box.row.id in step.mailboxes]
     return boxes
 
 

@@ -14,7 +14,7 @@ from sora.mail.emails.account_view import AccountView
 from sora.mail.emails.email_columns import MISSING_ID
 from sora.mail.emails.email_list import EmailList
 from sora.mail.emails.sliced_work import SLICE_SIZE
-from sora.mail.emails.view_changes import TouchedEmails, measure_followed_max
+from sora.mail.emails.view_changes import LOOKUP_COST, TouchedEmails, measure_followed_max
 from sora.protocols.jmap.arguments import argument, read_boolean
 from sora.protocols.jmap.email_filters import (
     KEYWORD_SORT_PROPERTIES,
@@ -128,6 +128,8 @@ class _EmailLister:
         search, pause = self._search, self._budget.pause
         evaluation = EmailFilterEvaluator(self._context, self._view, search.program)
         matches = await evaluation.run()
+        if len(matches) * LOOKUP_COST <= self._view.message_count and not search.sorts_by_threads:
+            evaluation = await self._make_evaluator(matches)
         if not search.has_lasting_order:
             ordered = await self._sort(evaluation, matches)
             return await EmailList.make(await self._collapse(evaluation, ordered), pause)

@@ -115,6 +115,14 @@ class ReadingTests(JmapTestCase):
         self.assertEqual([one["id"] for one in got["list"]], query["ids"])
         self.assertEqual(got["state"], query["queryState"])
 
+    def test_jmap_email_query_for_two_mailboxes_finds_the_email_that_is_in_both(self) -> None:
+        self.upload(RAW)
+        [both] = self.emails()
+        self.upload(RAW.replace(b"<1@", b"<2@"))
+        self.method("Email/set", update={both: {f"mailboxIds/{self.mailbox('archive')}": True}})
+        conditions = [{"inMailbox": self.mailbox("inbox"), "text": "hello"}, {"inMailbox": self.mailbox("archive")}]
+        self.assertEqual(self.emails(filter={"operator": "AND", "conditions": conditions}), [both])
+
     def test_jmap_email_query_filters_by_criteria_such_as_keyword_or_size(self) -> None:
         self.upload(RAW, query="?flags=%5CSeen,Work")
         self.upload(RAW.replace(b"Hello", b"Goodbye").replace(b"<1@", b"<2@"), "Archive")
