@@ -18,7 +18,7 @@ has a bit for each three successive octets of the text. With numbers in the orde
 import re
 from array import array
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from itertools import accumulate, compress
 from operator import sub
 from typing import Final
@@ -120,13 +120,14 @@ class WordIndex:
         """The bodies whose texts a limit has cut."""
         self._decompress = zstandard.ZstdDecompressor().decompress
 
-    def find_bodies(self, fields: Iterable[SearchField], text: str) -> set[int]:
-        """Return the bodies that have a text without spaces in one of the fields."""
+    def find_bodies(self, fields: Iterable[SearchField], text: str) -> Generator[None, None, set[int]]:
+        """Return the bodies that have a text without spaces in one of the fields. Yields after each block."""
         needle, rows = text.encode("utf-8", "replace"), set[int]()
         for block in self._choose_blocks(fields, _list_filter_bits(needle[:_FILTERED_MAX])):
             self._add_rows(block, needle, rows)
             if len(rows) == len(self._bodies):
                 break
+            yield
         return set(map(self._bodies.__getitem__, rows))
 
     def _choose_blocks(self, fields: Iterable[SearchField], bits: Iterable[int]) -> Iterator[int]:

@@ -2,10 +2,14 @@
 
 from typing import Any
 
+import psutil
 from twisted.internet.defer import Deferred, fail
 
+from sora.core import limits
 from sora.core.criteria import SearchField, make_reader_criterion
+from sora.core.errors import LimitReached
 from sora.mail.part_reader import run_at_once
+from sora.mail.searching import in_packs
 from sora.mail.searching.in_packs import PackedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition
 from sora.storage import word_index
@@ -61,6 +65,22 @@ class WordIndexTests(TextPackCase):
         await self.assert_found(self.open_search(), FOUND)
         self.patch(self.reader, "read_sections", lambda *_, **__: fail(AssertionError("the texts are read")))
         await self.assert_found(self.open_search(), {case: uids for case, uids in FOUND.items() if " " not in case[1]})
+
+    async def test_node_without_a_local_cache_searches_the_texts(self) -> None:
+        self.patch(self.reader, "cache", None)
+        await self.assert_found(self.open_search(), FOUND)
+
+    async def test_search_that_ends_early_leaves_no_index_open(self) -> None:
+        await self.assert_found(self.open_search(), FOUND)
+        self.delay.callback(None)
+        self.patch(in_packs, "_run_slice", lambda work: next(work) or next(work) or True)
+        self.patch(limits, "PACKED_SEARCH_TIME_MAX", -1.0)
+        try:
+            await self.open_search().match_steps(self.edition, [make_reader_criterion(SearchField.TEXT, "w")], [1])
+        except LimitReached:
+            self.assertEqual([file for file in psutil.Process().open_files() if ".words" in file.path], [])
+        else:
+            self.fail("the search has not ended early")
 
     async def test_damaged_index_is_not_used_but_built_again(self) -> None:
         await self.assert_found(self.open_search(), FOUND)

@@ -1,6 +1,7 @@
 """A word index finds what a scan of the words finds, reads little of itself, and notices damage."""
 
 import contextlib
+from collections.abc import Iterable
 from random import Random
 
 from twisted.trial import unittest
@@ -28,6 +29,15 @@ def build_index(texts: dict[int, str]) -> bytes:
     return build_word_index(b"".join(frames), len(frames[0]))
 
 
+def find_bodies(index: WordIndex, fields: Iterable[SearchField], text: str) -> set[int]:
+    work = index.find_bodies(fields, text)
+    try:
+        while True:
+            next(work)
+    except StopIteration as end:
+        return end.value
+
+
 class WordIndexFormatTests(unittest.SynchronousTestCase):
     def open_index(self, data: bytes) -> WordIndex:
         def read(start: int, size: int) -> bytes:
@@ -44,21 +54,25 @@ class WordIndexFormatTests(unittest.SynchronousTestCase):
             start = chance.randrange(len(word))
             for needle in (word, word[start : start + chance.randint(1, 5)], word + "q"):
                 expected = {id for id, text in texts.items() if needle in text}
-                self.assertEqual(index.find_bodies(BODY, needle), expected, needle)
-        self.assertEqual(index.find_bodies(BODY, "heading"), set())
-        self.assertEqual(index.find_bodies([SearchField.SUBJECT], "eadin"), set(texts))
+                self.assertEqual(find_bodies(index, BODY, needle), expected, needle)
+        self.assertEqual(find_bodies(index, BODY, "heading"), set())
+        self.assertEqual(find_bodies(index, [SearchField.SUBJECT], "eadin"), set(texts))
 
     def test_search_for_a_rare_word_reads_less_than_a_third_of_the_index(self) -> None:
         data = build_index(make_texts(300, 30) | {1: "needle"})
-        self.assertEqual(self.open_index(data).find_bodies(BODY, "needle"), {1})
+        self.assertEqual(find_bodies(self.open_index(data), BODY, "needle"), {1})
         self.assertLess(self.read_octets, len(data) / 3)
+
+    def test_search_for_one_letter_can_pause_between_blocks(self) -> None:
+        index = self.open_index(build_index(make_texts(300, 30) | {1: "1"}))
+        self.assertGreater(len(list(index.find_bodies(BODY, "e"))), 20)
 
     def test_damage_to_any_octet_gives_an_error_or_the_right_answer(self) -> None:
         texts = make_texts(3, 5)
         data, needle = build_index(texts), texts[7].split()[0]
-        expected = self.open_index(data).find_bodies(BODY, needle)
+        expected = find_bodies(self.open_index(data), BODY, needle)
         self.assertIn(7, expected)
         for place in range(len(data)):
             for damaged in (data[:place], data[:place] + bytes([data[place] ^ 0x14]) + data[place + 1 :]):
                 with contextlib.suppress(Corrupt):
-                    self.assertEqual(self.open_index(damaged).find_bodies(BODY, needle), expected, place)
+                    self.assertEqual(find_bodies(self.open_index(damaged), BODY, needle), expected, place)

@@ -168,9 +168,13 @@ class PackedTextSearch:
                 self._request_index(pack)
 
     async def _run_slices(self, work: Iterator[None], deadline: float) -> None:
-        while await self._reader.run_in_thread(_run_slice, work):
-            if time.monotonic() > deadline:
-                raise LimitReached("the search takes too long")
+        try:
+            while await self._reader.run_in_thread(_run_slice, work):
+                if time.monotonic() > deadline:
+                    raise LimitReached("the search takes too long")
+        finally:
+            # The traceback of an error would keep the work, and with it an open file. A thread may still be at it.
+            del work
 
     def _request_index(self, pack: TextPackObject) -> None:
         if self._reader.cache is not None and len(self._unindexed) < _UNINDEXED_MAX:
@@ -252,10 +256,11 @@ def _ask_index(
         if step not in answers:
             # Long words are rare, and cost an index least.
             words = sorted(step.needle.split(" "), key=len, reverse=True)
-            bodies = index.find_bodies(step.shown_fields, words[0])
+            bodies = yield from index.find_bodies(step.shown_fields, words[0])
             for word in words[1:]:
-                yield
-                bodies = bodies and bodies & index.find_bodies(step.shown_fields, word)
+                if bodies:
+                    yield
+                    bodies &= yield from index.find_bodies(step.shown_fields, word)
             if bodies and len(words) > 1:
                 phrases[step] = bodies
             else:

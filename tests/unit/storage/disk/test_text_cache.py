@@ -28,6 +28,16 @@ class TextCacheTests(unittest.SynchronousTestCase):
         cache.trim(0)
         self.assertEqual(os.listdir(self.directory), [])
 
+    def test_reading_ranges_counts_as_use_ends_at_the_end_of_the_file_and_leaves_nothing_open(self) -> None:
+        cache = TextCache(self.directory, 1 << 20)
+        cache.write("name", b"abcdef")
+        (path,) = self.directory.iterdir()
+        os.utime(path, (0, 0))
+        with cache.open_ranges("name") as read, cache.open_ranges("missing") as read_missing:
+            self.assertEqual((read(1, 2), read(4, 1 << 60), read_missing(0, 9)), (b"bc", b"ef", b""))
+        self.assertEqual(read(0, 1), b"")
+        self.assertGreater(path.stat().st_mtime, 0)
+
     def test_word_index_outlasts_the_packs_that_were_read_soon_after_it(self) -> None:
         cache, index = TextCache(self.directory, 1 << 20), TextPackObject("key", 1, 2, b"a", b"b").index_name
         for name, moment in ((index, 0), ("soon", 600), ("later", 86_400)):
