@@ -214,8 +214,8 @@ test-long: venv  ## run each test once that is too slow for `make test`, and `ma
 	SORA_FAULTS_LONG=1 $(TRIAL) $(LONG_MODULES)
 	@$(MAKE) --no-print-directory test-docs
 .PHONY: system
-system: venv  ## take random steps through the whole system, and compare it with a model (SEEDS='1 2', ARGS=--help)
-	@exec $(CONTAINED) $(BIN)/python -m tests.system $(or $(SEEDS),1 2) $(ARGS)
+system: venv  ## take random steps through the whole system, and compare it with a model (SEEDS='2 23', ARGS=--help)
+	@exec $(CONTAINED) $(BIN)/python -m tests.system $(or $(SEEDS),2 23) $(ARGS)
 
 .PHONY: faults
 # These tests need a real disk, and more room than memory has.

@@ -122,11 +122,18 @@ def list_output_fields() -> Iterator[str]:
 
 
 def _list_keys(module: ast.Module) -> Iterator[str]:
+    """Yield each key, and again with the first one of its dictionary, because several dictionaries can have it."""
+    constants = {
+        node.target.id: node.value
+        for node in module.body
+        if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name)
+    }
     functions = [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-    for node in (inner for function in functions for inner in ast.walk(function)):
-        for key in node.keys if isinstance(node, ast.Dict) else ():
-            if isinstance(key, ast.Constant) and isinstance(key.value, str) and key.value.isidentifier():
-                yield key.value
+    for node in (inner for function in functions for inner in ast.walk(function) if isinstance(inner, ast.Dict)):
+        keys = [constants.get(key.id) if isinstance(key, ast.Name) else key for key in node.keys]
+        names = [key.value for key in keys if isinstance(key, ast.Constant) and str(key.value).isidentifier()]
+        yield from names
+        yield from (f"{name} beside {names[0]}" for name in names[1:])
 
 
 def _list_class_fields(name: str, kind: Any, within: tuple[type, ...] = ()) -> Iterator[str]:

@@ -9,7 +9,8 @@ from pathlib import Path
 from tests.integration import warm
 from tests.system.clock import restart_with_movable_clock
 from tests.system.installation import PORT_COUNT, Installation
-from tests.system.run import ESSENTIAL_STEPS, FIRST_STEPS, SeededRun
+from tests.system.run import ESSENTIAL_STEPS, FIRST_STEPS, SeededRun, choose_step
+from tests.system.steps.table import STEPS
 from tests.system.world import World
 
 
@@ -22,7 +23,7 @@ def _parse_options() -> argparse.Namespace:
     parser.add_argument("--keep-going", action="store_true", help="after a finding, go on with a new installation")
     parser.add_argument("--checkout", type=Path, help="test the sora of another checkout, which has its own .venv")
     parser.add_argument("--port", type=int, help=f"the first of {PORT_COUNT} ports (default: any free ones)")
-    parser.add_argument("--verbose", action="store_true", help="print each command, the times, and logs of failures")
+    parser.add_argument("--verbose", action="store_true", help="print commands, times, steps not taken, and logs")
     return parser.parse_args()
 
 
@@ -31,22 +32,24 @@ def _run_seed(seed: int, options: argparse.Namespace) -> bool:
     run = SeededRun(seed, options.port, print if options.verbose else lambda _: None)
     numbers = map(int, options.only.split(",")) if options.only else itertools.count(1)
     began, taken, finding_count = time.monotonic(), 0, 0
-    World.reported = set()
+    World.reported, untaken = set(), set(STEPS)
     while True:
-        outcome = run.run(numbers, options.steps - taken)
+        outcome = run.run(numbers, None if options.only else options.steps - taken)
         taken += len(outcome.commands)
+        untaken -= {choose_step(seed, number) for number in outcome.commands}
         run.echo(", ".join(f"{name} {seconds:.0f} s" for name, seconds in outcome.seconds.most_common(12)))
         if not outcome.finding:
             break
         finding_count += 1
         print(f"seed {seed}, after {taken} steps: {outcome.finding}")
-        print(run.describe(run.shrink(outcome, 0 if options.only else options.shrink * 60)))
+        print(run.describe(run.shrink(outcome, 0 if options.only else options.shrink * 60), options.checkout))
         if not options.keep_going or options.only or not outcome.commands or taken >= options.steps:
             break
         World.reported |= {outcome.kind, outcome.failed_step} - ESSENTIAL_STEPS
         numbers = itertools.chain(
             range(1, len(FIRST_STEPS) + 1), itertools.count(max(*outcome.commands, len(FIRST_STEPS)) + 1)
         )
+    run.echo(f"not taken: {', '.join(sorted(untaken))}")
     print(f"seed {seed}: {taken} steps in {time.monotonic() - began:.0f} s, {finding_count} findings")
     return not finding_count
 

@@ -9,6 +9,7 @@ import traceback
 from collections import Counter
 from collections.abc import Callable, Iterable, Iterator
 from importlib import import_module
+from pathlib import Path
 
 import attrs
 
@@ -125,12 +126,12 @@ class SeededRun:
         shrink_steps(list(outcome.commands), try_steps)
         return best
 
-    def describe(self, outcome: RunOutcome) -> str:
+    def describe(self, outcome: RunOutcome, checkout: Path | None) -> str:
         """Return the finding, its steps as commands, and the command that repeats them."""
         lines = [f"seed {self.seed}: {SystemSettings.draw(self.seed)}"]
         for number, commands in outcome.commands.items():
             lines += [f"# {number}: {choose_step(self.seed, number)}", *commands]
-        only = ",".join(map(str, outcome.commands))
+        only = ",".join(map(str, outcome.commands)) + (f" --checkout {checkout}" if checkout else "")
         return "\n".join(
             [*lines, f"FOUND {outcome.finding}", f"again: make system SEEDS={self.seed} ARGS='--only {only}'"]
         )

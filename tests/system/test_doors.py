@@ -12,6 +12,15 @@ from sora.admin.manual import NAME, iterate_commands
 from sora.servers.admin_api.table import OPERATIONS as ADMIN_OPERATIONS
 from sora.servers.user_api.table import OPERATIONS as USER_OPERATIONS
 
+READING_COMMANDS = (
+    "accounts list; accounts show; acl list; administrators list; affinity list; api-keys list; audit; "
+    "auth-cache status; backends list; cache stats; cells list; cells show; check; cluster status; config check; "
+    "config show; connections list; credentials list; credentials show; export-maildir; forwards list; forwards show; "
+    "groups list; health; mailboxes deleted; mailboxes list; masters list; masters uses; messages deleted; "
+    "messages trace; migrate version; providers show; quota show; relay list; relay show; relay stats; "
+    "second-factor show; shared list; sieve check; sieve explain; sieve list; sieve log; sieve show; stats blocked; "
+    "stats connection; throttle list; tls list; tls show; uploader status; version"
+)
 NOT_STEPS = {
     "changes nothing, although its name does not say so": (
         "affinity get; cache metrics; cluster members; completion; config grants; directory test; dns; manual; "
@@ -65,11 +74,12 @@ NOT_STEPS = {
 }
 
 
+def list_commands() -> set[str]:
+    return {typed.removeprefix(f"{NAME} ") for typed, one in iterate_commands(main) if not isinstance(one, click.Group)}
+
+
 def list_changing_doors() -> set[str]:
-    commands = [
-        typed.removeprefix(f"{NAME} ") for typed, one in iterate_commands(main) if not isinstance(one, click.Group)
-    ]
-    changing = {name for name in commands if READ_ONLY_WORDS.isdisjoint(name.replace("-", " ").split())}
+    changing = list_commands() - set(READING_COMMANDS.split("; "))
     return changing | {f"{one.method} {one.path}" for one in (*ADMIN_OPERATIONS, *USER_OPERATIONS) if one.changes}
 
 
@@ -87,6 +97,12 @@ class DoorTests(unittest.SynchronousTestCase):
     def test_each_changing_command_and_operation_is_a_step_or_has_a_reason(self) -> None:
         outside = list_changing_doors() - list_used_doors() - self.listed
         self.assertEqual(sorted(outside), [], "add a step (docs/develop/system-test.md), or a reason to NOT_STEPS")
+
+    def test_audit_trail_leaves_out_only_the_commands_that_read(self) -> None:
+        left_out = {name for name in list_commands() if READ_ONLY_WORDS.intersection(name.replace("-", " ").split())}
+        self.assertEqual(
+            sorted(left_out), sorted(READING_COMMANDS.split("; ")), "a changing command needs another name"
+        )
 
     def test_no_reason_is_given_for_a_step_or_for_something_that_does_not_exist(self) -> None:
         self.assertEqual(sorted(self.listed - (list_changing_doors() - list_used_doors())), [])

@@ -11,8 +11,8 @@ from tests.integration.clients.programs import CHECKOUT
 from tests.integration.servers.ldap_server import SLAPD
 from tests.system.run import shrink_steps
 
-SEEDS = ("1", "2")
-"""One with two cells, and one with a single database."""
+SEEDS = ("2", "23")
+"""One with workers and sealing, and one with two cells and word indexes."""
 STEP_COUNT = 50
 
 

@@ -150,14 +150,15 @@ class World:
 
     # ------------------------------------------------------------ the operator's doors
 
-    def make_command(self, command: str, cell: str, fields: dict[str, Any]) -> list[str]:
+    def make_command(self, command: str, cell: str, fields: dict[str, Any], stdin: str = "") -> list[str]:
         words = [word.format(**fields) for word in command.split()]
-        self.record(f"sora-admin --config {cell}.toml {shlex.join(words)}")
+        pipe = f"printf {stdin[:200]!r} | " if stdin else ""
+        self.record(f"{pipe}sora-admin --config {cell}.toml {shlex.join(words)}")
         return self.installation.make_command(cell, words)
 
     def try_command(self, command: str, /, cell: str = "one", stdin: str = "", **fields: Any) -> tuple[int, str]:
         """Run `sora-admin`, again while it asks for that, and return its exit code and output."""
-        words = self.make_command(command, cell, fields)
+        words = self.make_command(command, cell, fields, stdin)
 
         def run() -> tuple[int, str]:
             done = warm.run(*words, stdin=stdin, expect=None)
