@@ -4,7 +4,6 @@
     catalogue/DATABASE/messages/ACCOUNT/contacts/PART        contact cards
     catalogue/DATABASE/messages/ACCOUNT/UIDVALIDITY/PART     messages of `UIDS_PER_PART` UIDs: body, flags, date, trace
     catalogue/DATABASE/supplements/…                         newer copies of messages: `catalogue_supplements.py`
-    catalogue/DATABASE/imported/PERMANENT-ID                 a later database has taken over this account's mail
     catalogue/DATABASE/whole                                 exists once the catalogue describes every account
     catalogue/DATABASE/mark                                  a number that the database knows, unless it was set back
     catalogue/gone/PERMANENT-ID                              an account that was deleted for good, and must stay so
@@ -50,7 +49,6 @@ GONE_PREFIX: Final = f"{PREFIX}gone/"
 PURGED_PREFIX: Final = f"{PREFIX}purged/"
 HEIR_PREFIX: Final = f"{PREFIX}heirs/"
 SINCE_KEY: Final = f"{PREFIX}since"
-IMPORTED_PART: Final = "imported/"
 UIDS_PER_PART: Final = 1_000
 """UIDs that one object covers."""
 _KEYS_PAGE: Final = 1_000
@@ -58,6 +56,9 @@ _DELETION_AGE_MAX: Final = 900.0
 """Seconds for which records name a deleted mailbox. Later, the time of a record proves the deletion to any clock."""
 _PURGE_KEY: Final = re.compile(rf"{PURGED_PREFIX}([0-9a-f-]+)/([0-9]+\.[0-9]+)")
 _KEY: Final = re.compile(rf"{PREFIX}([0-9a-f]+)/(?:accounts/([0-9]+)|messages/([0-9]+)/([0-9]+)/[0-9]+|whole)")
+
+RecordName = tuple[str, float]
+"""The database that has written a record of an account, and the record's `at`."""
 
 
 @value
@@ -119,6 +120,8 @@ class CatalogueRecord:
     """The beginning and the end of a time whose mail the database lacked, because it was set back."""
     deleted_boxes: tuple[tuple[str, int], ...] = ()
     """The names and UIDVALIDITYs of the mailboxes that were deleted shortly before."""
+    imported: tuple[RecordName, ...] = ()
+    """The records of earlier databases whose mail the account has taken over, while their catalogues had to stay."""
 
 
 @value
@@ -158,11 +161,6 @@ def make_parts_prefix(database: str, account: AccountId, uid_validity: int | Non
     return f"{PREFIX}{database}/messages/{account}/" + ("" if uid_validity is None else f"{uid_validity}/")
 
 
-def make_imported_prefix(database: str) -> str:
-    """Return the common prefix of the marks of accounts whose mail a later database has taken over."""
-    return f"{PREFIX}{database}/{IMPORTED_PART}"
-
-
 def make_completion_key(database: str) -> str:
     """Return the key of the object that marks the catalogue as complete."""
     return f"{PREFIX}{database}/whole"
@@ -188,7 +186,7 @@ def decode_record(data: bytes) -> CatalogueRecord:
             boxes=tuple(make_known(CatalogueMailbox, box) for box in values["boxes"]),
             scripts=tuple(make_known(SavedScript, script) for script in values["scripts"]),
             settings=decode_settings(values.get("settings", {})),
-            deleted_boxes=tuple((name, uid_validity) for name, uid_validity in values.get("deleted_boxes", ())),
+            **{name: tuple(map(tuple, values.get(name, ()))) for name in ("deleted_boxes", "imported")},
             **{name: tuple(values.get(name, ())) for name in ("aliases", "subscriptions", "contact_keys", "lost_time")},
         )
     except (ValueError, TypeError, KeyError, AttributeError) as error:
@@ -292,10 +290,11 @@ class CatalogueWriter:
         """Write the following records as those of a database that has the mail of its lost time."""
         self._origin = self._origin and attrs.evolve(self._origin, lost_time=None)
 
-    async def write_account(self, address: str) -> bool:
+    async def write_account(self, address: str, *, imported: Sequence[RecordName] = ()) -> bool:
         """Write what has changed of an account since its last record. Raises `NoSuchAccount`.
 
         Returns false if the record may lack messages, because they were moved or their mailbox was renamed meanwhile.
+        Later records keep `imported`.
         """
         at, origin = self._now(), await self.read_origin()
         row = await self._store.accounts.read_account(address)
@@ -329,6 +328,7 @@ class CatalogueWriter:
             contact_state=contact_state,
             lost_time=() if origin.lost_time is None else (origin.lost_time.since, origin.lost_time.until),
             deleted_boxes=tuple(await self._store.catalogue.list_deleted_mailboxes(row.id, age=_DELETION_AGE_MAX)),
+            imported=tuple(imported) or (before.imported if before else ()),
         )
         await self._objects.put(make_account_key(origin.name, row.id), encode_record(record))
         if before is not None and before.contact_keys != record.contact_keys:
@@ -366,10 +366,6 @@ class CatalogueWriter:
         """Do as `mark_gone`. If the account returns from a backup, its older records and labels still do not count."""
         await self._objects.put(f"{PURGED_PREFIX}{permanent_id}/{self._now():.3f}", b"")
         await self.mark_gone(permanent_id)
-
-    async def mark_imported(self, database: str, permanent_id: PermanentId) -> None:
-        """Keep rebuilds from taking an account's mail from the catalogue of an earlier database again."""
-        await self._objects.put(make_imported_prefix(database) + permanent_id, b"")
 
     async def _read_previous_record(self, account: AccountId) -> CatalogueRecord | None:
         data = await self._objects.get(make_account_key((await self.read_origin()).name, account))

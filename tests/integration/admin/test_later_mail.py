@@ -90,6 +90,13 @@ class LaterMailCase(BackupCase):
         async with open_bulk_run(stores, self.configure(self.name), reactor) as run:
             return await run_rebuild(run, RebuildOptions(folder="Recovered", on_problem=self.shown_problems.append))
 
+    async def lose_and_rebuild_database(self) -> RebuildTotals:
+        await self.store.stop()
+        self.name = self.create_database()
+        await check_and_migrate(self.configure(self.name), attrs.evolve(self.settings, name=self.name), reactor)
+        self.store = await self.open_store(self.name)
+        return await self.import_objects()
+
     def list_contents(self) -> list[str]:
         return sorted(line.lower().replace("@example.org", "") for (line,) in server().execute(self.name, CONTENTS))
 
@@ -163,14 +170,14 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
     async def test_catalogue_that_an_incomplete_import_has_left_brings_back_no_deleted_mail(self) -> None:
+        unclaimed = message("of nobody")
+        await self.objects.put(f"global/00/{blake3(unclaimed).hexdigest()}.0", unclaimed)
+        await self.replace_database(with_later_mail=False)
         await self.store.mailboxes.create(self.account, NewMailbox("Taxes"))
         await self.append("deleted", "Taxes")
         await self.append("kept")
-        unclaimed = message("of nobody")
-        await self.objects.put(f"global/00/{blake3(unclaimed).hexdigest()}.0", unclaimed)
-        await self.replace_database()
+        self.assertIn("no known owner", "".join((await self.replace_database()).warnings))
         self.assertEqual(self.list_contents(), ["ann inbox kept", "ann inbox old", "ann taxes deleted"])
-        self.assertEqual((await self.import_objects()).unclaimed, 1)
         await self.store.mailboxes.delete(self.account, "Taxes", NOBODY)
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox kept", "ann inbox old"])
@@ -207,13 +214,6 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(len(await self.objects.list_keys(prefix=GONE_PREFIX, limit=9)), 1)
         await self.store.accounts.set_status(self.account, AccountStatus.ACTIVE)
-
-    async def lose_and_rebuild_database(self) -> RebuildTotals:
-        await self.store.stop()
-        self.name = self.create_database()
-        await check_and_migrate(self.configure(self.name), attrs.evolve(self.settings, name=self.name), reactor)
-        self.store = await self.open_store(self.name)
-        return await self.import_objects()
 
     async def test_account_that_was_undeleted_after_a_restore_is_rebuilt(self) -> None:
         await self.restore_and_undelete_account()

@@ -4,6 +4,7 @@ A label counts only for the account that it proves. An address proves an account
 have had it. Mail without such a proof is kept apart for the operator.
 """
 
+import math
 from collections.abc import Sequence
 from typing import Final
 
@@ -38,11 +39,19 @@ class CatalogueSpan:
     """The times that one of its databases lacked."""
     is_final: bool = False
     """Whether the catalogue of each replaced database has all its mail."""
+    oldest_database: float = math.inf
+    """When the first of the databases began that still have a catalogue."""
 
     def covers(self, modified: float) -> bool:
         """Tell whether the catalogue would have a body of this time, and its account."""
         is_lost = any(self.is_within(times, modified) for times in self.lost_times)
         return self.is_complete and self.since < modified < self.until and not is_lost
+
+    def is_known_to(self, record: CatalogueRecord, modified: float) -> bool:
+        """Tell whether the database of a record had the mail of a time, which an unfinished rebuild may still lack."""
+        if record.lost_time:
+            return not self.is_within(record.lost_time, modified)
+        return bool(record.imported) or record.since <= max(modified, self.oldest_database)
 
     def is_within(self, lost_time: tuple[float, ...], modified: float) -> bool:
         """Tell whether a body may be from a lost time. The last ones need no label if a final catalogue has them."""
@@ -121,7 +130,7 @@ class LabelReader:
     def add_stray(self, body: ListedObject, named_owners: Sequence[LabelledOwner]) -> bool:
         """Add a body whose mailbox is unknown, unless all accounts have deleted it; returns whether it was added."""
         key, size, modified = body
-        holders = self._plan.find_holders(key)
+        holders = self._plan.find_holders(key, modified)
         owners = []
         for named in named_owners:
             if self._plan.was_purged_after(named.permanent_id, modified, by_store=True):
@@ -145,7 +154,7 @@ class LabelReader:
         latest = max(records, key=lambda record: record.at, default=None)
         if latest is None or latest.status == "deleted":
             return latest
-        witnesses = [record for record in records if not self._span.is_within(record.lost_time, modified)]
+        witnesses = [record for record in records if self._span.is_known_to(record, modified)]
         return max(witnesses, key=lambda record: record.at, default=attrs.evolve(latest, boxes=(), at=0.0))
 
     def _find_recorded_owner(self, named: LabelledOwner, uid_validity: int | None = None) -> PermanentId | None:

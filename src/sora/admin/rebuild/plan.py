@@ -13,7 +13,14 @@ import attrs
 
 from sora.core.address import find_released_address
 from sora.core.ids import AccountId, PermanentId
-from sora.mail.catalogue import CatalogueMailbox, CatalogueMessage, CatalogueRecord, decode_record, encode_record
+from sora.mail.catalogue import (
+    CatalogueMailbox,
+    CatalogueMessage,
+    CatalogueRecord,
+    RecordName,
+    decode_record,
+    encode_record,
+)
 from sora.storage.packs import find_content_name
 
 _TABLES: Final = """
@@ -21,7 +28,7 @@ CREATE TABLE accounts (owner TEXT PRIMARY KEY, record BLOB, at REAL, is_deleted 
 CREATE TABLE ids (database TEXT, id INTEGER, owner TEXT, record BLOB, PRIMARY KEY (database, id));
 CREATE INDEX ids_owner ON ids (owner);
 CREATE TABLE gone (owner TEXT PRIMARY KEY, at REAL);
-CREATE TABLE imported (database TEXT, owner TEXT, PRIMARY KEY (database, owner));
+CREATE TABLE imported (owner TEXT, database TEXT, at REAL, PRIMARY KEY (owner, database, at));
 CREATE TABLE purges (owner TEXT, at REAL, stored_at REAL);
 CREATE INDEX purges_owner ON purges (owner);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, PRIMARY KEY (address, owner));
@@ -132,6 +139,8 @@ class RebuildPlan:
         self._database.execute(
             "INSERT OR REPLACE INTO ids VALUES (?, ?, ?, ?)", (database, record.account, owner, written)
         )
+        imported = [(owner, *name) for name in record.imported]
+        self._database.executemany("INSERT OR IGNORE INTO imported VALUES (?, ?, ?)", imported)
         before = self.find_account(owner)
         if before is None or before.at <= record.at:
             row = owner, written, record.at, record.status == "deleted"
@@ -141,6 +150,13 @@ class RebuildPlan:
                 name = find_released_address(address) or address
                 self.add_name(name, owner, record.at, is_primary=address == record.address)
         return owner
+
+    def add_recorded_mailboxes(self) -> None:
+        """Add the mailboxes of all records, after the last account was added."""
+        for database, owner, data in self._database.execute("SELECT database, owner, record FROM ids ORDER BY rowid"):
+            is_wanted = not self.is_imported(database, record := decode_record(data))
+            for box in record.boxes:
+                self.add_mailbox(owner, box, is_wanted=is_wanted)
 
     def add_name(self, address: str, owner: PermanentId, at: float, *, is_primary: bool = True) -> None:
         """Record that an account had an address at some time."""
@@ -153,10 +169,6 @@ class RebuildPlan:
     def add_purges(self, purges: Sequence[tuple[str, float, float]]) -> None:
         """Record accounts that were purged, each with that time by the host's clock and by the object store's."""
         self._database.executemany("INSERT INTO purges VALUES (?, ?, ?)", purges)
-
-    def add_imported(self, database: str, owners: Sequence[str]) -> None:
-        """Record accounts whose mail a later database has taken over from the catalogue of `database`."""
-        self._database.executemany("INSERT OR IGNORE INTO imported VALUES (?, ?)", [(database, one) for one in owners])
 
     def remove_gone(self, owner: PermanentId, at: float) -> None:
         """Record that an account was present at some time, before it is added. A later mark stays."""
@@ -245,14 +257,15 @@ class RebuildPlan:
         """Tell whether an account was deleted for good."""
         return bool(self._list_column("SELECT owner FROM gone WHERE owner = ?", owner))
 
-    def is_imported(self, database: str, owner: PermanentId) -> bool:
-        """Tell whether a later database has taken over an account's mail from the catalogue of `database`."""
-        return bool(self._list_column("SELECT owner FROM imported WHERE database = ? AND owner = ?", database, owner))
+    def is_imported(self, database: str, record: CatalogueRecord) -> bool:
+        """Tell whether a later database has taken over the mail of a record, and has a record of its own."""
+        statement = "SELECT owner FROM imported WHERE owner = ? AND database = ? AND at = ?"
+        return bool(self._list_column(statement, record.permanent_id, database, record.at))
 
-    def list_unimported_databases(self, owner: PermanentId) -> list[str]:
-        """Return the databases whose catalogues have a record of an account that no later database has taken over."""
-        statement = "SELECT database FROM ids WHERE owner = ? EXCEPT SELECT database FROM imported WHERE owner = ?"
-        return self._list_column(statement, owner, owner)
+    def list_record_names(self, owner: PermanentId) -> list[RecordName]:
+        """Return the names of an account's records in the catalogues of all databases."""
+        rows = self._database.execute("SELECT database, record FROM ids WHERE owner = ?", (owner,))
+        return [(database, decode_record(data).at) for database, data in rows]
 
     def is_deleted(self, owner: PermanentId) -> bool:
         """Tell whether an account was deleted, for good or not."""
@@ -268,9 +281,10 @@ class RebuildPlan:
         statement = "SELECT owner FROM boxes JOIN accounts USING (owner) WHERE uid_validity = ?"
         return self._list_column(statement, uid_validity)
 
-    def find_holders(self, key: str) -> set[PermanentId]:
-        """Return the accounts that have messages with a body."""
-        return set(self._list_column("SELECT owner FROM messages WHERE content = ?", find_content_name(key)))
+    def find_holders(self, key: str, stored_at: float = 0.0) -> set[PermanentId]:
+        """Return the accounts that have messages with a body, or have had one after its object was stored."""
+        statement = "SELECT owner FROM messages WHERE content = ? AND (is_wanted OR seen_at >= ?)"
+        return set(self._list_column(statement, find_content_name(key), stored_at))
 
     def list_supplemented(self, key: str) -> list[PermanentId]:
         """Return the accounts whose messages with a body come from a supplement."""

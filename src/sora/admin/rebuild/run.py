@@ -119,7 +119,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             if origin.lost_time is not None:
                 await storage.store.catalogue.forget_lost_time()
         elif writes and not tools.is_own_source:
-            await _mark_imported_accounts(tools, cataloguer)
+            await _record_imports(tools, cataloguer)
         if origin.lost_time is not None:
             total.not_restored = list(LATER_CHANGES)
         if not survey_result.is_final:
@@ -133,7 +133,9 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
 async def _rebuild_all(
     run: BulkRun, tools: RebuildTools, findings: SurveyFindings, options: RebuildOptions
 ) -> RebuildTotals:
-    total = RebuildTotals(objects=findings.objects, deleted=findings.deleted_count, complete=not findings.disputes)
+    # An object may be unreadable only for lack of its sealing key, so the earlier catalogues must stay.
+    is_settled = not (findings.disputes or findings.unreadable)
+    total = RebuildTotals(objects=findings.objects, deleted=findings.deleted_count, complete=is_settled)
 
     def add_problems(*problems: str) -> None:
         for problem in problems:
@@ -165,7 +167,7 @@ async def _rebuild_all(
             report.mailboxes = len(await tools.run_in_plan_thread(tools.plan.list_mailboxes, account.owner))
         elif not await _rebuild_account(cells, account, report):
             total.complete = False
-        elif not report.problems:
+        elif not (report.problems or lost_count or findings.unreadable or options.only):
             tools.completed.append(account.owner)
         tools.progress.clear_line()
         total.accounts += 1
@@ -174,13 +176,10 @@ async def _rebuild_all(
         prefix = f"{account.address}: "
         total.problems += [prefix + problem.removeprefix(prefix) for problem in report.problems]
 
-    await aio.run_for_each(planned, make, concurrency=run.jobs)
-    # Only now are all members of lists here.
-    for row in filter(None, tools.accounts.values()):
-        if row.permanent_id not in tools.tools_of_other_cells:
-            await _pass_memberships_to_heirs(tools, row)
-            missing = await list_missing_members(tools.store, row.id)
-            total.notices += [f"{row.address}: {problem}" for problem in missing]
+    # An account that has lost its address may have an heir, which must exist by then.
+    for has_address in (True, False):
+        await aio.run_for_each([one for one in planned if one.has_address == has_address], make, concurrency=run.jobs)
+    total.notices += await _complete_lists(tools)
     if options.dry_run or not strays:
         total.recovered = strays
         return total
@@ -191,8 +190,20 @@ async def _rebuild_all(
     tools.progress.clear_line()
     total.recovered, total.unclaimed = report.messages, work.unclaimed_count
     total.complete = total.complete and not work.unclaimed_count and not work.is_quota_full
+    if work.is_quota_full:
+        tools.completed.clear()
     add_problems(*report.problems)
     return total
+
+
+async def _complete_lists(tools: RebuildTools) -> list[str]:
+    """Adapt the lists once all accounts are here, and return a notice for each missing member."""
+    notices = []
+    for row in filter(None, tools.accounts.values()):
+        if row.permanent_id not in tools.tools_of_other_cells:
+            await _pass_memberships_to_heirs(tools, row)
+            notices += [f"{row.address}: {problem}" for problem in await list_missing_members(tools.store, row.id)]
+    return notices
 
 
 async def _pass_memberships_to_heirs(tools: RebuildTools, row: AccountRow) -> None:
@@ -223,17 +234,14 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
     return True
 
 
-async def _mark_imported_accounts(tools: RebuildTools, cataloguer: CatalogueWriter) -> None:
-    """The earlier catalogues stay for the rest of the work, and must not bring back what these accounts delete."""
+async def _record_imports(tools: RebuildTools, cataloguer: CatalogueWriter) -> None:
+    """The earlier catalogues stay for the rest of the work, and must not bring back what finished accounts delete."""
     for owner in tools.completed:
         row = tools.accounts.get(owner)
-        databases = await tools.run_in_plan_thread(tools.plan.list_unimported_databases, owner)
-        if row is None or not databases:
-            continue
-        with suppress(NoSuchAccount):
-            if row.permanent_id in tools.tools_of_other_cells or await cataloguer.write_account(row.address):
-                for database in databases:
-                    await cataloguer.mark_imported(database, owner)
+        if row is not None and row.permanent_id == owner and owner not in tools.tools_of_other_cells:
+            names = await tools.run_in_plan_thread(tools.plan.list_record_names, owner)
+            with suppress(NoSuchAccount):
+                await cataloguer.write_account(row.address, imported=names)
 
 
 async def _renew_catalogue(
@@ -255,5 +263,5 @@ async def _renew_catalogue(
     await tools.objects.put(catalogue.SINCE_KEY, str(findings.since).encode())
     for name in lost:
         # Its mark stays, for the day on which a dump of it is loaded again.
-        for part in ("whole", "accounts/", "messages/", SUPPLEMENTS_PART, catalogue.IMPORTED_PART):
+        for part in ("whole", "accounts/", "messages/", SUPPLEMENTS_PART):
             await cataloguer.delete_objects(f"{catalogue.PREFIX}{name}/{part}")

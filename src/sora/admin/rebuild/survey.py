@@ -122,8 +122,12 @@ class ObjectSurvey:
         self.findings.source = " ".join(sorted(others or databases))
         await self._read_marks()
         for name in others or databases:
-            await self._read_catalogue(name)
+            await self._read_catalogue(name, "accounts")
+        await self._run_in_thread(self._plan.add_recorded_mailboxes)
+        for name in others or databases:
+            await self._read_catalogue(name, "messages")
         await self._report_disputed_accounts()
+        oldest_database = self.findings.since
         with suppress(ValueError, Corrupt):
             self.findings.since = min(self.findings.since, float(await self._objects.get(catalogue.SINCE_KEY) or "inf"))
         until = (
@@ -133,7 +137,7 @@ class ObjectSurvey:
         until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
         is_complete = bool(others or databases) and all(databases[name] for name in others or databases)
         self._span = CatalogueSpan(
-            self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final
+            self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final, oldest_database
         )
         self._labels = LabelReader(self._plan, self._span, self.findings.source)
         for name in others or databases:
@@ -158,9 +162,10 @@ class ObjectSurvey:
             gone = [(key.removeprefix(catalogue.GONE_PREFIX), modified) for key, _, modified in page]
             await self._run_in_thread(self._plan.add_gone, gone)
         async for page in self._list_pages(catalogue.PURGED_PREFIX):
-            # A copy of the bucket can make a mark look new.
+            # A copy of the bucket can make a mark look new, and so can the wrong clock of a host.
+            skew = label_reading.STORE_SKEW
             purges = [
-                (*purge, min(modified, purge[1] + label_reading.STORE_SKEW))
+                (purge[0], min(purge[1], modified + skew), min(modified, purge[1] + skew))
                 for key, _, modified in page
                 if (purge := catalogue.read_purge_key(key))
             ]
@@ -204,22 +209,21 @@ class ObjectSurvey:
         ]
         await self._survey_bodies(bodies, {body.key: body.label for held in pack_contents for body in held})
 
-    async def _read_catalogue(self, database: str) -> None:
-        prefix = catalogue.make_imported_prefix(database)
-        async for page in self._list_pages(prefix):
-            await self._run_in_thread(self._plan.add_imported, database, [one[0].removeprefix(prefix) for one in page])
-        for kind in ("accounts", "messages"):
-            async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
-                known = [listed for listed in page if catalogue.read_key(listed[0])]
-                contents = await self._ask_for_each(known, self._read_object)
-                for (text, _, modified), data in zip(known, contents, strict=True):
-                    key = catalogue.read_key(text)
-                    if key is None or data is None:
-                        continue
+    async def _read_catalogue(self, database: str, kind: str) -> None:
+        async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
+            known = [listed for listed in page if catalogue.read_key(listed[0])]
+            contents = await self._ask_for_each(known, self._read_object)
+            for (text, _, modified), data in zip(known, contents, strict=True):
+                key = catalogue.read_key(text)
+                if key is None or data is None:
+                    continue
+                try:
                     if key.uid_validity is None:
-                        await self._add_account(key, data, modified)
+                        await self._add_account(key, catalogue.decode_record(data), modified)
                     else:
                         await self._add_part(key, key.uid_validity, data)
+                except Corrupt as error:
+                    self.findings.unreadable.append(f"{text}: {error}")
 
     async def _read_supplements(self, database: str, end: float) -> None:
         """Read all that are newer than the final catalogue, since the record of a single account may be days behind."""
@@ -228,11 +232,13 @@ class ObjectSurvey:
             recent = [listed for listed in page if listed[2] > end]
             for start in range(0, len(recent), REQUESTS_AT_ONCE):
                 some = recent[start : start + REQUESTS_AT_ONCE]
-                for data in filter(None, await self._ask_for_each(some, self._read_object)):
+                for listed, data in zip(some, await self._ask_for_each(some, self._read_object), strict=True):
+                    if not data:
+                        continue
                     try:
                         supplement = decode_supplement(data)
                     except Corrupt as error:
-                        self.findings.unreadable.append(str(error))
+                        self.findings.unreadable.append(f"{listed[0]}: {error}")
                         continue
                     if lost is None or supplement.at > lost.since:
                         await self._run_in_thread(self._labels.add_supplement, supplement)
@@ -260,12 +266,7 @@ class ObjectSurvey:
 
     # ------------------------------------------------------------ the catalogue
 
-    async def _add_account(self, key: CatalogueKey, data: bytes, modified: float) -> None:
-        try:
-            record = catalogue.decode_record(data)
-        except Corrupt as error:
-            self.findings.unreadable.append(str(error))
-            return
+    async def _add_account(self, key: CatalogueKey, record: CatalogueRecord, modified: float) -> None:
         self.findings.since = min(self.findings.since, record.since)
         self._lost_times.add(record.lost_time)
         if await self._run_in_thread(self._plan.was_purged_after, record.permanent_id, record.at):
@@ -273,10 +274,7 @@ class ObjectSurvey:
         else:
             await self._weigh_mark(key, record, modified)
             record = await self._adapt_to_restore(key, record)
-        owner = await self._run_in_thread(self._plan.add_account, key.database, record)
-        is_wanted = not await self._run_in_thread(self._plan.is_imported, key.database, owner)
-        for box in record.boxes:
-            await self._run_in_thread(partial(self._plan.add_mailbox, owner, box, is_wanted=is_wanted))
+        await self._run_in_thread(self._plan.add_account, key.database, record)
 
     async def _weigh_mark(self, key: CatalogueKey, record: CatalogueRecord, modified: float) -> None:
         """Disregard the mark of an account as gone if a record of the present account is newer."""
@@ -323,9 +321,8 @@ class ObjectSurvey:
         try:
             entries = catalogue.decode_part(data)
         except Corrupt as error:
-            self.findings.unreadable.append(f"{record.address}: {error}")
-            return
-        is_wanted = not await self._run_in_thread(self._plan.is_imported, key.database, owner)
+            raise Corrupt(f"{record.address}: {error}") from None
+        is_wanted = not await self._run_in_thread(self._plan.is_imported, key.database, record)
         add = partial(self._plan.add_messages, is_wanted=is_wanted)
         await self._run_in_thread(add, owner, uid_validity, entries, None, record.at)
 

@@ -38,7 +38,7 @@ class RebuildTools:
     accounts: dict[PermanentId, AccountRow | None] = attrs.Factory(dict)
     """The accounts that get the mail of the plan's owners; None: the owner was deleted since."""
     completed: list[PermanentId] = attrs.Factory(list)
-    """The owners that were rebuilt without a problem."""
+    """The owners that have got all their mail."""
     other_cell: str = ""
     """The cell of `store` and `appender`, if `objects` is not its object store."""
     tools_of_other_cells: "dict[PermanentId, RebuildTools]" = attrs.Factory(dict)

@@ -1,0 +1,143 @@
+"""After an incomplete rebuild, the next one loses no mail, and brings back none that a finished account has deleted."""
+
+import time
+from typing import Any
+
+from blake3 import blake3
+from twisted.internet.defer import succeed
+
+from sora.admin.backup.later_mail import save_present_mail
+from sora.admin.rebuild import label_reading
+from sora.core.errors import OverQuota
+from sora.mail.catalogue import PREFIX, CatalogueWriter
+from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from tests.contract.mail import message
+from tests.integration.admin import test_later_mail
+from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, OpenStores
+from tests.integration.admin.test_rebuild_owners import LARGE, OwnerCase
+
+
+async def add_unclaimed_body(objects: Any) -> None:
+    """Store a body without a label, which keeps each rebuild incomplete."""
+    raw = message("of nobody")
+    await objects.put(f"global/00/{blake3(raw).hexdigest()}.0", raw)
+
+
+class IncompleteRebuildTests(OwnerCase):
+    async def catalogue_and_lose_database(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        await add_unclaimed_body(self.objects)
+        self.lose_database()
+
+    async def rebuild_incompletely(self) -> None:
+        self.assertFalse((await self.rebuild())[0].complete)
+        self.account = (await self.store.accounts.read_account(ANNA)).id
+
+    async def delete_message(self, uid: int) -> None:
+        await self.store.messages.remove((await self.store.mailboxes.find(self.account, "INBOX")).id, [uid], NOBODY)
+
+    async def assert_next_rebuild_gives(self, count: int) -> None:
+        await self.catalogue()
+        self.lose_database()
+        total, _ = await self.rebuild()
+        self.assertEqual(await self.count_messages(), {ANNA: count, BOB: 0}, total)
+
+    async def test_mail_that_a_finished_account_has_deleted_stays_deleted(self) -> None:
+        await self.catalogue_and_lose_database()
+        await self.rebuild_incompletely()
+        await self.delete_message(1)
+        await self.assert_next_rebuild_gives(1)
+
+    async def test_earlier_catalogue_counts_again_if_the_new_record_is_gone(self) -> None:
+        await self.catalogue_and_lose_database()
+        await self.rebuild_incompletely()
+        await CatalogueWriter(self.store, self.objects).delete_objects(
+            f"{PREFIX}{(await self.store.catalogue.identify_database()).name}/"
+        )
+        self.lose_database()
+        await self.rebuild_incompletely()
+        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_catalogue_stays_and_counts_if_a_part_of_it_was_unreadable(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        [key] = [key for key, _, _ in await self.objects.list_keys(prefix=PREFIX, limit=99) if "/messages/" in key]
+        data = await self.objects.get(key)
+        await self.objects.put(key, b"damaged")
+        self.lose_database()
+        total, _ = await self.rebuild()
+        self.assertEqual((total.complete, [problem.partition(":")[0] for problem in total.problems]), (False, [key]))
+        await self.objects.put(key, data)
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        self.assertEqual(len((await self.read_account_contents(ANNA))["INBOX"][-1]), 2)
+
+    async def test_message_comes_back_whose_body_was_missing_in_two_runs(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        [(key,)] = self.sql("SELECT object_key FROM bodies WHERE subject ILIKE 'secret'")
+        data = await self.objects.get(key)
+        await self.objects.delete([key])
+        await add_unclaimed_body(self.objects)
+        self.lose_database()
+        for _ in range(2):
+            await self.rebuild_incompletely()
+        await self.objects.put(key, data)
+        await self.assert_next_rebuild_gives(2)
+
+    async def test_large_mail_that_the_rebuild_of_one_account_has_left_out_comes_back(self) -> None:
+        await self.catalogue()
+        await self.give_mail_to_anna()
+        self.lose_database()
+        self.sql("UPDATE schema_version SET applied_at = applied_at + interval '30 days'")
+        self.addCleanup(self.sql, "UPDATE schema_version SET applied_at = applied_at - interval '30 days'")
+        await self.rebuild(only=frozenset([ANNA]))
+        self.patch(label_reading, "UPLOAD_MARGIN", 0.0)
+        await self.assert_next_rebuild_gives(2)
+
+    async def test_large_mail_that_was_deleted_and_stored_again_comes_back(self) -> None:
+        await self.catalogue_and_lose_database()
+        await self.rebuild_incompletely()
+        await self.delete_message(2)
+        await self.objects.delete(await self.store.bodies.collect_garbage(grace=-1, generation=-1, limit=9))
+        await self.catalogue()
+        await self.deliver(LARGE, self.account)
+        self.lose_database()
+        await self.rebuild_incompletely()
+        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_account_that_was_made_in_advance_gets_its_mail_again(self) -> None:
+        await self.catalogue_and_lose_database()
+        await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES)
+        await self.rebuild_incompletely()
+        await self.assert_next_rebuild_gives(2)
+
+    async def test_mail_that_a_full_quota_has_refused_comes_back(self) -> None:
+        await self.catalogue_and_lose_database()
+        full = self.patch(self.store.messages, "insert", lambda new: succeed([OverQuota("full") for _ in new]))
+        await self.rebuild_incompletely()
+        full.restore()
+        await self.assert_next_rebuild_gives(2)
+
+    async def test_purge_by_a_host_whose_clock_was_a_day_ahead_keeps_no_later_mail_out(self) -> None:
+        row = await self.store.accounts.read_account(ANNA)
+        await CatalogueWriter(self.store, self.objects, now=lambda: time.time() + 86_400).mark_purged(row.permanent_id)
+        self.patch(label_reading, "STORE_SKEW", 0.0)
+        await self.give_mail_to_anna()
+        await self.assert_next_rebuild_gives(2)
+
+
+class RehearsalTests(test_later_mail.LaterMailCase):
+    async def test_database_that_lives_on_after_a_rebuild_elsewhere_keeps_its_later_mail_in_a_restore(self) -> None:
+        await self.write_catalogue()
+        await add_unclaimed_body(self.objects)
+        await save_present_mail(OpenStores(self.store, self.objects))
+        await self.objects.delete([f"{PREFIX}{await self.write_catalogue()}/whole"])
+        first = self.name
+        self.assertEqual((await self.lose_and_rebuild_database()).unclaimed, 1)
+        await self.store.stop()
+        self.name, self.store = first, await self.open_store(first)
+        await self.append("later")
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox later", "ann inbox old"])
