@@ -10,6 +10,7 @@
     catalogue/purged/PERMANENT-ID/TIME                       what it had until then stays gone, even if it returns
     catalogue/heirs/PERMANENT-ID                             the id of the account that got its mail in a rebuild
     catalogue/since                                          when the first of the rebuilt databases began
+    catalogue/unclaimed                                      the keys of bodies for which a rebuild has found no owner
 
 A part is written again when one of its messages came, left or changed. The catalogue has no secrets. Unlike bodies its
 objects change, so a reader sees each as it was at some moment: every object is complete by itself.
@@ -49,6 +50,7 @@ GONE_PREFIX: Final = f"{PREFIX}gone/"
 PURGED_PREFIX: Final = f"{PREFIX}purged/"
 HEIR_PREFIX: Final = f"{PREFIX}heirs/"
 SINCE_KEY: Final = f"{PREFIX}since"
+UNCLAIMED_KEY: Final = f"{PREFIX}unclaimed"
 UIDS_PER_PART: Final = 1_000
 """UIDs that one object covers."""
 _KEYS_PAGE: Final = 1_000
@@ -56,9 +58,6 @@ _DELETION_AGE_MAX: Final = 900.0
 """Seconds for which records name a deleted mailbox. Later, the time of a record proves the deletion to any clock."""
 _PURGE_KEY: Final = re.compile(rf"{PURGED_PREFIX}([0-9a-f-]+)/([0-9]+\.[0-9]+)")
 _KEY: Final = re.compile(rf"{PREFIX}([0-9a-f]+)/(?:accounts/([0-9]+)|messages/([0-9]+)/([0-9]+)/[0-9]+|whole)")
-
-RecordName = tuple[str, float]
-"""The database that has written a record of an account, and the record's `at`."""
 
 
 @value
@@ -120,8 +119,6 @@ class CatalogueRecord:
     """The beginning and the end of a time whose mail the database lacked, because it was set back."""
     deleted_boxes: tuple[tuple[str, int], ...] = ()
     """The names and UIDVALIDITYs of the mailboxes that were deleted shortly before."""
-    imported: tuple[RecordName, ...] = ()
-    """The records of earlier databases whose mail the account has taken over, while their catalogues had to stay."""
 
 
 @value
@@ -186,7 +183,7 @@ def decode_record(data: bytes) -> CatalogueRecord:
             boxes=tuple(make_known(CatalogueMailbox, box) for box in values["boxes"]),
             scripts=tuple(make_known(SavedScript, script) for script in values["scripts"]),
             settings=decode_settings(values.get("settings", {})),
-            **{name: tuple(map(tuple, values.get(name, ()))) for name in ("deleted_boxes", "imported")},
+            deleted_boxes=tuple(map(tuple, values.get("deleted_boxes", ()))),
             **{name: tuple(values.get(name, ())) for name in ("aliases", "subscriptions", "contact_keys", "lost_time")},
         )
     except (ValueError, TypeError, KeyError, AttributeError) as error:
@@ -290,11 +287,10 @@ class CatalogueWriter:
         """Write the following records as those of a database that has the mail of its lost time."""
         self._origin = self._origin and attrs.evolve(self._origin, lost_time=None)
 
-    async def write_account(self, address: str, *, imported: Sequence[RecordName] = ()) -> bool:
+    async def write_account(self, address: str) -> bool:
         """Write what has changed of an account since its last record. Raises `NoSuchAccount`.
 
         Returns false if the record may lack messages, because they were moved or their mailbox was renamed meanwhile.
-        Later records keep `imported`.
         """
         at, origin = self._now(), await self.read_origin()
         row = await self._store.accounts.read_account(address)
@@ -328,7 +324,6 @@ class CatalogueWriter:
             contact_state=contact_state,
             lost_time=() if origin.lost_time is None else (origin.lost_time.since, origin.lost_time.until),
             deleted_boxes=tuple(await self._store.catalogue.list_deleted_mailboxes(row.id, age=_DELETION_AGE_MAX)),
-            imported=tuple(imported) or (before.imported if before else ()),
         )
         await self._objects.put(make_account_key(origin.name, row.id), encode_record(record))
         if before is not None and before.contact_keys != record.contact_keys:

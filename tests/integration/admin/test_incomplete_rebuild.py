@@ -1,4 +1,4 @@
-"""After an incomplete rebuild, the next one loses no mail, and brings back none that a finished account has deleted."""
+"""After an incomplete rebuild, the next one loses no mail. Bodies without an owner bring no deleted mail back."""
 
 import time
 from typing import Any
@@ -6,19 +6,17 @@ from typing import Any
 from blake3 import blake3
 from twisted.internet.defer import succeed
 
-from sora.admin.backup.later_mail import save_present_mail
 from sora.admin.rebuild import label_reading
 from sora.core.errors import OverQuota
-from sora.mail.catalogue import PREFIX, CatalogueWriter
+from sora.mail.catalogue import PREFIX, UNCLAIMED_KEY, CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from tests.contract.mail import message
-from tests.integration.admin import test_later_mail
-from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, OpenStores
+from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY
 from tests.integration.admin.test_rebuild_owners import LARGE, OwnerCase
 
 
 async def add_unclaimed_body(objects: Any) -> None:
-    """Store a body without a label, which keeps each rebuild incomplete."""
+    """Store a body without a label, for which no rebuild finds an owner."""
     raw = message("of nobody")
     await objects.put(f"global/00/{blake3(raw).hexdigest()}.0", raw)
 
@@ -32,7 +30,7 @@ class IncompleteRebuildTests(OwnerCase):
 
     async def rebuild_incompletely(self) -> None:
         self.assertFalse((await self.rebuild())[0].complete)
-        self.account = (await self.store.accounts.read_account(ANNA)).id
+        self.account, self.bob = [(await self.store.accounts.read_account(address)).id for address in (ANNA, BOB)]
 
     async def delete_message(self, uid: int) -> None:
         await self.store.messages.remove((await self.store.mailboxes.find(self.account, "INBOX")).id, [uid], NOBODY)
@@ -43,21 +41,38 @@ class IncompleteRebuildTests(OwnerCase):
         total, _ = await self.rebuild()
         self.assertEqual(await self.count_messages(), {ANNA: count, BOB: 0}, total)
 
-    async def test_mail_that_a_finished_account_has_deleted_stays_deleted(self) -> None:
+    async def test_mail_that_is_deleted_while_a_body_has_no_owner_stays_deleted(self) -> None:
         await self.catalogue_and_lose_database()
         await self.rebuild_incompletely()
         await self.delete_message(1)
         await self.assert_next_rebuild_gives(1)
 
-    async def test_earlier_catalogue_counts_again_if_the_new_record_is_gone(self) -> None:
-        await self.catalogue_and_lose_database()
-        await self.rebuild_incompletely()
-        await CatalogueWriter(self.store, self.objects).delete_objects(
-            f"{PREFIX}{(await self.store.catalogue.identify_database()).name}/"
-        )
+    async def test_body_without_an_owner_waits_through_two_rebuilds_and_is_recovered_once(self) -> None:
+        await self.catalogue()
+        await add_unclaimed_body(self.objects)
         self.lose_database()
         await self.rebuild_incompletely()
-        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+        # From now on, the catalogue is newer than the body.
+        self.patch(label_reading, "UPLOAD_MARGIN", -86_400.0)
+        await self.assert_next_rebuild_gives(0)
+        totals = [(await self.rebuild(owner=owner))[0] for owner in (None, BOB, None)]
+        self.assertEqual([(one.unclaimed, one.recovered) for one in totals], [(1, 0), (0, 1), (0, 0)])
+        self.assertIsNone(await self.objects.get(UNCLAIMED_KEY))
+
+    async def test_repeated_rebuild_brings_the_mail_of_a_part_or_body_that_has_become_readable(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        for piece in ("/messages/", blake3(LARGE).hexdigest()):
+            [key] = [key for key, _, _ in await self.objects.list_keys(prefix="", limit=99) if piece in key]
+            data = await self.objects.get(key)
+            await self.objects.put(key, b"damaged")
+            self.lose_database()
+            total, _ = await self.rebuild()
+            self.assertEqual((total.complete, key in "".join(total.problems)), (False, True), total)
+            await self.objects.put(key, data)
+            self.assertTrue((await self.rebuild())[0].complete)
+            self.assertEqual(len((await self.read_account_contents(ANNA))["INBOX"][-1]), 2)
+            await self.upload()
 
     async def test_catalogue_stays_and_counts_if_a_part_of_it_was_unreadable(self) -> None:
         await self.give_mail_to_anna()
@@ -72,19 +87,6 @@ class IncompleteRebuildTests(OwnerCase):
         await self.catalogue()
         await self.lose_and_rebuild()
         self.assertEqual(len((await self.read_account_contents(ANNA))["INBOX"][-1]), 2)
-
-    async def test_message_comes_back_whose_body_was_missing_in_two_runs(self) -> None:
-        await self.give_mail_to_anna()
-        await self.catalogue()
-        [(key,)] = self.sql("SELECT object_key FROM bodies WHERE subject ILIKE 'secret'")
-        data = await self.objects.get(key)
-        await self.objects.delete([key])
-        await add_unclaimed_body(self.objects)
-        self.lose_database()
-        for _ in range(2):
-            await self.rebuild_incompletely()
-        await self.objects.put(key, data)
-        await self.assert_next_rebuild_gives(2)
 
     async def test_large_mail_that_the_rebuild_of_one_account_has_left_out_comes_back(self) -> None:
         await self.catalogue()
@@ -126,18 +128,3 @@ class IncompleteRebuildTests(OwnerCase):
         self.patch(label_reading, "STORE_SKEW", 0.0)
         await self.give_mail_to_anna()
         await self.assert_next_rebuild_gives(2)
-
-
-class RehearsalTests(test_later_mail.LaterMailCase):
-    async def test_database_that_lives_on_after_a_rebuild_elsewhere_keeps_its_later_mail_in_a_restore(self) -> None:
-        await self.write_catalogue()
-        await add_unclaimed_body(self.objects)
-        await save_present_mail(OpenStores(self.store, self.objects))
-        await self.objects.delete([f"{PREFIX}{await self.write_catalogue()}/whole"])
-        first = self.name
-        self.assertEqual((await self.lose_and_rebuild_database()).unclaimed, 1)
-        await self.store.stop()
-        self.name, self.store = first, await self.open_store(first)
-        await self.append("later")
-        await self.replace_database()
-        self.assertEqual(self.list_contents(), ["ann inbox later", "ann inbox old"])

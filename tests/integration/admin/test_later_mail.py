@@ -169,7 +169,7 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
-    async def test_catalogue_that_an_incomplete_import_has_left_brings_back_no_deleted_mail(self) -> None:
+    async def test_restore_that_has_found_a_body_without_an_owner_lets_the_next_bring_no_deleted_mail(self) -> None:
         unclaimed = message("of nobody")
         await self.objects.put(f"global/00/{blake3(unclaimed).hexdigest()}.0", unclaimed)
         await self.replace_database(with_later_mail=False)

@@ -1,6 +1,7 @@
 """Reads the bodies of planned messages, and gives them to accounts."""
 
 from collections.abc import Sequence
+from typing import Final
 
 from twisted.internet.defer import Deferred
 
@@ -14,6 +15,8 @@ from sora.mail.append import DescribedBody
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.model import NewBody
 from sora.storage.packs import find_slot
+
+_MISSING: Final = "its octets are lost: the object store does not have them"
 
 
 async def make_body(tools: RebuildTools, account: AccountRow, key: str, examined: DescribedBody) -> NewBody:
@@ -46,7 +49,7 @@ async def read_bodies(
             if error.temporary:
                 raise
             return str(error)
-        return "its octets are lost: the object store does not have them" if raw is None else raw
+        return _MISSING if raw is None else raw
 
     bodies = await aio.gather([aio.start(read_body(message.entry.key)) for message in messages])
     examined = iter(
@@ -57,5 +60,8 @@ async def read_bodies(
         result = raw if isinstance(raw, str) else next(examined)
         if isinstance(result, DescribedBody) and result.hash != find_hash(message.entry.key):
             result = "its octets are damaged: they do not have the hash that they are named by"
+        if isinstance(result, str) and result != _MISSING:
+            tools.unreadable_bodies.add(message.entry.key)
+            result = result if message.entry.key in result else f"{result} (object {message.entry.key})"
         results.append((message, result))
     return results

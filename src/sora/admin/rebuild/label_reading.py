@@ -51,7 +51,7 @@ class CatalogueSpan:
         """Tell whether the database of a record had the mail of a time, which an unfinished rebuild may still lack."""
         if record.lost_time:
             return not self.is_within(record.lost_time, modified)
-        return bool(record.imported) or record.since <= max(modified, self.oldest_database)
+        return record.since <= max(modified, self.oldest_database)
 
     def is_within(self, lost_time: tuple[float, ...], modified: float) -> bool:
         """Tell whether a body may be from a lost time. The last ones need no label if a final catalogue has them."""
@@ -130,7 +130,7 @@ class LabelReader:
     def add_stray(self, body: ListedObject, named_owners: Sequence[LabelledOwner]) -> bool:
         """Add a body whose mailbox is unknown, unless all accounts have deleted it; returns whether it was added."""
         key, size, modified = body
-        holders = self._plan.find_holders(key, modified)
+        holders = self._plan.find_holders(key)
         owners = []
         for named in named_owners:
             if self._plan.was_purged_after(named.permanent_id, modified, by_store=True):

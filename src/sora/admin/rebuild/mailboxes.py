@@ -81,17 +81,21 @@ class MailboxRebuilder:
         keeps_uids = await importer.begin_recovery(row, lost)
         clears_recent = row.recent == 0
         present = await importer.find_present_messages(row, traced=True)
-        last = progress.after
+        # What could not be read may be readable in the next run, so no progress is recorded beyond it.
+        last, is_whole = progress.after, tools.is_plan_whole
         while batch := await tools.run_in_plan_thread(self._read_batch, box, last):
             last = batch[-1].entry.uid
             wanted = [one for one in batch if (box.uid_validity, one.entry.uid) not in known]
             await self._store_messages(row, wanted, present, keeps_uids=keeps_uids)
-            await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last))
+            is_whole &= tools.unreadable_bodies.isdisjoint(one.entry.key for one in wanted)
+            if is_whole:
+                await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last))
         if clears_recent:
             await importer.clear_recent(row.id)
         if row.uid_validity != box.uid_validity and not (keeps_uids and await importer.finish_recovery(row, lost)):
             self._report.add_remark(row.name, "it has messages with UIDs of its own: imported messages get new ones")
-        await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last, done=True))
+        if is_whole:
+            await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last, done=True))
         return row.name
 
     async def read_progress(self, mailbox: MailboxRow) -> RebuildProgress | None:

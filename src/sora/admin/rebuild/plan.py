@@ -13,14 +13,7 @@ import attrs
 
 from sora.core.address import find_released_address
 from sora.core.ids import AccountId, PermanentId
-from sora.mail.catalogue import (
-    CatalogueMailbox,
-    CatalogueMessage,
-    CatalogueRecord,
-    RecordName,
-    decode_record,
-    encode_record,
-)
+from sora.mail.catalogue import CatalogueMailbox, CatalogueMessage, CatalogueRecord, decode_record, encode_record
 from sora.storage.packs import find_content_name
 
 _TABLES: Final = """
@@ -28,17 +21,16 @@ CREATE TABLE accounts (owner TEXT PRIMARY KEY, record BLOB, at REAL, is_deleted 
 CREATE TABLE ids (database TEXT, id INTEGER, owner TEXT, record BLOB, PRIMARY KEY (database, id));
 CREATE INDEX ids_owner ON ids (owner);
 CREATE TABLE gone (owner TEXT PRIMARY KEY, at REAL);
-CREATE TABLE imported (owner TEXT, database TEXT, at REAL, PRIMARY KEY (owner, database, at));
 CREATE TABLE purges (owner TEXT, at REAL, stored_at REAL);
 CREATE INDEX purges_owner ON purges (owner);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, PRIMARY KEY (address, owner));
 CREATE INDEX names_owner ON names (owner);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
-                    is_wanted INTEGER, PRIMARY KEY (owner, uid_validity));
+                    PRIMARY KEY (owner, uid_validity));
 CREATE INDEX boxes_validity ON boxes (uid_validity);
 CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, date INTEGER, flags INTEGER,
                        keywords TEXT, trace BLOB, unique_id TEXT, size INTEGER, content TEXT, seen_at REAL,
-                       is_wanted INTEGER, PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
+                       PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
 CREATE TABLE claims (key TEXT PRIMARY KEY, scope TEXT);
 CREATE INDEX messages_content ON messages (content);
 CREATE TABLE supplemented (content TEXT, owner TEXT, PRIMARY KEY (content, owner)) WITHOUT ROWID;
@@ -51,22 +43,16 @@ _MATCH_STATEMENT: Final = """
 UPDATE messages SET key = CASE WHEN size IS NULL THEN ? ELSE key END, size = coalesce(size, ?) WHERE content = ?
 """
 _MESSAGE_STATEMENT: Final = """
-INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
-    ON CONFLICT DO UPDATE SET seen_at = max(seen_at, excluded.seen_at),
-                              flags = CASE WHEN is_wanted THEN flags ELSE excluded.flags END,
-                              keywords = CASE WHEN is_wanted THEN keywords ELSE excluded.keywords END,
-                              is_wanted = is_wanted OR excluded.is_wanted
+INSERT INTO messages VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT DO UPDATE SET seen_at = max(seen_at, excluded.seen_at)
 """
 _NAME_STATEMENT: Final = """
 INSERT INTO names VALUES (?, ?, ?, ?)
     ON CONFLICT DO UPDATE SET at = excluded.at, is_primary = excluded.is_primary WHERE excluded.at > at
 """
 _MAILBOX_STATEMENT: Final = """
-INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?, ?)
-    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq),
-                              name = CASE WHEN is_wanted THEN name ELSE excluded.name END,
-                              special_use = CASE WHEN is_wanted THEN special_use ELSE excluded.special_use END,
-                              is_wanted = is_wanted OR excluded.is_wanted
+INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?)
+    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq)
 """
 # The first row of each account has its latest primary address.
 _NAMES_STATEMENT: Final = """
@@ -139,8 +125,6 @@ class RebuildPlan:
         self._database.execute(
             "INSERT OR REPLACE INTO ids VALUES (?, ?, ?, ?)", (database, record.account, owner, written)
         )
-        imported = [(owner, *name) for name in record.imported]
-        self._database.executemany("INSERT OR IGNORE INTO imported VALUES (?, ?, ?)", imported)
         before = self.find_account(owner)
         if before is None or before.at <= record.at:
             row = owner, written, record.at, record.status == "deleted"
@@ -150,13 +134,6 @@ class RebuildPlan:
                 name = find_released_address(address) or address
                 self.add_name(name, owner, record.at, is_primary=address == record.address)
         return owner
-
-    def add_recorded_mailboxes(self) -> None:
-        """Add the mailboxes of all records, after the last account was added."""
-        for database, owner, data in self._database.execute("SELECT database, owner, record FROM ids ORDER BY rowid"):
-            is_wanted = not self.is_imported(database, record := decode_record(data))
-            for box in record.boxes:
-                self.add_mailbox(owner, box, is_wanted=is_wanted)
 
     def add_name(self, address: str, owner: PermanentId, at: float, *, is_primary: bool = True) -> None:
         """Record that an account had an address at some time."""
@@ -179,9 +156,9 @@ class RebuildPlan:
         self._database.execute("INSERT OR IGNORE INTO claims VALUES (?, ?)", (key, "" if is_used else scope))
         return self._database.execute("SELECT scope FROM claims WHERE key = ?", (key,)).fetchall() == [(scope,)]
 
-    def add_mailbox(self, owner: PermanentId, box: CatalogueMailbox, *, is_wanted: bool = True) -> None:
-        """Add a mailbox. One that the plan has already only gets the higher numbers. `is_wanted`: rebuild it."""
-        row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq, is_wanted
+    def add_mailbox(self, owner: PermanentId, box: CatalogueMailbox) -> None:
+        """Add a mailbox. One that the plan has already only gets the higher numbers."""
+        row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq
         self._database.execute(_MAILBOX_STATEMENT, row)
 
     def add_messages(
@@ -191,17 +168,12 @@ class RebuildPlan:
         entries: Sequence[CatalogueMessage],
         size: int | None,
         seen_at: float,
-        *,
-        is_wanted: bool = True,
     ) -> None:
-        """Add messages, except those whose UIDs the plan has already. Their mailbox had them at the time `seen_at`.
-
-        Messages that are not wanted are not rebuilt. They only tell whose their bodies are.
-        """
+        """Add messages, except those whose UIDs the plan has already. Their mailbox had them at the time `seen_at`."""
         rows = (
             (
                 *(owner, uid_validity, entry.uid, entry.key, entry.date, entry.flags, json.dumps(entry.keywords)),
-                *(entry.trace, entry.unique_id, size, find_content_name(entry.key), seen_at, is_wanted),
+                *(entry.trace, entry.unique_id, size, find_content_name(entry.key), seen_at),
             )
             for entry in entries
         )
@@ -257,16 +229,6 @@ class RebuildPlan:
         """Tell whether an account was deleted for good."""
         return bool(self._list_column("SELECT owner FROM gone WHERE owner = ?", owner))
 
-    def is_imported(self, database: str, record: CatalogueRecord) -> bool:
-        """Tell whether a later database has taken over the mail of a record, and has a record of its own."""
-        statement = "SELECT owner FROM imported WHERE owner = ? AND database = ? AND at = ?"
-        return bool(self._list_column(statement, record.permanent_id, database, record.at))
-
-    def list_record_names(self, owner: PermanentId) -> list[RecordName]:
-        """Return the names of an account's records in the catalogues of all databases."""
-        rows = self._database.execute("SELECT database, record FROM ids WHERE owner = ?", (owner,))
-        return [(database, decode_record(data).at) for database, data in rows]
-
     def is_deleted(self, owner: PermanentId) -> bool:
         """Tell whether an account was deleted, for good or not."""
         record = self.find_account(owner)
@@ -281,10 +243,9 @@ class RebuildPlan:
         statement = "SELECT owner FROM boxes JOIN accounts USING (owner) WHERE uid_validity = ?"
         return self._list_column(statement, uid_validity)
 
-    def find_holders(self, key: str, stored_at: float = 0.0) -> set[PermanentId]:
-        """Return the accounts that have messages with a body, or have had one after its object was stored."""
-        statement = "SELECT owner FROM messages WHERE content = ? AND (is_wanted OR seen_at >= ?)"
-        return set(self._list_column(statement, find_content_name(key), stored_at))
+    def find_holders(self, key: str) -> set[PermanentId]:
+        """Return the accounts that have messages with a body."""
+        return set(self._list_column("SELECT owner FROM messages WHERE content = ?", find_content_name(key)))
 
     def list_supplemented(self, key: str) -> list[PermanentId]:
         """Return the accounts whose messages with a body come from a supplement."""
@@ -318,18 +279,12 @@ class RebuildPlan:
 
     def list_mailboxes(self, owner: PermanentId) -> list[CatalogueMailbox]:
         """Return the mailboxes of an account, ordered by name."""
-        statement = (
-            "SELECT name, special_use, uid_validity, uid_next, modseq FROM boxes "
-            "WHERE owner = ? AND is_wanted ORDER BY name"
-        )
+        statement = "SELECT name, special_use, uid_validity, uid_next, modseq FROM boxes WHERE owner = ? ORDER BY name"
         return [CatalogueMailbox(*row) for row in self._database.execute(statement, (owner,))]
 
     def count_messages(self, owner: PermanentId) -> tuple[int, int, int]:
         """Return the number of messages with an object, the octets of these objects, and the number without one."""
-        statement = (
-            "SELECT count(size), coalesce(sum(size), 0), count(*) - count(size) FROM messages "
-            "WHERE owner = ? AND is_wanted"
-        )
+        statement = "SELECT count(size), coalesce(sum(size), 0), count(*) - count(size) FROM messages WHERE owner = ?"
         count, octets, lost_count = self._database.execute(statement, (owner,)).fetchone()
         return count, octets, lost_count
 
@@ -337,7 +292,7 @@ class RebuildPlan:
         """Return up to `limit` messages of a mailbox with UIDs above `after`, ascending by UID."""
         rows = self._database.execute(
             "SELECT uid, key, date, flags, keywords, trace, unique_id, size FROM messages "
-            "WHERE owner = ? AND uid_validity = ? AND uid > ? AND is_wanted ORDER BY uid LIMIT ?",
+            "WHERE owner = ? AND uid_validity = ? AND uid > ? ORDER BY uid LIMIT ?",
             (owner, uid_validity, after, limit),
         )
         return [

@@ -1,7 +1,6 @@
 """Runs a rebuild: surveys the object store, then rebuilds accounts, `jobs` at a time."""
 
 from collections.abc import Callable, Container, Sequence
-from contextlib import suppress
 from typing import Final
 
 import attrs
@@ -15,7 +14,7 @@ from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.admin.rebuild.stray_bodies import StrayBodyRestorer
 from sora.admin.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.admin.rebuild.tools import RebuildTools
-from sora.core.errors import NoSuchAccount, OverQuota, SoraError
+from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.account_settings import list_missing_members
@@ -110,16 +109,17 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             began=origin.since,
             now=run.clock.seconds(),
             lost_time=origin.lost_time,
+            is_plan_whole=not survey_result.unreadable,
         )
-        total = await _rebuild_all(run, tools, survey_result, options)
-        writes = origin.lost_time is None or run.configuration.catalogue.enabled
+        total, unclaimed = await _rebuild_all(run, tools, survey_result, options)
         if total.complete and not options.only and not options.dry_run:
+            await _keep_unclaimed(tools, survey_result, unclaimed)
             lost_databases = [name for name in survey_result.databases if name != origin.name]
+            writes = origin.lost_time is None or run.configuration.catalogue.enabled
             await _renew_catalogue(tools, cataloguer, survey_result, lost_databases, writes=writes)
             if origin.lost_time is not None:
                 await storage.store.catalogue.forget_lost_time()
-        elif writes and not tools.is_own_source:
-            await _record_imports(tools, cataloguer)
+        total.unclaimed, total.complete = len(unclaimed), total.complete and not unclaimed
         if origin.lost_time is not None:
             total.not_restored = list(LATER_CHANGES)
         if not survey_result.is_final:
@@ -132,7 +132,8 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
 
 async def _rebuild_all(
     run: BulkRun, tools: RebuildTools, findings: SurveyFindings, options: RebuildOptions
-) -> RebuildTotals:
+) -> tuple[RebuildTotals, list[str]]:
+    """Return the totals without the bodies that have no known owner, and the keys of these."""
     # An object may be unreadable only for lack of its sealing key, so the earlier catalogues must stay.
     is_settled = not (findings.disputes or findings.unreadable)
     total = RebuildTotals(objects=findings.objects, deleted=findings.deleted_count, complete=is_settled)
@@ -167,8 +168,6 @@ async def _rebuild_all(
             report.mailboxes = len(await tools.run_in_plan_thread(tools.plan.list_mailboxes, account.owner))
         elif not await _rebuild_account(cells, account, report):
             total.complete = False
-        elif not (report.problems or lost_count or findings.unreadable or options.only):
-            tools.completed.append(account.owner)
         tools.progress.clear_line()
         total.accounts += 1
         total.messages += report.messages
@@ -181,19 +180,17 @@ async def _rebuild_all(
         await aio.run_for_each([one for one in planned if one.has_address == has_address], make, concurrency=run.jobs)
     total.notices += await _complete_lists(tools)
     if options.dry_run or not strays:
-        total.recovered = strays
-        return total
+        total.recovered, total.complete = strays, total.complete and not tools.unreadable_bodies
+        return total, []
     report = AccountReport(options.folder, "the object store")
     owner = None if options.owner is None else await tools.store.accounts.read_account(options.owner)
     work = StrayBodyRestorer(tools, report, options.folder, owner)
     await work.restore_all()
     tools.progress.clear_line()
-    total.recovered, total.unclaimed = report.messages, work.unclaimed_count
-    total.complete = total.complete and not work.unclaimed_count and not work.is_quota_full
-    if work.is_quota_full:
-        tools.completed.clear()
+    total.recovered = report.messages
+    total.complete = total.complete and not tools.unreadable_bodies and not work.is_quota_full
     add_problems(*report.problems)
-    return total
+    return total, work.unclaimed
 
 
 async def _complete_lists(tools: RebuildTools) -> list[str]:
@@ -234,14 +231,12 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
     return True
 
 
-async def _record_imports(tools: RebuildTools, cataloguer: CatalogueWriter) -> None:
-    """The earlier catalogues stay for the rest of the work, and must not bring back what finished accounts delete."""
-    for owner in tools.completed:
-        row = tools.accounts.get(owner)
-        if row is not None and row.permanent_id == owner and owner not in tools.tools_of_other_cells:
-            names = await tools.run_in_plan_thread(tools.plan.list_record_names, owner)
-            with suppress(NoSuchAccount):
-                await cataloguer.write_account(row.address, imported=names)
+async def _keep_unclaimed(tools: RebuildTools, findings: SurveyFindings, keys: Sequence[str]) -> None:
+    """Keep bodies without a known owner for `--recovery-account`. By the new catalogue they would count as deleted."""
+    if keys:
+        await tools.objects.put(catalogue.UNCLAIMED_KEY, "\n".join(keys).encode())
+    elif findings.unclaimed:
+        await tools.objects.delete([catalogue.UNCLAIMED_KEY])
 
 
 async def _renew_catalogue(

@@ -27,7 +27,8 @@ class StrayBodyRestorer:
         self._folder = folder
         self._owner = owner
         self._folders: dict[str, MailboxId] = {}
-        self.unclaimed_count = 0
+        self.unclaimed: list[str] = []
+        """The keys of the bodies that nobody has got in place of an unknown owner."""
         self.is_quota_full = False
         """Whether the quota of an account was exceeded."""
 
@@ -74,7 +75,7 @@ class StrayBodyRestorer:
         owners = [accounts[owner] for owner in stray.owners if owner in accounts]
         if not stray.owners or len(owners) < len(stray.owners):
             owners.append(self._owner)
-            self.unclaimed_count += self._owner is None
+            self.unclaimed += [stray.key] * (self._owner is None)
         return list({owner.id: owner for owner in owners if owner is not None}.values())
 
     async def _find_folder(self, store: MailStore, owner: AccountRow) -> MailboxId:

@@ -7,7 +7,6 @@ import math
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
-from functools import partial
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -15,7 +14,7 @@ import attrs
 from sora import aio
 from sora.admin.rebuild import label_reading
 from sora.admin.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
-from sora.admin.rebuild.plan import RebuildPlan
+from sora.admin.rebuild.plan import RebuildPlan, StrayBody
 from sora.admin.terminal import TerminalProgress
 from sora.core.errors import Corrupt
 from sora.core.ids import PermanentId
@@ -60,6 +59,8 @@ class SurveyFindings:
     """The catalogue knows nothing of objects that were stored before this time."""
     is_final: bool = False
     """Whether the catalogue of each replaced database was written after its last change."""
+    unclaimed: frozenset[str] = frozenset()
+    """The bodies for which an earlier rebuild has found no owner."""
 
 
 def find_scope(key: str) -> str | None:
@@ -121,10 +122,10 @@ class ObjectSurvey:
         others = [name for name in databases if name != self._database]
         self.findings.source = " ".join(sorted(others or databases))
         await self._read_marks()
+        unclaimed = await self._read_object((catalogue.UNCLAIMED_KEY, 0, 0.0)) or b""
+        self.findings.unclaimed = frozenset(unclaimed.decode("utf-8", "replace").splitlines())
         for name in others or databases:
             await self._read_catalogue(name, "accounts")
-        await self._run_in_thread(self._plan.add_recorded_mailboxes)
-        for name in others or databases:
             await self._read_catalogue(name, "messages")
         await self._report_disputed_accounts()
         oldest_database = self.findings.since
@@ -274,7 +275,9 @@ class ObjectSurvey:
         else:
             await self._weigh_mark(key, record, modified)
             record = await self._adapt_to_restore(key, record)
-        await self._run_in_thread(self._plan.add_account, key.database, record)
+        owner = await self._run_in_thread(self._plan.add_account, key.database, record)
+        for box in record.boxes:
+            await self._run_in_thread(self._plan.add_mailbox, owner, box)
 
     async def _weigh_mark(self, key: CatalogueKey, record: CatalogueRecord, modified: float) -> None:
         """Disregard the mark of an account as gone if a record of the present account is newer."""
@@ -322,9 +325,7 @@ class ObjectSurvey:
             entries = catalogue.decode_part(data)
         except Corrupt as error:
             raise Corrupt(f"{record.address}: {error}") from None
-        is_wanted = not await self._run_in_thread(self._plan.is_imported, key.database, record)
-        add = partial(self._plan.add_messages, is_wanted=is_wanted)
-        await self._run_in_thread(add, owner, uid_validity, entries, None, record.at)
+        await self._run_in_thread(self._plan.add_messages, owner, uid_validity, entries, None, record.at)
 
     # ------------------------------------------------------------ bodies
 
@@ -348,7 +349,11 @@ class ObjectSurvey:
                 continue
             else:
                 is_added = await self._run_in_thread(self._labels.add_stray, listed, owners)
-            if not is_added and listed[0] not in matched:
+            if is_added or listed[0] in matched:
+                continue
+            if listed[0] in self.findings.unclaimed:
+                await self._run_in_thread(self._plan.add_stray, StrayBody(*listed, ()))
+            else:
                 self.findings.deleted_count += 1
 
     async def _choose_labels(self, page: Sequence[ListedObject], matched: Container[str]) -> list[ListedObject]:
@@ -376,6 +381,8 @@ class ObjectSurvey:
         """Tell whether the present database may never have known the message of a body."""
         key, _, modified = listed
         slot, lost = packs.find_slot(key), self._lost_time
+        if key in self.findings.unclaimed:
+            return True
         return (key if slot is None else slot.pack) not in self._earlier_objects and (
             lost is None or lost.since - label_reading.STORE_SKEW < modified < lost.until + label_reading.STORE_SKEW
         )

@@ -37,8 +37,10 @@ class RebuildTools:
     """Set if the present database was set back. Its accounts then get only the mail that they lack."""
     accounts: dict[PermanentId, AccountRow | None] = attrs.Factory(dict)
     """The accounts that get the mail of the plan's owners; None: the owner was deleted since."""
-    completed: list[PermanentId] = attrs.Factory(list)
-    """The owners that have got all their mail."""
+    is_plan_whole: bool = True
+    """False if objects that name messages could not be read."""
+    unreadable_bodies: set[str] = attrs.Factory(set)
+    """The keys of the bodies that the object store has, but that are damaged or cannot be unsealed."""
     other_cell: str = ""
     """The cell of `store` and `appender`, if `objects` is not its object store."""
     tools_of_other_cells: "dict[PermanentId, RebuildTools]" = attrs.Factory(dict)
