@@ -257,10 +257,13 @@ def _fetch_cookie(door: tuple[str, int], person: Person) -> dict[str, str]:
 @step(1)
 def end_all_sign_ins(world: World) -> None:
     person = world.pick_user()
-    if world.chance(50):
-        world.operate(person, "connections kick --user {email}", "POST /connections/kick")
-    else:
-        world.operate(person, "second-factor reset {email} --confirm", "DELETE /accounts/{email}/second-factors")
+    with world.open_imap(person) as client:
+        if world.chance(50):
+            world.operate(person, "connections kick --user {email}", "POST /connections/kick")
+        else:
+            world.operate(person, "second-factor reset {email} --confirm", "DELETE /accounts/{email}/second-factors")
+        # Until the node has heard of it, new sign-ins would be ended too.
+        expect(client.read_line().startswith(b"* BYE"), f"an open connection is not ended: {person.address}")
     world.end_sign_ins(person)
 
 
