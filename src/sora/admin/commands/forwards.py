@@ -1,6 +1,6 @@
 """`sora-admin forwards`: manages forwards and lists."""
 
-from collections.abc import Callable, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 
 import click
 
@@ -11,6 +11,7 @@ from sora.admin.parameters import domain_callback, new_address_callback
 from sora.admin.terminal import json_option, print_json, print_note, print_rows, print_text
 from sora.core.errors import AddressInvalid, Impossible, NewDomain, NoSuchAccount, SoraError
 from sora.mail.delivery.forwards import parse_target
+from sora.servers.admin_api.accounts import get_account
 from sora.servers.admin_api.forwards import (
     CheckedForward,
     ReviewedForward,
@@ -19,6 +20,9 @@ from sora.servers.admin_api.forwards import (
     review_forwards,
     set_forward,
 )
+
+TargetChange = Callable[[OperationCaller, Sequence[str]], Awaitable[Sequence[str]]]
+"""Returns the new targets for the present ones."""
 
 
 def _parse_targets(context: click.Context, parameter: click.Parameter, texts: Sequence[str]) -> list[str]:
@@ -89,16 +93,25 @@ def _warn_of_missing_targets(forward: CheckedForward, targets: Sequence[str]) ->
             print_note(f"warning: {target} gets no mail; {step}")
 
 
-def _change_targets(
-    invocation: Invocation, email: str, change: Callable[[Sequence[str]], Sequence[str]], **options: bool | None
-) -> CheckedForward:
+async def _list_addresses(api: OperationCaller, address: str) -> set[str]:
+    """Return all addresses of the account that has one; none if the caller knows no such account."""
+    try:
+        account = await api(get_account, email=address)
+    except SoraError as error:
+        if error.temporary:
+            raise
+        return set()
+    return {account.email, *account.aliases}
+
+
+def _change_targets(invocation: Invocation, email: str, change: TargetChange, **options: bool | None) -> CheckedForward:
     async def work(api: OperationCaller) -> CheckedForward:
         try:
             present = (await api(get_forward, email=email)).targets
         except NoSuchAccount:
             present = ()
         try:
-            return await api(set_forward, email=email, targets=list(change(present)), **options)
+            return await api(set_forward, email=email, targets=list(await change(api, present)), **options)
         except NewDomain as error:
             hint = "ADDRESS comes first, then its TARGETS; if the domain is yours, add --new-domain"
             raise NewDomain(f"{error}. {hint}") from None
@@ -124,7 +137,11 @@ def add_targets(invocation: Invocation, *, email: str, targets: list[str], new_d
 
     If no account has ADDRESS, it becomes a list.
     """
-    forward = _change_targets(invocation, email, lambda present: [*present, *targets], new_domain=new_domain)
+
+    async def add(_: OperationCaller, present: Sequence[str]) -> Sequence[str]:
+        return [*present, *targets]
+
+    forward = _change_targets(invocation, email, add, new_domain=new_domain)
     _print_forward(forward, as_json=as_json)
     _warn_of_missing_targets(forward, targets)
 
@@ -136,11 +153,14 @@ def add_targets(invocation: Invocation, *, email: str, targets: list[str], new_d
 @pass_invocation
 def remove_targets(invocation: Invocation, *, email: str, targets: list[str], as_json: bool) -> None:
     """Stop forwarding the mail for ADDRESS to TARGETS."""
-    unwanted = {target.lower() for target in targets}
 
-    def remove(present: Sequence[str]) -> list[str]:
-        if absent := unwanted - {target.lower() for target in present}:
-            raise Impossible(f"{email} does not forward to {min(absent)}")
+    async def remove(api: OperationCaller, present: Sequence[str]) -> list[str]:
+        listed, unwanted = {target.lower() for target in present}, set[str]()
+        for target in map(str.lower, targets):
+            # A list can have a member under another of its addresses.
+            if not (names := listed & {target} or listed & await _list_addresses(api, target)):
+                raise Impossible(f"{email} does not forward to {target}")
+            unwanted |= names
         return [target for target in present if target.lower() not in unwanted]
 
     _print_forward(_change_targets(invocation, email, remove), as_json=as_json)
@@ -164,7 +184,7 @@ def set_targets(
     If no account has ADDRESS, it becomes a list.
     """
 
-    def replace(present: Sequence[str]) -> Sequence[str]:
+    async def replace(_: OperationCaller, present: Sequence[str]) -> Sequence[str]:
         if not (targets or present):
             raise Impossible(f"{email} has no targets yet: name some")
         return targets or present

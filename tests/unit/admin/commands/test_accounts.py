@@ -212,6 +212,16 @@ class DomainResourceTests(CliTestCase):
         self.run_ok("forwards", "remove", "list@example.com", USER)
         self.assertNotIn("no mail", self.admin("forwards", "add", "list@example.com", USER).output)
 
+    def test_cli_removes_a_member_from_a_list_by_any_of_its_addresses(self) -> None:
+        self.create()
+        self.run_ok("accounts", "update", "--email", USER, "--add-alias", "second@example.com")
+        self.run_ok("accounts", "create", "--email", "third@example.com", "--password", "long enough password")
+        self.run_ok("forwards", "add", "list@example.com", "second@example.com", "third@example.com")
+        for stranger in ("other@example.net", "$team@example.com", "list@example.com"):
+            self.assertIn("does not forward to", self.admin("forwards", "remove", "list@example.com", stranger).stderr)
+        self.assertNotIn("second@", self.admin("forwards", "remove", "list@example.com", USER).output)
+        self.assertIn("does not forward to", self.admin("forwards", "remove", "list@example.com", USER).stderr)
+
     def test_cli_refuses_to_delete_the_account_that_owns_the_shared_mailboxes_of_a_domain(self) -> None:
         self.create()
         self.run_ok("shared", "create", "--domain", "example.com", "--mailbox", "Sales")
