@@ -143,6 +143,17 @@ class LaterMailTests(LaterMailCase):
         await self.store.messages.remove(self.inbox, server().execute(self.name, "SELECT uid FROM messages")[0], NOBODY)
         self.assertEqual((await self.import_objects()).messages, 0)
 
+    async def test_message_that_was_restored_after_the_backup_is_kept_although_an_older_catalogue_has_it(self) -> None:
+        await self.replace_database(with_later_mail=False)
+        [(date,)] = server().execute(self.name, "SELECT internal_date FROM messages")
+        await self.store.messages.remove(self.inbox, [1], NOBODY)
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        uid = await self.append("old")
+        server().execute(self.name, "UPDATE messages SET internal_date = %s WHERE uid = %s", (date, uid))
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
     async def test_purged_account_whose_address_had_a_new_holder_returns_suspended_without_that_mail(self) -> None:
         server().execute(self.name, "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
         await self.append("welcome", account=await self.store.accounts.create(ANN, "hash", [NewMailbox("INBOX")]))

@@ -29,6 +29,8 @@ class MissingMailFinder:
         self._mailboxes = mailboxes
         self.known: set[MessagePlace] = set()
         """The planned messages that the account has, or had deleted."""
+        self._twins: dict[MessagePlace, list[int]] = {}
+        """The further UIDs under which catalogues have a planned message."""
 
     async def list_incomplete_mailboxes(self, boxes: Sequence[CatalogueMailbox]) -> list[CatalogueMailbox]:
         """Return the planned mailboxes that lack messages or numbers, or were created in the lost time."""
@@ -43,14 +45,17 @@ class MissingMailFinder:
         for box, target in targets:
             own = Counter[MessageFingerprint]() if target is None else present[target.name]
             # The catalogues of two databases have one message under two UIDs.
-            seen: set[MessageFingerprint] = set()
+            seen: dict[MessageFingerprint, int] = {}
             lost = await tools.run_in_plan_thread(self._mailboxes.read_lost_mailbox, box)
             for uid, fingerprint in lost.messages.items():
-                if _take_one(own, fingerprint) or (fingerprint in seen and tools.has_several_sources):
+                if _take_one(own, fingerprint):
                     self.known.add((box.uid_validity, uid))
+                elif fingerprint in seen and tools.has_several_sources:
+                    self.known.add((box.uid_validity, uid))
+                    self._twins.setdefault((box.uid_validity, seen[fingerprint]), []).append(uid)
                 else:
                     absent.append((box.uid_validity, uid, fingerprint))
-                seen.add(fingerprint)
+                seen.setdefault(fingerprint, uid)
         elsewhere = Counter[MessageFingerprint]()
         for remaining in present.values():
             elsewhere.update(remaining)
@@ -78,8 +83,11 @@ class MissingMailFinder:
             if _take_one(elsewhere, fingerprint):
                 self.known.add((validity, uid))
             elif times := deletions.get(fingerprint):
-                seen_at = await tools.run_in_plan_thread(tools.plan.find_seen_time, self._planned.owner, validity, uid)
-                if times[-1] >= seen_at:
+                seen_times = [
+                    await tools.run_in_plan_thread(tools.plan.find_seen_time, self._planned.owner, validity, one)
+                    for one in (uid, *self._twins.get((validity, uid), ()))
+                ]
+                if times[-1] >= max(seen_times):
                     times.pop()
                     self.known.add((validity, uid))
 
