@@ -212,6 +212,26 @@ class CellRoutingTests(CellTests):
         self.assertEqual((await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [other]}))[0], 200)
 
     @returns_deferred
+    async def test_joining_a_list_with_the_former_address_of_a_member_in_another_cell_keeps_that_member(self) -> None:
+        info, renamed, newest = "info@a.example", "benjamin@b.example", "anna@a.example"
+        for request in (
+            ("PUT", f"/forwards/{info}", {"targets": [BEN]}),
+            ("PATCH", f"/profiles/{BEN}", {"aliases": [renamed], "primary": renamed, "removed_aliases": [BEN]}),
+        ):
+            self.assertEqual((await in_thread(self.call_api, *request))[0], 200)
+        await self.cells.directory.place("one", domains=["b.example"])
+        status, answer = await in_thread(self.call_api, "POST", "/profiles", {"email": BEN, "joined_lists": [info]})
+        self.assertEqual(status, 201, answer)
+        self.assertEqual((await in_thread(self.call_api, "GET", f"/forwards/{info}"))[1]["targets"], [renamed, BEN])
+        # A deleted member does make room.
+        await in_thread(self.call_api, "POST", "/accounts", {"email": newest})
+        await in_thread(self.call_api, "PUT", f"/forwards/{info}", {"targets": [BEN, newest]})
+        await in_thread(self.call_api, "DELETE", f"/accounts/{newest}")
+        await in_thread(self.call_api, "POST", "/profiles", {"email": newest, "joined_lists": [info]})
+        _, forward = await in_thread(self.call_api, "GET", f"/forwards/{info}")
+        self.assertEqual((forward["targets"], forward["missing"]), ([BEN, newest], []))
+
+    @returns_deferred
     async def test_outage_of_one_cell_defers_mail_only_for_the_recipients_in_that_cell(self) -> None:
         self.assertEqual(await in_thread(self.deliver, ANN, BEN), [250, 250])
         self.assertEqual(await in_thread(self.look_up, f"recipients {BEN}"), f"OK {BEN}")

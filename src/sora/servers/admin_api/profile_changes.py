@@ -6,7 +6,7 @@ then uses only its own database.
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import datetime
 from http import HTTPStatus
@@ -18,7 +18,7 @@ from sora.core.errors import AccountExists, Impossible, LimitReached, NoSuchAcco
 from sora.core.ids import AccountId, PermanentId
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
 from sora.mail.address_directory import provide_account
-from sora.mail.delivery.forwards import ForwardEditor
+from sora.mail.delivery.forwards import ForwardEditor, update_addresses
 from sora.servers.admin_api.accounts import (
     ALIASES_MAX,
     Usable,
@@ -153,6 +153,8 @@ class ProfilePlan:
     """The lists, owners and the successor, by the addresses in the command."""
     groups: Mapping[str, PermanentId]
     """The groups to join, of which this cell may have no part yet."""
+    deleted_members: frozenset[PermanentId]
+    """The members of the lists that no cell has any longer."""
 
     @property
     def lists(self) -> set[AccountId]:
@@ -175,6 +177,14 @@ async def _find_others(caller: AdministrationCaller, command: UpdateProfile) -> 
             raise Impossible(f"{address} is in another cell, so it must be changed by itself")
         others[address] = await caller.find_account(address, personal=address not in command.owners)
     return others
+
+
+async def _find_deleted_members(caller: AdministrationCaller, owners: Iterable[AccountRow]) -> frozenset[PermanentId]:
+    accounts, deleted = caller.services.store.accounts, set[PermanentId]()
+    for owner in owners:
+        if (forward := await accounts.find_forward(owner.id)) is not None:
+            deleted |= (await update_addresses(accounts, forward))[1]
+    return frozenset(deleted)
 
 
 async def _find_groups(caller: AdministrationCaller, groups: Sequence[str]) -> dict[str, PermanentId]:
@@ -231,10 +241,13 @@ async def _make_plan(caller: AdministrationCaller, command: UpdateProfile, row: 
             if location is not None and location.cell:
                 raise Impossible(f"{name} is in another cell; mailboxes are shared only within one")
     former = None if row is None or command.password is None else await find_present_scram(caller, row)
+    others = await _find_others(caller, command)
+    lists = [others[address] for address in (*command.joined_lists, *command.left_lists)]
     return ProfilePlan(
         command=command,
         new_aliases=new_aliases,
-        others=await _find_others(caller, command),
+        others=others,
+        deleted_members=await _find_deleted_members(caller, lists),
         groups=await _find_groups(caller, command.joined_groups),
         targets=None if row is None else await _check_targets(caller, command, row),
         password=await hash_chosen_password(caller, command.password, None, former),
@@ -379,8 +392,9 @@ class ProfileWriter:
             # There is no place to take, or the successor's own forward simply ends here.
             new = None
         if new is not None and all(one.permanent_id != new.permanent_id for one in targets):
-            # A deleted member with the same address makes room.
-            targets = [one for one in targets if one.address != new.address]
+            # A deleted member with the same address makes room. One in another cell may be stored by a former address.
+            replaceable = {None, *self._plan.deleted_members}
+            targets = [one for one in targets if one.address != new.address or one.permanent_id not in replaceable]
             targets.append(ForwardTarget(new.address, new.permanent_id, account=new.id))
         await self._set_targets(owner.id, forward, targets)
         if new is not None:

@@ -140,7 +140,7 @@ class CellAccounts(PostgresAccounts):
     ) -> AccountId:
         """Do as the base class. Raises `Impossible` if that would spread a domain without the operator's decision."""
         if permanent_id is not None and await self._own_cell.has_left_rows(permanent_id):
-            advice = "restore it in the cell that has it now; if it is lost, run `sora-admin cells sync` first"
+            advice = "restore it in the cell that has or last had it; if it is lost, run `sora-admin cells sync` first"
             raise AccountExists(f"{address} has moved away from the cell {self._cell}: {advice}")
         await self._check_placement(address, permanent_id)
         if permanent_id is not None:
