@@ -234,7 +234,11 @@ def restore_one_account(world: World) -> None:
     else:
         require(not person.is_deleted and person.cell == cell and saved.address in person.addresses)
         require(not any(person.readers.values()))
-    world.run_command("restore --email {email}", cell, email=saved.address)
+    present = {OUTSIDE, *model.teams, *(one.name for one in model.list_present())}
+    lacks_members = person is None and not present.issuperset(saved.targets)
+    code, output = world.try_command("restore --email {email}", cell, email=saved.address)
+    is_right = (code, "is not here, and gets no mail" in output) == (int(lacks_members), lacks_members)
+    expect(is_right, f"`restore` fails, or hides missing members: exit code {code}: {output[-1_500:]}")
     if person is None:
         person = model.people[saved.name] = copy.deepcopy(saved)
         _forget_relations(world, person)
