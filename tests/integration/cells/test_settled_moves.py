@@ -114,6 +114,20 @@ class LostAccountTests(RestoredCellCase):
         self.assertEqual(await self.cells.directory.find_reservation(ALIAS), "two")
         self.assertEqual(list((await self.one.accounts.read_account(ADDRESS)).aliases), [])
 
+    async def test_account_returns_although_it_was_deleted_and_undeleted_during_an_earlier_stay(self) -> None:
+        await self.move("two")
+        for status in (AccountStatus.DELETED, AccountStatus.ACTIVE):
+            await self.two.accounts.set_status(self.account, status)
+        await self.move("one")
+        await self.fill(1)
+        await self.move("two")
+        # The backup has the note of the deletion.
+        self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
+        self.note_restore("two")
+        self.assertEqual(await self.cells.recover_accounts(), LostAccounts({ADDRESS: "one"}, {}))
+        self.store = self.one
+        self.assertEqual(len(await self.read_uids()), 1)
+
     async def test_access_that_was_withdrawn_after_the_move_does_not_return(self) -> None:
         names = ("factor", "kept", "link", "password", "revoked", "rights", "status")
         ids = {name: await self.one.accounts.create(f"{name}@{DOMAIN}", HASH, FIRST) for name in names}

@@ -20,8 +20,10 @@ SELECT {_DELETION} || id, 1, '', now() FROM accounts WHERE id = ANY (%(accounts)
 """  # noqa: S608  the piece is a constant
 """Does the same in the target for accounts that were deleted before they moved."""
 FIND_DELETED: Final = f"""
-SELECT id FROM unnest(%(accounts)s::bigint[]) AS id JOIN leases ON name = {_DELETION} || id
+SELECT id, extract(epoch FROM until)::float8
+  FROM unnest(%(accounts)s::bigint[]) AS id JOIN leases ON name = {_DELETION} || id
 """  # noqa: S608  the piece is a constant
+"""Returns the time of each note. One from before a move to this cell is outdated: the account was undeleted since."""
 
 
 async def note_deletion(database: DatabaseClient, account: int) -> None:
