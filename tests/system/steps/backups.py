@@ -181,6 +181,10 @@ def restore_everything(world: World) -> None:
         time.sleep(world.pick((0, 0, 7)))
         _run_perhaps_twice(world, "import-s3", cell)
     world.model, world.has_orphans = restored, True
+    for name, (day, departed) in world.departures.items():
+        if departed.cell == cell and name in backup.people and backup.people[name].cell == cell:
+            # The copy that the move has left is now that of the backup (cell-rules.md).
+            world.departures[name] = day, copy.deepcopy(backup.people[name])
     for person in restored.people.values():
         now = present.people.get(person.name)
         if now is None or now.cell == cell:
