@@ -18,6 +18,7 @@ from sora.core.ids import BodyId, MailboxId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.packing import BodyPacker
 from sora.storage.interfaces.blobs import UploadedBlob
+from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.cells.directory import PostgresCellDirectory
 from sora.storage.postgres.cells.own_cell import OwnCell
@@ -431,6 +432,17 @@ class SharingMoveTests(MoveTestCase):
         self.assertEqual(await self.cells.directory.list_moves(with_ended=True), [])
         lookups = await (await self.open_cells(serving=True)).reach_cell("two")
         self.assertEqual(await lookups.store.accounts.find_recipients(["nobody@example.com"]), {})
+
+    async def test_list_is_tied_to_its_group_but_not_to_a_later_group_of_that_name(self) -> None:
+        group, grants = "$staff@example.org", self.one.grants
+        await grants.create_group(group)
+        forward = ForwardRow(targets=(ForwardTarget(group, await grants.read_group_id(group)),))
+        await self.one.accounts.set_forward(self.account, forward)
+        await self.assert_fails(Impossible, self.move("two"), f"forwards to {group}")
+        await grants.delete_group(group)
+        await grants.create_group(group)
+        await self.move("two")
+        self.assertEqual(await self.two.accounts.find_forward(self.account), forward)
 
     async def test_moving_an_account_is_refused_if_the_cell_is_unknown_or_the_account_shares_a_mailbox(self) -> None:
         bobs_inbox = (await self.one.mailboxes.find(await self.one.accounts.create(BOB, HASH, FIRST), "INBOX")).id

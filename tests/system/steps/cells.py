@@ -34,9 +34,7 @@ def _is_tied(world: World, person: Person) -> bool:
     model = world.model
     has_rights = any(person.name in names for one in model.people.values() for names in one.readers.values())
     gives_rights = any(person.readers.values())
-    # A forward names a deleted group until that is removed from it.
-    has_group = any(target.startswith("team") for target in person.targets)
-    has_group |= any(person.name in team.members or team.name in person.targets for team in model.teams.values())
+    has_group = any(person.name in team.members or team.name in person.targets for team in model.teams.values())
     return has_rights or gives_rights or has_group
 
 

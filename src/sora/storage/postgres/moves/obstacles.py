@@ -51,11 +51,10 @@ SELECT format('%%s is a member of $%%s@%%s', a.address, p.name, p.domain)
  WHERE (m.account_id = ANY (%(accounts)s::bigint[]) OR m.group_id = ANY (%(groups)s::bigint[]))
    AND NOT (m.account_id IN (SELECT id FROM moving) AND m.group_id = ANY (%(groups)s::bigint[]))
  UNION ALL
-SELECT format('%%s forwards to %%s', a.address, t.address)
+SELECT format('%%s forwards to %%s', a.address, target ->> 0)
   FROM forwards AS f JOIN addresses AS a ON a.account_id = f.account_id AND a.is_primary
- CROSS JOIN LATERAL (SELECT target ->> 0 FROM json_array_elements(
-            expand_targets(f.addresses, f.members, f.member_ids, false)) AS target) AS t (address)
-  JOIN groups AS p ON t.address = '$' || p.name || '@' || p.domain
+ CROSS JOIN json_array_elements(expand_targets(f.addresses, f.members, f.member_ids, false)) AS target
+  JOIN groups AS p ON p.permanent_id = (target ->> 1)::uuid
  WHERE (f.account_id IN (SELECT id FROM moving)) <> (p.id = ANY (%(groups)s::bigint[]))
    AND f.account_id NOT IN (SELECT account_id FROM absent_accounts)
  ORDER BY 1 LIMIT 3
