@@ -179,6 +179,22 @@ class LostAccountTests(RestoredCellCase):
         await self.cells.directory.claim_account("two", id, ADDRESS)
         self.assertEqual(await self.cells.recover_accounts(), LostAccounts({}, {ADDRESS: "one"}))
 
+    async def test_source_takes_an_account_from_a_backup_only_after_the_target_has_purged_it(self) -> None:
+        id = await self.read_id()
+        await self.move("two")
+        await self.two.accounts.set_status(self.account, AccountStatus.DELETED)
+        await self.assert_fails(AccountExists, self.one.accounts.create(ADDRESS, HASH, FIRST, permanent_id=id))
+        self.assertEqual(self.list_marks("one"), [("left", True)])
+        self.sql("two", "DELETE FROM accounts WHERE id > 0")
+        self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
+        await self.cells.compare_cells()
+        restored = await self.one.accounts.create(ADDRESS, HASH, FIRST, permanent_id=id)
+        self.assertEqual(self.list_marks("one"), [("discarded", False)])
+        self.assertEqual((await self.one.accounts.find_account(id)).id, restored)
+        location = (await self.cells.directory.locate_accounts([id]))[id]
+        self.assertEqual((location.cell, location.is_deleted), ("one", False))
+        self.assertEqual(await self.cells.recover_accounts(), LostAccounts({}, {}))
+
 
 class RestoredSourceTests(RestoredCellCase):
     async def test_without_the_directory_a_restored_cell_defers_until_it_was_compared_once(self) -> None:

@@ -233,8 +233,6 @@ def restore_one_account(world: World) -> None:
     if person is None:
         taken = {address for one in model.people.values() for address in one.addresses}
         require(cell == model.home and taken.isdisjoint(saved.addresses))
-        # A cell refuses this while it has the rows that a move has left (cell-rules.md).
-        require(saved.name not in world.departures or world.departures[saved.name][1].cell != cell)
     else:
         require(not person.is_deleted and person.cell == cell and saved.address in person.addresses)
         require(not any(person.readers.values()))

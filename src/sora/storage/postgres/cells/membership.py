@@ -27,6 +27,7 @@ from sora.storage.postgres.audit_trail import PostgresAuditTrail
 from sora.storage.postgres.cells.own_cell import PAGE_SIZE, CellMembership, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.moves.deletion_notes import note_deletion
+from sora.storage.postgres.moves.leftovers import discard_left_copy
 from sora.storage.postgres.sql_store import StoragePolicy
 
 T = TypeVar("T")
@@ -111,6 +112,15 @@ class CellAccounts(PostgresAccounts):
                 f"new accounts of {placement.domain} belong in the cell {placement.home}, not {self._cell}"
             )
 
+    async def _check_not_moved_away(self, address: str, permanent_id: PermanentId) -> None:
+        """Raise `AccountExists` if the cell has the left rows of an account that nobody has deleted since."""
+        if not await self._own_cell.has_left_rows(permanent_id):
+            return
+        location = (await self._directory.locate_accounts([permanent_id])).get(permanent_id)
+        if location is None or not location.is_deleted:
+            advice = "restore it in the cell that has or last had it; if it is lost, run `sora-admin cells sync` first"
+            raise AccountExists(f"{address} has moved away from the cell {self._cell}: {advice}")
+
     async def run_change(self, scope: AccountChangeScope, commit: Callable[[], Awaitable[T]]) -> T:
         new = scope.new_addresses
         if scope.account is None:
@@ -139,12 +149,12 @@ class CellAccounts(PostgresAccounts):
         permanent_id: PermanentId | None = None,
     ) -> AccountId:
         """Do as the base class. Raises `Impossible` if that would spread a domain without the operator's decision."""
-        if permanent_id is not None and await self._own_cell.has_left_rows(permanent_id):
-            advice = "restore it in the cell that has or last had it; if it is lost, run `sora-admin cells sync` first"
-            raise AccountExists(f"{address} has moved away from the cell {self._cell}: {advice}")
+        if permanent_id is not None:
+            await self._check_not_moved_away(address, permanent_id)
         await self._check_placement(address, permanent_id)
         if permanent_id is not None:
             await self._directory.claim_account(self._cell, permanent_id, address)
+            await discard_left_copy(self._database, permanent_id)
         create = super().create
         return await self._assign(
             (address, *aliases),

@@ -48,6 +48,15 @@ SELECT FROM accounts WHERE id = (SELECT account_id FROM addresses WHERE address 
 SELECT discard_accounts(ARRAY[account_id]) FROM addresses JOIN move_marks USING (account_id)
  WHERE address = make_domain_owner_address(%(domain)s) AND settled_at IS NOT NULL
 """
+# The lock makes a move back or a revival either wait, or change the mark first.
+_DISCARD_LEFT_COPY: Final = """
+SET LOCAL sora.is_moving = 'on';
+SELECT FROM accounts WHERE permanent_id = %(id)s::uuid FOR UPDATE;
+SELECT discard_accounts(ARRAY[id]) FROM accounts JOIN move_marks ON account_id = id
+ WHERE permanent_id = %(id)s::uuid AND settled_at IS NOT NULL;
+UPDATE accounts SET permanent_id = gen_random_uuid()
+ WHERE permanent_id = %(id)s::uuid AND id IN (SELECT account_id FROM move_marks WHERE state = 'discarded')
+"""
 _LEFT_OWNERS: Final = """
 SELECT x.permanent_id::text, split_part(address, '@', 2)
   FROM move_marks AS k JOIN addresses AS a USING (account_id) JOIN accounts AS x ON x.id = k.account_id
@@ -143,6 +152,11 @@ async def keep_only_copies(directory: CellDirectory, databases: Mapping[str, Dat
         accounts = format_integers([copy.account for copy in lost])
         await databases[cell].change(_RESTART_GRACE, {"accounts": accounts}, mailboxes=())
     return sorted(copy.address for copy in lost)
+
+
+async def discard_left_copy(database: DatabaseClient, account: PermanentId) -> None:
+    """End the grace period of the rows that an account has left, and free its permanent id for a restore."""
+    await database.change(_DISCARD_LEFT_COPY, {"id": account}, mailboxes=())
 
 
 async def discard_left_owner(database: DatabaseClient, domain: str) -> None:
