@@ -134,7 +134,7 @@ check: venv  ## format, lint, types, import layers, sizes, the webmail's files
 	$(BIN)/ruff check src tests twisted bench docs etc requirements
 	$(BIN)/mypy src/sora
 	$(BIN)/lint-imports --config .importlinter
-	$(TRIAL) tests.unit.test_conventions tests.unit.webmail
+	$(TRIAL) tests.unit.test_conventions tests.unit.webmail tests.published.value_types
 
 format: venv  ## format the code
 	$(BIN)/ruff format src tests twisted bench docs etc requirements

@@ -121,17 +121,24 @@ def list_output_fields() -> Iterator[str]:
         yield from (f"output {name} key {key}" for key in _list_keys(modules[module]))
 
 
-def _list_keys(module: ast.Module) -> Iterator[str]:
-    """Yield each key, and again with the first one of its dictionary, because several dictionaries can have it."""
+def list_dictionaries(module: ast.Module) -> Iterator[tuple[ast.Dict, dict[int, str]]]:
+    """Yield the dictionaries in a module's functions, each with its fixed keys by their position."""
     constants = {
         node.target.id: node.value
         for node in module.body
         if isinstance(node, ast.AnnAssign) and isinstance(node.target, ast.Name)
     }
     functions = [node for node in ast.walk(module) if isinstance(node, ast.FunctionDef | ast.AsyncFunctionDef)]
-    for node in (inner for function in functions for inner in ast.walk(function) if isinstance(inner, ast.Dict)):
+    for node in {inner for function in functions for inner in ast.walk(function) if isinstance(inner, ast.Dict)}:
         keys = [constants.get(key.id) if isinstance(key, ast.Name) else key for key in node.keys]
-        names = [key.value for key in keys if isinstance(key, ast.Constant) and str(key.value).isidentifier()]
+        fixed = {index: str(key.value) for index, key in enumerate(keys) if isinstance(key, ast.Constant)}
+        yield node, {index: name for index, name in fixed.items() if name.isidentifier()}
+
+
+def _list_keys(module: ast.Module) -> Iterator[str]:
+    """Yield each key, and again with the first one of its dictionary, because several dictionaries can have it."""
+    for _, keys in list_dictionaries(module):
+        names = list(keys.values())
         yield from names
         yield from (f"{name} beside {names[0]}" for name in names[1:])
 

@@ -28,6 +28,7 @@ from sora.storage.interfaces.scripts import ActiveScript
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
+    from sora.sieve.run import ScriptResult
 
 
 DEFAULT_NAME: Final = "main"
@@ -206,7 +207,7 @@ def explain(
     text = None if script is None else script.read_bytes()
     configuration = invocation.load_configuration()
 
-    async def work(storage: CommandStorage, reactor: "Reactor") -> Any:
+    async def work(storage: CommandStorage, reactor: "Reactor") -> "ScriptResult | ScriptInvalid":
         from sora.app.processes.parsing_pool import ParsingPool
         from sora.app.wiring.services import ProcessServices
         from sora.mail.filing_decision import ArrivalInfo
