@@ -10,6 +10,7 @@ from sora.admin.rebuild import label_reading
 from sora.core.errors import OverQuota
 from sora.mail.catalogue import PREFIX, UNCLAIMED_KEY, CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.storage.interfaces.accounts import AccountStatus
 from tests.contract.mail import message
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY
 from tests.integration.admin.test_rebuild_owners import LARGE, OwnerCase
@@ -128,3 +129,20 @@ class IncompleteRebuildTests(OwnerCase):
         self.patch(label_reading, "STORE_SKEW", 0.0)
         await self.give_mail_to_anna()
         await self.assert_next_rebuild_gives(2)
+
+    async def read_object(self, piece: str) -> tuple[str, bytes]:
+        [key] = [key for key, _, _ in await self.objects.list_keys(prefix="", limit=99) if piece in key]
+        return key, await self.objects.get(key)
+
+    async def test_account_whose_record_has_become_readable_is_suspended_again_and_has_its_alias(self) -> None:
+        await self.give_mail_to_anna()
+        await self.store.accounts.set_status(self.account, AccountStatus.SUSPENDED)
+        await self.catalogue()
+        before = await self.read_account_contents(ANNA)
+        key, data = await self.read_object(f"/accounts/{self.account}")
+        await self.objects.put(key, b"damaged")
+        await self.lose_and_rebuild()
+        self.assertEqual(await self.count_messages(), {BOB: 0})
+        await self.objects.put(key, data)
+        self.assertTrue((await self.rebuild())[0].complete)
+        self.assertEqual(await self.read_account_contents(ANNA), before)

@@ -44,6 +44,9 @@ class AccountRebuild:
         boxes: list[CatalogueMailbox] = await tools.run_in_plan_thread(tools.plan.list_mailboxes, owner)
         # If the account cannot be made, its mail of unknown mailboxes must not count as nobody's.
         tools.accounts[owner] = None
+        if record is None and tools.has_unreadable_account:
+            # That record may say that the account is suspended or deleted, or belongs to another person.
+            raise Corrupt("it is left out, because a record that cannot be read may describe it")
         if tools.other_cell:
             await self._add_mail_in_other_cell(record, boxes)
             return

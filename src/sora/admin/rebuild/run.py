@@ -110,6 +110,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             now=run.clock.seconds(),
             lost_time=origin.lost_time,
             is_plan_whole=not survey_result.unreadable,
+            has_unreadable_account=survey_result.has_unreadable_account,
         )
         total, unclaimed = await _rebuild_all(run, tools, survey_result, options)
         if total.complete and not options.only and not options.dry_run:

@@ -51,6 +51,8 @@ class SurveyFindings:
     source: str = ""
     """The names of the databases whose catalogue was read."""
     unreadable: list[str] = attrs.Factory(list)
+    has_unreadable_account: bool = False
+    """Whether the record of an account is among the unreadable objects."""
     disputes: list[str] = attrs.Factory(list)
     """Contradictions between objects, which the operator must settle."""
     databases: dict[str, bool] = attrs.Factory(dict)
@@ -125,7 +127,9 @@ class ObjectSurvey:
         unclaimed = await self._read_object((catalogue.UNCLAIMED_KEY, 0, 0.0)) or b""
         self.findings.unclaimed = frozenset(unclaimed.decode("utf-8", "replace").splitlines())
         for name in others or databases:
+            count = len(self.findings.unreadable)
             await self._read_catalogue(name, "accounts")
+            self.findings.has_unreadable_account |= len(self.findings.unreadable) > count
             await self._read_catalogue(name, "messages")
         await self._report_disputed_accounts()
         oldest_database = self.findings.since

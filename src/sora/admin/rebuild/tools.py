@@ -39,6 +39,8 @@ class RebuildTools:
     """The accounts that get the mail of the plan's owners; None: the owner was deleted since."""
     is_plan_whole: bool = True
     """False if objects that name messages could not be read."""
+    has_unreadable_account: bool = False
+    """Whether the record of an account could not be read."""
     unreadable_bodies: set[str] = attrs.Factory(set)
     """The keys of the bodies that the object store has, but that are damaged or cannot be unsealed."""
     other_cell: str = ""
