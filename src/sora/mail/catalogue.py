@@ -11,6 +11,7 @@
     catalogue/heirs/PERMANENT-ID                             the id of the account that got its mail in a rebuild
     catalogue/since                                          when the first of the rebuilt databases began
     catalogue/unclaimed                                      the keys of bodies for which a rebuild has found no owner
+    catalogue/missing/PERMANENT-ID/UIDVALIDITY/HASH          a part with messages whose bodies a rebuild has lacked
 
 A part is written again when one of its messages came, left or changed. The catalogue has no secrets. Unlike bodies its
 objects change, so a reader sees each as it was at some moment: every object is complete by itself.
@@ -51,6 +52,7 @@ PURGED_PREFIX: Final = f"{PREFIX}purged/"
 HEIR_PREFIX: Final = f"{PREFIX}heirs/"
 SINCE_KEY: Final = f"{PREFIX}since"
 UNCLAIMED_KEY: Final = f"{PREFIX}unclaimed"
+MISSING_PREFIX: Final = f"{PREFIX}missing/"
 UIDS_PER_PART: Final = 1_000
 """UIDs that one object covers."""
 _KEYS_PAGE: Final = 1_000
@@ -361,6 +363,7 @@ class CatalogueWriter:
         """Do as `mark_gone`. If the account returns from a backup, its older records and labels still do not count."""
         await self._objects.put(f"{PURGED_PREFIX}{permanent_id}/{self._now():.3f}", b"")
         await self.mark_gone(permanent_id)
+        await self.delete_objects(f"{MISSING_PREFIX}{permanent_id}/")
 
     async def _read_previous_record(self, account: AccountId) -> CatalogueRecord | None:
         data = await self._objects.get(make_account_key((await self.read_origin()).name, account))

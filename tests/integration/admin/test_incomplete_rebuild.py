@@ -8,12 +8,12 @@ from twisted.internet.defer import succeed
 
 from sora.admin.rebuild import label_reading
 from sora.core.errors import OverQuota
-from sora.mail.catalogue import PREFIX, UNCLAIMED_KEY, CatalogueWriter
+from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.contract.mail import message
-from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY
-from tests.integration.admin.test_rebuild_owners import LARGE, OwnerCase
+from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, NOBODY, TRACE
+from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
 
 
 async def add_unclaimed_body(objects: Any) -> None:
@@ -146,3 +146,57 @@ class IncompleteRebuildTests(OwnerCase):
         await self.objects.put(key, data)
         self.assertTrue((await self.rebuild())[0].complete)
         self.assertEqual(await self.read_account_contents(ANNA), before)
+
+    async def lose_database_and_body(self) -> tuple[str, bytes]:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        key, data = await self.read_object(blake3(SECRET).hexdigest())
+        await self.objects.delete([key])
+        self.lose_database()
+        return key, data
+
+    async def test_body_that_arrives_after_the_rebuild_returns_to_its_mailbox_once(self) -> None:
+        body = await self.lose_database_and_body()
+        total, _ = await self.rebuild()
+        self.assertEqual((total.lost, total.complete), (1, True))
+        total, reports = await self.rebuild()
+        await self.objects.put(*body)
+        self.assertEqual((await self.rebuild())[0].messages, 1)
+        self.assertEqual((total.problems, "still lacks" in reports[ANNA].remarks[-1]), ([], True))
+        inbox = (await self.read_account_contents(ANNA))["INBOX"]
+        self.assertEqual(inbox[-1], [(TRACE + LARGE, DATE), (TRACE + SECRET, DATE)])
+        self.account = (await self.store.accounts.read_account(ANNA)).id
+        await self.delete_message(inbox[2][-1])
+        self.assertEqual((await self.rebuild())[0].messages, 0)
+
+    async def test_body_that_arrives_after_two_rebuilds_reaches_the_account_that_was_made_in_advance(self) -> None:
+        body = await self.lose_database_and_body()
+        await self.rebuild()
+        self.lose_database()
+        await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES)
+        await self.rebuild()
+        await self.objects.put(*body)
+        await self.rebuild()
+        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_late_body_of_a_purged_account_does_not_reach_the_next_holder_of_its_address(self) -> None:
+        body = await self.lose_database_and_body()
+        await self.rebuild()
+        await self.catalogue()
+        await self.purge((await self.store.accounts.read_account(ANNA)).id)
+        await self.store.accounts.create(ANNA, HASH, DEFAULT_MAILBOXES)
+        await self.catalogue()
+        await self.objects.put(*body)
+        await self.rebuild()
+        self.assertEqual(await self.count_messages(), {ANNA: 0, BOB: 0})
+        self.assertEqual(await self.objects.list_keys(prefix=MISSING_PREFIX, limit=9), [])
+
+    async def test_repetition_for_a_damaged_body_brings_no_deleted_mail_back(self) -> None:
+        key, data = await self.lose_database_and_body()
+        await self.objects.put(key, b"damaged")
+        await self.rebuild_incompletely()
+        await self.delete_message(2)
+        await self.rebuild_incompletely()
+        await self.objects.put(key, data)
+        await self.rebuild()
+        self.assertEqual((await self.read_account_contents(ANNA))["INBOX"][-1], [(TRACE + SECRET, DATE)])

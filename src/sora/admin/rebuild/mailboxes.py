@@ -10,6 +10,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 import attrs
+from blake3 import blake3
 
 from sora.admin.migration.batches import BATCH_SIZE, is_fatal, split_batches
 from sora.admin.migration.bulk_run import AccountReport
@@ -18,8 +19,8 @@ from sora.admin.rebuild.plan import PlannedAccount, PlannedMessage
 from sora.admin.rebuild.survey import find_hash
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import MailboxNameInvalid
-from sora.core.ids import MailboxId
-from sora.mail.catalogue import CatalogueMailbox
+from sora.core.ids import MailboxId, PermanentId
+from sora.mail.catalogue import MISSING_PREFIX, CatalogueMailbox, CatalogueMessage, encode_part
 from sora.mail.importing import (
     LostMailbox,
     MailboxImporter,
@@ -58,6 +59,7 @@ class MailboxRebuilder:
         self._planned = planned
         self._account = account
         self._report = report
+        self._written_parts: set[str] = set()
         self.importer = MailboxImporter(
             tools.store.messages, tools.store.mailboxes, tools.appender, account=account.id, address=account.address
         )
@@ -81,13 +83,13 @@ class MailboxRebuilder:
         keeps_uids = await importer.begin_recovery(row, lost)
         clears_recent = row.recent == 0
         present = await importer.find_present_messages(row, traced=True)
-        # What could not be read may be readable in the next run, so no progress is recorded beyond it.
+        # The next run may be able to read a part that names further messages, so no progress is recorded until then.
         last, is_whole = progress.after, tools.is_plan_whole
-        while batch := await tools.run_in_plan_thread(self._read_batch, box, last):
+        while batch := await tools.run_in_plan_thread(self._read_batch, self._planned.owner, box.uid_validity, last):
             last = batch[-1].entry.uid
             wanted = [one for one in batch if (box.uid_validity, one.entry.uid) not in known]
-            await self._store_messages(row, wanted, present, keeps_uids=keeps_uids)
-            is_whole &= tools.unreadable_bodies.isdisjoint(one.entry.key for one in wanted)
+            unread = await self._store_messages(row, wanted, present, keeps_uids=keeps_uids)
+            await self._write_missing_part(box.uid_validity, unread)
             if is_whole:
                 await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last))
         if clears_recent:
@@ -98,14 +100,61 @@ class MailboxRebuilder:
             await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last, done=True))
         return row.name
 
+    async def retry_missing_messages(self, folder: str) -> None:
+        """Store the messages whose bodies an earlier run has lacked. `folder` gets those whose mailbox is gone."""
+        tools = self._tools
+        for owner in dict.fromkeys((self._account.permanent_id, self._planned.owner)):
+            prefix = PermanentId(MISSING_PREFIX + owner)
+            if not (parts := await tools.run_in_plan_thread(tools.plan.list_missing_parts, prefix)):
+                continue
+            rows, present = await self._read_present_mail()
+            for validity in sorted(set(parts.values())):
+                last = 0
+                while batch := await tools.run_in_plan_thread(self._read_batch, prefix, validity, last):
+                    last = batch[-1].entry.uid
+                    unread = [one.entry for one in batch if one.size is None]
+                    if arrived := [one for one in batch if one.size is not None]:
+                        row = rows.get(validity) or await self.importer.find_or_create_mailbox(
+                            folder, subscribed=True, private=True
+                        )
+                        unread += await self._store_messages(row, arrived, present, keeps_uids=False)
+                    await self._write_missing_part(validity, unread)
+            if outdated := parts.keys() - self._written_parts:
+                await tools.objects.delete(sorted(outdated))
+            if count := (await tools.run_in_plan_thread(tools.plan.count_messages, prefix))[2]:
+                self._report.remarks.append(f"the object store still lacks the bodies of {count:,} messages")
+
+    async def _read_present_mail(self) -> tuple[dict[int, MailboxRow], dict[MessageFingerprint, list[int]]]:
+        """Return the account's mailboxes by their present and former UIDVALIDITY, and the messages of all of them."""
+        rows: dict[int, MailboxRow] = {}
+        present: dict[MessageFingerprint, list[int]] = {}
+        for row in (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes:
+            rows.setdefault(row.uid_validity, row)
+            if (progress := await self._read_last_progress(row)) is not None:
+                rows[progress.uid_validity] = row
+            for fingerprint, uids in (await self.importer.find_present_messages(row, traced=True)).items():
+                present.setdefault(fingerprint, []).extend(uids)
+        return rows, present
+
+    async def _write_missing_part(self, uid_validity: int, entries: Sequence[CatalogueMessage]) -> None:
+        """Keep messages for a later run. By the new catalogue, bodies that arrive late would count as deleted."""
+        if entries:
+            data = encode_part(entries)
+            key = f"{MISSING_PREFIX}{self._account.permanent_id}/{uid_validity}/{blake3(data).hexdigest()}"
+            await self._tools.objects.put(key, data)
+            self._written_parts.add(key)
+
     async def read_progress(self, mailbox: MailboxRow) -> RebuildProgress | None:
         """Return how far a mailbox was rebuilt; None if this rebuild has not begun with it."""
+        progress = await self._read_last_progress(mailbox)
+        # A mailbox that was completely rebuilt from another catalogue is treated like any other mailbox.
+        return None if progress is not None and progress.done and progress.source != self._tools.source else progress
+
+    async def _read_last_progress(self, mailbox: MailboxRow) -> RebuildProgress | None:
         values = await self._tools.store.annotations.read(
             mailbox.id, self._account.id, [PROGRESS_ENTRY], AnnotationDepth.NOTHING
         )
-        progress = RebuildProgress(**json.loads(values[PROGRESS_ENTRY])) if PROGRESS_ENTRY in values else None
-        # A mailbox that was completely rebuilt from another catalogue is treated like any other mailbox.
-        return None if progress is not None and progress.done and progress.source != self._tools.source else progress
+        return RebuildProgress(**json.loads(values[PROGRESS_ENTRY])) if PROGRESS_ENTRY in values else None
 
     async def _write_progress(self, mailbox: MailboxId, progress: RebuildProgress) -> None:
         value = json.dumps(attrs.asdict(progress)).encode()
@@ -115,14 +164,14 @@ class MailboxRebuilder:
         """Return what the plan has of a mailbox. It must run in the plan's thread."""
         messages: dict[int, MessageFingerprint] = {}
         last = 0
-        while batch := self._read_batch(box, last):
+        while batch := self._read_batch(self._planned.owner, box.uid_validity, last):
             messages.update((one.entry.uid, (find_hash(one.entry.key), one.entry.date)) for one in batch)
             last = batch[-1].entry.uid
         age = count_skipped_numbers(self._tools.now - self._planned.at) if self._planned.at else 0
         return describe_lost_mailbox(box.uid_validity, box.uid_next, box.modseq, messages, age=age)
 
-    def _read_batch(self, box: CatalogueMailbox, after: int) -> list[PlannedMessage]:
-        messages = self._tools.plan.list_messages(self._planned.owner, box.uid_validity, after=after, limit=BATCH_SIZE)
+    def _read_batch(self, owner: PermanentId, uid_validity: int, after: int) -> list[PlannedMessage]:
+        messages = self._tools.plan.list_messages(owner, uid_validity, after=after, limit=BATCH_SIZE)
         return next(split_batches(messages, lambda message: message.size or 0), [])
 
     async def _store_messages(
@@ -132,8 +181,8 @@ class MailboxRebuilder:
         present: dict[MessageFingerprint, list[int]],
         *,
         keeps_uids: bool,
-    ) -> None:
-        """Store the messages of a batch that the mailbox lacks. Raises `OverQuota`."""
+    ) -> list[CatalogueMessage]:
+        """Store the messages that are not `present`, and return those without a readable body. Raises `OverQuota`."""
         tools, report = self._tools, self._report
         missing = []
         for planned in batch:
@@ -143,10 +192,11 @@ class MailboxRebuilder:
                 report.known += 1
             else:
                 missing.append(planned)
-        new = []
+        new, unread = [], []
         for planned, examined in await read_bodies(tools, missing):
             if isinstance(examined, str):
                 report.add_problem(f"{row.name}, UID {planned.entry.uid}", examined)
+                unread.append(planned.entry)
                 continue
             entry = planned.entry
             message = NewMessage(
@@ -169,3 +219,4 @@ class MailboxRebuilder:
                 raise outcome
             else:
                 report.add_problem(row.name, str(outcome))
+        return unread

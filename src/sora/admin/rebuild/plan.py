@@ -35,6 +35,7 @@ CREATE TABLE claims (key TEXT PRIMARY KEY, scope TEXT);
 CREATE INDEX messages_content ON messages (content);
 CREATE TABLE supplemented (content TEXT, owner TEXT, PRIMARY KEY (content, owner)) WITHOUT ROWID;
 CREATE TABLE shared (content TEXT PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE missing_parts (prefix TEXT, uid_validity INTEGER, key TEXT, PRIMARY KEY (prefix, key));
 CREATE TABLE strays (key TEXT PRIMARY KEY, size INTEGER, modified REAL, owners TEXT);
 """
 
@@ -179,6 +180,11 @@ class RebuildPlan:
         )
         self._database.executemany(_MESSAGE_STATEMENT, rows)
 
+    def add_missing_part(self, key: str, prefix: str, uid_validity: int, entries: Sequence[CatalogueMessage]) -> None:
+        """Add messages whose bodies an earlier run has lacked. The `prefix` of their account stands for their owner."""
+        self._database.execute("INSERT INTO missing_parts VALUES (?, ?, ?)", (prefix, uid_validity, key))
+        self.add_messages(PermanentId(prefix), uid_validity, entries, None, 0.0)
+
     def add_supplemented(self, owner: PermanentId, key: str) -> None:
         """Record that a supplement to the catalogue has all messages of an account with a body."""
         self._database.execute("INSERT OR IGNORE INTO supplemented VALUES (?, ?)", (find_content_name(key), owner))
@@ -299,6 +305,10 @@ class RebuildPlan:
             PlannedMessage(CatalogueMessage(uid, key, date, flags, tuple(json.loads(keywords)), trace, unique_id), size)
             for uid, key, date, flags, keywords, trace, unique_id, size in rows
         ]
+
+    def list_missing_parts(self, prefix: str) -> dict[str, int]:
+        """Return the keys that `add_missing_part` has got for an account, each with its UIDVALIDITY."""
+        return dict(self._database.execute("SELECT key, uid_validity FROM missing_parts WHERE prefix = ?", (prefix,)))
 
     def find_seen_time(self, owner: PermanentId, uid_validity: int, uid: int) -> float:
         """Return the last time at which a planned message is known to have been in its mailbox; 0 if there is none."""

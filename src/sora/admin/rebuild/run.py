@@ -9,6 +9,7 @@ from sora import aio
 from sora.admin import terminal
 from sora.admin.migration.bulk_run import AccountReport, BulkRun
 from sora.admin.rebuild.account import AccountRebuild
+from sora.admin.rebuild.mailboxes import MailboxRebuilder
 from sora.admin.rebuild.other_cells import OtherCellFinder
 from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.admin.rebuild.stray_bodies import StrayBodyRestorer
@@ -167,7 +168,7 @@ async def _rebuild_all(
         if options.dry_run:
             report.messages, report.octets = count, octets
             report.mailboxes = len(await tools.run_in_plan_thread(tools.plan.list_mailboxes, account.owner))
-        elif not await _rebuild_account(cells, account, report):
+        elif not await _rebuild_account(cells, account, report, options.folder):
             total.complete = False
         tools.progress.clear_line()
         total.accounts += 1
@@ -220,10 +221,13 @@ async def _pass_memberships_to_heirs(tools: RebuildTools, row: AccountRow) -> No
         await accounts.set_forward(row.id, attrs.evolve(forward, targets=tuple(targets)))
 
 
-async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, report: AccountReport) -> bool:
+async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, report: AccountReport, folder: str) -> bool:
     """Rebuild an account; returns whether it was completed."""
     try:
-        await AccountRebuild(await cells.find_tools(account.owner), account, report).rebuild_account()
+        tools = await cells.find_tools(account.owner)
+        await AccountRebuild(tools, account, report).rebuild_account()
+        if (row := tools.accounts[account.owner]) is not None:
+            await MailboxRebuilder(tools, account, row, report).retry_missing_messages(folder)
     except SoraError as error:
         if error.temporary and not isinstance(error, OverQuota):
             raise

@@ -37,6 +37,7 @@ PAGE_SIZE: Final = 1_000
 REQUESTS_AT_ONCE: Final = 32
 """The number of parallel requests to the object store."""
 _BODY_KEY: Final = re.compile(r"(.+)/[0-9a-f]{2}/([0-9a-f]{64})\.[0-9a-f]+")
+_MISSING_KEY: Final = re.compile(rf"({catalogue.MISSING_PREFIX}[0-9a-f-]+)/([0-9]+)/[0-9a-f]+")
 
 ThreadRunner = Callable[..., Awaitable[Any]]
 
@@ -131,6 +132,7 @@ class ObjectSurvey:
             await self._read_catalogue(name, "accounts")
             self.findings.has_unreadable_account |= len(self.findings.unreadable) > count
             await self._read_catalogue(name, "messages")
+        await self._read_missing_parts()
         await self._report_disputed_accounts()
         oldest_database = self.findings.since
         with suppress(ValueError, Corrupt):
@@ -229,6 +231,19 @@ class ObjectSurvey:
                         await self._add_part(key, key.uid_validity, data)
                 except Corrupt as error:
                     self.findings.unreadable.append(f"{text}: {error}")
+
+    async def _read_missing_parts(self) -> None:
+        """Read the messages whose bodies an earlier run has lacked."""
+        async for page in self._list_pages(catalogue.MISSING_PREFIX):
+            for (key, _, _), data in zip(page, await self._ask_for_each(page, self._read_object), strict=True):
+                if data is None or (match := _MISSING_KEY.fullmatch(key)) is None:
+                    continue
+                try:
+                    entries = catalogue.decode_part(data)
+                except Corrupt as error:
+                    self.findings.unreadable.append(f"{key}: {error}")
+                else:
+                    await self._run_in_thread(self._plan.add_missing_part, key, match[1], int(match[2]), entries)
 
     async def _read_supplements(self, database: str, end: float) -> None:
         """Read all that are newer than the final catalogue, since the record of a single account may be days behind."""
