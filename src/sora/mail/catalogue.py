@@ -21,6 +21,7 @@ import json
 import re
 import time
 import zlib
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Final
@@ -87,6 +88,8 @@ class CatalogueMailbox:
     uid_validity: int
     uid_next: int
     modseq: int
+    id: int = 0
+    """The mailbox's number, if `uid_validity` is derived from its name, which another mailbox can take."""
 
 
 @attrs.frozen(kw_only=True)
@@ -158,6 +161,14 @@ def make_account_key(database: str, account: AccountId) -> str:
 def make_parts_prefix(database: str, account: AccountId, uid_validity: int | None = None) -> str:
     """Return the common prefix of the parts of an account or of one mailbox."""
     return f"{PREFIX}{database}/messages/{account}/" + ("" if uid_validity is None else f"{uid_validity}/")
+
+
+def derive_uid_validity(shared: int, name: str) -> int:
+    """Return the catalogue's UIDVALIDITY for a mailbox that shares its own with another mailbox of the account.
+
+    Imported mailboxes can do so. The result is below the values that the server assigns, which are times.
+    """
+    return 1 + zlib.crc32(f"{shared} {name}".encode()) % 2**30
 
 
 def make_completion_key(database: str) -> str:
@@ -302,9 +313,14 @@ class CatalogueWriter:
         former_boxes = {} if before is None else {box.uid_validity: box for box in before.boxes}
         listing = await self._store.mailboxes.read_listing(row.id)
         boxes = []
+        counts = Counter(mailbox.uid_validity for mailbox in listing.mailboxes)
         for mailbox in listing.mailboxes:
+            own = mailbox.uid_validity
+            derived = derive_uid_validity(own, mailbox.name) if counts[own] > 1 else None
             try:
-                boxes.append(await self._write_mailbox(row.id, mailbox, former_boxes.pop(mailbox.uid_validity, None)))
+                boxes.append(
+                    await self._write_mailbox(row.id, mailbox, former_boxes.pop(derived or own, None), derived)
+                )
             except NoSuchMailbox:
                 continue
         contact_state = (await self._store.object_changes.read_states(row.id)).get(CARD_TYPE, 0)
@@ -386,9 +402,12 @@ class CatalogueWriter:
         return tuple(keys)
 
     async def _write_mailbox(
-        self, account: AccountId, mailbox: MailboxRow, before: CatalogueMailbox | None
+        self, account: AccountId, mailbox: MailboxRow, before: CatalogueMailbox | None, derived_validity: int | None
     ) -> CatalogueMailbox:
         """Write the parts of a mailbox that have changed. Raises `NoSuchMailbox`."""
+        number = mailbox.id if derived_validity else 0
+        if is_replaced := before is not None and before.id != number:
+            before = None
         if before is not None and before.modseq == mailbox.highest_modseq and before.uid_next == mailbox.uid_next:
             return attrs.evolve(before, name=mailbox.name, special_use=mailbox.special_use)
         since = before.modseq if before is not None and before.modseq < mailbox.highest_modseq else 0
@@ -396,9 +415,10 @@ class CatalogueWriter:
             account, mailbox.name, claim_recent=False, vanished_since=ModSeq(since)
         )
         row = opened.mailbox
+        validity = derived_validity or row.uid_validity
         names = await self._store.messages.read_foreign_unique_ids(row.id) if row.has_foreign_unique_ids else {}
-        prefix = make_parts_prefix((await self.read_origin()).name, account, row.uid_validity)
-        everything = not opened.reach.covers_expunges(since)
+        prefix = make_parts_prefix((await self.read_origin()).name, account, validity)
+        everything = is_replaced or not opened.reach.covers_expunges(since)
         present: dict[int, list[int]] = {}
         changed = {uid // UIDS_PER_PART for uid in opened.earlier_vanished or ()}
         for index, (uid, modseq) in enumerate(zip(opened.columns.uids, opened.columns.modseqs, strict=True)):
@@ -415,7 +435,7 @@ class CatalogueWriter:
             empty = {f"{prefix}{part}" for part in changed - present.keys()}
         if empty:
             await self._objects.delete(sorted(empty))
-        return CatalogueMailbox(row.name, row.special_use, row.uid_validity, row.uid_next, row.highest_modseq)
+        return CatalogueMailbox(row.name, row.special_use, validity, row.uid_next, row.highest_modseq, number)
 
     async def _read_messages(
         self, opened: OpenedMailbox, places: Sequence[int], names: Mapping[int, str]

@@ -154,6 +154,16 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    async def test_later_mail_of_two_mailboxes_with_one_uid_validity_is_kept(self) -> None:
+        await self.store.mailboxes.create(self.account, NewMailbox("Work"))
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 1")
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        await self.append("later")
+        await self.append("filed", "Work")
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox later", "ann inbox old", "ann work filed"])
+
     async def test_purged_account_whose_address_had_a_new_holder_returns_suspended_without_that_mail(self) -> None:
         server().execute(self.name, "DELETE FROM messages; DELETE FROM accounts WHERE id > 0")
         await self.append("welcome", account=await self.store.accounts.create(ANN, "hash", [NewMailbox("INBOX")]))

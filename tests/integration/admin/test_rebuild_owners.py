@@ -16,7 +16,7 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import MailboxByName, NewMessage
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
-from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, SMALL, RebuildCase, make_message
+from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, SMALL, RebuildCase, make_message
 
 SECRET, LARGE = make_message("Secret"), make_message("Payslip", size=2 * SMALL)
 
@@ -249,3 +249,39 @@ class OlderLabelTests(OwnerCase):
         await self.purge(self.account)
         await self.catalogue()
         self.assertEqual((await self.lose_and_rebuild(), await self.count_messages()), ([], {BOB: 0}))
+
+
+class SharedUidValidityTests(OwnerCase):
+    """All mailboxes have one UIDVALIDITY, as after an import from some servers."""
+
+    async def _set_up(self) -> None:
+        await super()._set_up()
+        self.sql("UPDATE mailboxes SET uid_validity = 1")
+        await self.append_to_two_mailboxes("catalogued")
+        await self.catalogue()
+
+    async def append_to_two_mailboxes(self, subject: str) -> None:
+        for name in ("INBOX", "Sent"):
+            await self.append(name, make_message(f"{subject} in {name}"), internal_date=DATE)
+        await self.upload()
+
+    async def test_each_mailbox_returns_with_its_own_mail(self) -> None:
+        await self.append_to_two_mailboxes("labelled")
+        before = await self.read_account_contents(ANNA)
+        self.assertEqual(await self.lose_and_rebuild(), [])
+        after = await self.read_account_contents(ANNA)
+        self.assertEqual(await self.count_messages(), {ANNA: 4, BOB: 0})
+        self.assertEqual((after["INBOX"][2:], after["Sent"][2:]), (before["INBOX"][2:], before["Sent"][2:]))
+
+    async def test_account_that_was_never_lost_is_left_alone(self) -> None:
+        self.assertEqual((await self.rebuild())[1][ANNA].remarks, ["it is here as it was, and is left alone"])
+
+    async def test_mailbox_that_has_taken_the_name_of_another_returns_with_its_own_mail(self) -> None:
+        await self.append("Trash", SECRET, internal_date=DATE)
+        await self.upload()
+        await self.catalogue()
+        for old, new in (("Sent", "Former"), ("Trash", "Sent")):
+            self.sql("UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        self.assertEqual((await self.read_account_contents(ANNA))["Sent"][-1], [(SECRET, DATE)])

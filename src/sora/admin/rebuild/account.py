@@ -20,7 +20,7 @@ from sora.mail.account_settings import (
     restore_scripts,
     restore_settings,
 )
-from sora.mail.catalogue import HEIR_PREFIX, CatalogueMailbox, CatalogueRecord, decode_cards
+from sora.mail.catalogue import HEIR_PREFIX, CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 from sora.storage.interfaces.annotations import AnnotationDepth
 from sora.storage.interfaces.contacts import CardContent
@@ -233,7 +233,8 @@ class AccountRebuild:
         )
         rebuilder = self._make_mailbox_rebuilder()
         for mailbox in (await self._tools.store.mailboxes.read_listing(row.id)).mailboxes:
-            if mailbox.uid_validity in uid_validities and await rebuilder.read_progress(mailbox) is None:
+            own = {mailbox.uid_validity, derive_uid_validity(mailbox.uid_validity, mailbox.name)}
+            if own & uid_validities and await rebuilder.read_progress(mailbox) is None:
                 return True
         return False
 

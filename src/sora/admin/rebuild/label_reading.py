@@ -12,7 +12,7 @@ import attrs
 
 from sora.admin.rebuild.plan import RebuildPlan, StrayBody, derive_owner
 from sora.core.ids import PermanentId
-from sora.mail.catalogue import CatalogueMailbox, CatalogueMessage, CatalogueRecord
+from sora.mail.catalogue import CatalogueMailbox, CatalogueMessage, CatalogueRecord, derive_uid_validity
 from sora.mail.object_labels import LabelledOwner
 from sora.storage.interfaces.catalogue import CatalogueLocation, CatalogueSupplement
 
@@ -70,12 +70,20 @@ class LabelReader:
 
     def add_supplement(self, supplement: CatalogueSupplement) -> None:
         """Add the messages of a supplement that were not deleted. This comes before all labels."""
-        for key, location in supplement.messages:
+        for key, written in supplement.messages:
+            location = self._renumber_location(written)
             self._plan.add_shared(key)
             if self._is_provisional(key, supplement.at, location):
                 continue
             if self._add_location(key, None, supplement.at, location):
                 self._plan.add_supplemented(location.permanent_id, key)
+
+    def _renumber_location(self, location: CatalogueLocation) -> CatalogueLocation:
+        """Return a location with the UIDVALIDITY that the catalogue uses for its mailbox."""
+        record, own = self._plan.find_account(location.permanent_id), location.uid_validity
+        if record is None or all(box.uid_validity != derive_uid_validity(own, box.name) for box in record.boxes):
+            return location
+        return attrs.evolve(location, uid_validity=derive_uid_validity(own, location.mailbox))
 
     def _is_provisional(self, key: str, at: float, location: CatalogueLocation) -> bool:
         """Tell whether a later record has a message under another UIDVALIDITY, which a rebuild assigns at its end."""
@@ -89,6 +97,7 @@ class LabelReader:
     def add_message(self, body: ListedObject, location: CatalogueLocation) -> bool:
         """Add the message that a label locates, unless it was deleted; returns whether the plan has it."""
         key, size, modified = body
+        location = self._renumber_location(location)
         # The message may have moved between the label and the supplement.
         if location.permanent_id in self._plan.list_supplemented(key) or self._is_provisional(key, modified, location):
             return True
