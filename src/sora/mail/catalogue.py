@@ -91,6 +91,12 @@ class CatalogueMailbox:
     id: int = 0
     """The mailbox's number, if `uid_validity` is derived from its name, which another mailbox can take."""
 
+    def describes(self, row: MailboxRow) -> bool:
+        """Tell whether a mailbox of the account has the UIDs of this one, whatever its name is."""
+        if self.id:
+            return self.id == row.id and self.uid_validity == derive_uid_validity(row.uid_validity, self.name)
+        return self.uid_validity == row.uid_validity
+
 
 @attrs.frozen(kw_only=True)
 class CatalogueRecord:

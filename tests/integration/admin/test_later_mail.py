@@ -385,6 +385,35 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
 
+class ImportedMailboxTests(LaterMailCase):
+    """The backup has the shared mailbox Team and the private one Work, with the UIDVALIDITY of INBOX."""
+
+    async def _set_up(self) -> None:
+        await super()._set_up()
+        await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
+        team, _ = [await self.store.mailboxes.create(self.account, NewMailbox(name)) for name in ("Team", "Work")]
+        await self.store.grants.change_rights(team.id, BOB, RightsEdit.REPLACE, parse_rights("lr"), negative=False)
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 1")
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+
+    async def test_renamed_and_shared_mailboxes_get_their_own_later_mail(self) -> None:
+        await self.append("shared", "Team")
+        await self.append("private", "Work")
+        for old, new in (("Team", "Former"), ("Work", "Team")):
+            server().execute(self.name, "UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann team shared", "ann work private"])
+        self.assertEqual(server().execute(self.name, "SELECT DISTINCT uid_validity FROM mailboxes"), [(1,)])
+
+    async def test_uids_that_only_the_catalogue_knows_are_skipped(self) -> None:
+        server().execute(self.name, "UPDATE mailboxes SET uid_next = 90000000")
+        await save_present_mail(OpenStores(self.store, self.objects))
+        self.name = self.create_database()
+        await self.replace_database(replace=False)
+        self.assertGreater(await self.append("new"), 90_000_000)
+
+
 class CatalogueMarkTests(BackupCase):
     async def test_database_that_another_tool_has_set_back_gets_a_new_catalogue(self) -> None:
         self.addCleanup(self.sql, "DELETE FROM keys WHERE name = 'catalogue state'")

@@ -254,9 +254,11 @@ class OlderLabelTests(OwnerCase):
 class SharedUidValidityTests(OwnerCase):
     """All mailboxes have one UIDVALIDITY, as after an import from some servers."""
 
+    validity = 1_500_000_000
+
     async def _set_up(self) -> None:
         await super()._set_up()
-        self.sql("UPDATE mailboxes SET uid_validity = 1")
+        self.sql("UPDATE mailboxes SET uid_validity = %s", (self.validity,))
         await self.append_to_two_mailboxes("catalogued")
         await self.catalogue()
 
@@ -271,7 +273,28 @@ class SharedUidValidityTests(OwnerCase):
         self.assertEqual(await self.lose_and_rebuild(), [])
         after = await self.read_account_contents(ANNA)
         self.assertEqual(await self.count_messages(), {ANNA: 4, BOB: 0})
-        self.assertEqual((after["INBOX"][2:], after["Sent"][2:]), (before["INBOX"][2:], before["Sent"][2:]))
+        self.assertEqual((after["INBOX"][3:], after["Sent"][3:]), (before["INBOX"][3:], before["Sent"][3:]))
+
+    async def test_uid_validity_rises_and_a_second_rebuild_adds_no_copies(self) -> None:
+        for _ in range(2):
+            await self.lose_and_rebuild()
+            self.assertGreater((await self.read_account_contents(ANNA))["Sent"][1], self.validity)
+            self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_idle_account_that_an_earlier_program_has_written_is_written_once_more(self) -> None:
+        self.sql("UPDATE catalogued SET state = compute_account_state(account_id)")
+        for is_changed in (True, False):
+            examined = await self.store.catalogue.claim_accounts(age=-1.0, limit=9)
+            self.assertEqual({one.is_changed for one in examined}, {is_changed})
+            await self.catalogue()
+
+    async def test_old_label_puts_no_mail_into_the_mailbox_that_has_taken_its_name(self) -> None:
+        self.patch(label_reading, "CLOCK_SKEW", 0.0)
+        for old, new in (("Sent", "Former"), ("Trash", "Sent")):
+            self.sql("UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        self.assertEqual((await self.read_account_contents(ANNA))["Sent"][-1], [])
 
     async def test_account_that_was_never_lost_is_left_alone(self) -> None:
         self.assertEqual((await self.rebuild())[1][ANNA].remarks, ["it is here as it was, and is left alone"])

@@ -119,6 +119,9 @@ class LabelReader:
         elif box is None:
             is_named = any(validity == location.uid_validity for _, validity in record.deleted_boxes)
             is_deleted = self._was_deleted(record, modified, 0.0 if is_named else CLOCK_SKEW)
+        elif box.id and self._was_deleted(record, modified, CLOCK_SKEW):
+            # Another mailbox may have had the name then, so the UID proves nothing.
+            is_deleted = True
         else:
             is_deleted = location.uid < box.uid_next or record.status == "deleted"
         if is_deleted:

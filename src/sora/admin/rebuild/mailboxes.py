@@ -80,6 +80,9 @@ class MailboxRebuilder:
         if progress.done:
             return row.name
         lost = await tools.run_in_plan_thread(self.read_lost_mailbox, box)
+        if box.id:
+            # A derived UIDVALIDITY may be lower than the one that clients know (RFC 9051, 2.3.1.1).
+            lost = attrs.evolve(lost, uid_validity=row.uid_validity)
         keeps_uids = await importer.begin_recovery(row, lost)
         clears_recent = row.recent == 0
         present = await importer.find_present_messages(row, traced=True)
@@ -94,7 +97,7 @@ class MailboxRebuilder:
                 await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last))
         if clears_recent:
             await importer.clear_recent(row.id)
-        if row.uid_validity != box.uid_validity and not (keeps_uids and await importer.finish_recovery(row, lost)):
+        if row.uid_validity != lost.uid_validity and not (keeps_uids and await importer.finish_recovery(row, lost)):
             self._report.add_remark(row.name, "it has messages with UIDs of its own: imported messages get new ones")
         if is_whole:
             await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last, done=True))

@@ -96,7 +96,7 @@ class MissingMailFinder:
     ) -> tuple[CatalogueMailbox, MailboxRow | None]:
         """Return a planned mailbox and the one that gets its mail. A shared one gets none for its name alone."""
         target = _find_restored_mailbox(box, rows)
-        if target is None or target.uid_validity == box.uid_validity or box.name == "INBOX":
+        if target is None or box.describes(target) or box.name == "INBOX":
             return box, target
         if target.id not in await self._tools.store.grants.list_shares(self._account.id):
             return box, target
@@ -105,16 +105,14 @@ class MissingMailFinder:
 
 def _find_restored_mailbox(box: CatalogueMailbox, rows: Sequence[MailboxRow]) -> MailboxRow | None:
     """Return the mailbox that a planned one was at the moment of the backup, or else the one that has its name."""
-    same = [row for row in rows if row.uid_validity == box.uid_validity]
+    same = [row for row in rows if box.describes(row)]
     # Imported mailboxes can have one UIDVALIDITY.
     return same[0] if len(same) == 1 else next((row for row in rows if row.name == box.name), None)
 
 
 def _has_higher_numbers(box: CatalogueMailbox, row: MailboxRow) -> bool:
     """Tell whether clients may know numbers of a mailbox that it has not skipped."""
-    return box.uid_validity == row.uid_validity and (
-        box.uid_next > row.uid_next or box.modseq + MODSEQ_GAP > row.highest_modseq
-    )
+    return box.describes(row) and (box.uid_next > row.uid_next or box.modseq + MODSEQ_GAP > row.highest_modseq)
 
 
 def _take_one(counts: Counter[MessageFingerprint], fingerprint: MessageFingerprint) -> bool:

@@ -26,7 +26,7 @@ CREATE INDEX purges_owner ON purges (owner);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, PRIMARY KEY (address, owner));
 CREATE INDEX names_owner ON names (owner);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
-                    PRIMARY KEY (owner, uid_validity));
+                    id INTEGER, PRIMARY KEY (owner, uid_validity));
 CREATE INDEX boxes_validity ON boxes (uid_validity);
 CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, date INTEGER, flags INTEGER,
                        keywords TEXT, trace BLOB, unique_id TEXT, size INTEGER, content TEXT, seen_at REAL,
@@ -51,9 +51,11 @@ _NAME_STATEMENT: Final = """
 INSERT INTO names VALUES (?, ?, ?, ?)
     ON CONFLICT DO UPDATE SET at = excluded.at, is_primary = excluded.is_primary WHERE excluded.at > at
 """
+# If two catalogues mean different mailboxes by a derived UIDVALIDITY, the planned one is neither of them.
 _MAILBOX_STATEMENT: Final = """
-INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?)
-    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq)
+INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?, ?)
+    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq),
+                              id = CASE WHEN excluded.id IN (0, id) THEN id ELSE -1 END
 """
 # The first row of each account has its latest primary address.
 _NAMES_STATEMENT: Final = """
@@ -159,7 +161,7 @@ class RebuildPlan:
 
     def add_mailbox(self, owner: PermanentId, box: CatalogueMailbox) -> None:
         """Add a mailbox. One that the plan has already only gets the higher numbers."""
-        row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq
+        row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq, box.id
         self._database.execute(_MAILBOX_STATEMENT, row)
 
     def add_messages(
@@ -285,7 +287,9 @@ class RebuildPlan:
 
     def list_mailboxes(self, owner: PermanentId) -> list[CatalogueMailbox]:
         """Return the mailboxes of an account, ordered by name."""
-        statement = "SELECT name, special_use, uid_validity, uid_next, modseq FROM boxes WHERE owner = ? ORDER BY name"
+        statement = (
+            "SELECT name, special_use, uid_validity, uid_next, modseq, id FROM boxes WHERE owner = ? ORDER BY name"
+        )
         return [CatalogueMailbox(*row) for row in self._database.execute(statement, (owner,))]
 
     def count_messages(self, owner: PermanentId) -> tuple[int, int, int]:

@@ -19,6 +19,8 @@ from sora.storage.postgres.mail.bodies import LOCATION_COLUMNS
 from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
+_RECORD_VERSION: Final = 2
+"""Part of each account's state, so that a record of an earlier program is written again, also in a rolling upgrade."""
 # The state is JSON in `keys`, because a restore must write it together with the rows of a backup of any schema.
 _STATE: Final = """
 (SELECT jsonb_build_object('name', encode(value, 'hex')) FROM keys WHERE name = 'catalogue')
@@ -161,10 +163,11 @@ class PostgresCatalogue(SqlStore):
     @returns_deferred
     async def claim_accounts(self, *, age: float, limit: int) -> list[ExaminedAccount]:
         rows = await self._database.call("next_catalogued", {"age": float(age), "step": limit}, mailboxes=())
-        return [
-            ExaminedAccount(AccountId(id), address, state, state != recorded_state)
-            for id, address, state, recorded_state in rows
-        ]
+        accounts = []
+        for id, address, digest, recorded_state in rows:
+            state = f"{_RECORD_VERSION} {digest}" if address and digest else digest
+            accounts.append(ExaminedAccount(AccountId(id), address, state, state != recorded_state))
+        return accounts
 
     @returns_deferred
     async def read_unlabelled(self, *, bodies_max: int) -> UnlabelledPage:
