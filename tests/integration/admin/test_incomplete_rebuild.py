@@ -4,13 +4,14 @@ import time
 from typing import Any
 
 from blake3 import blake3
-from twisted.internet.defer import succeed
+from twisted.internet.defer import fail, succeed
 
 from sora.admin.rebuild import label_reading
-from sora.core.errors import OverQuota
+from sora.core.errors import LimitReached, OverQuota
 from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
 from tests.contract.mail import message
 from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, NOBODY, TRACE
 from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
@@ -200,3 +201,56 @@ class IncompleteRebuildTests(OwnerCase):
         await self.objects.put(key, data)
         await self.rebuild()
         self.assertEqual((await self.read_account_contents(ANNA))["INBOX"][-1], [(TRACE + SECRET, DATE)])
+
+    async def test_late_message_that_has_returned_otherwise_and_was_deleted_stays_deleted(self) -> None:
+        body = await self.lose_database_and_body()
+        await self.rebuild()
+        self.account = (await self.store.accounts.read_account(ANNA)).id
+        await self.delete_message(await self.append("INBOX", SECRET, internal_date=DATE))
+        await self.objects.put(*body)
+        self.assertEqual((await self.rebuild())[0].messages, 0)
+        self.assertEqual(await self.objects.list_keys(prefix=MISSING_PREFIX, limit=9), [])
+
+    async def assert_repetition_brings_refused_mail(self, store: Any, method: str, refuse: Any) -> None:
+        await self.append("Sent", SECRET, internal_date=DATE)
+        await self.upload()
+        await self.catalogue()
+        self.lose_database()
+        refusal = self.patch(store, method, refuse)
+        totals = [(await self.rebuild())[0] for _ in range(2)]
+        refusal.restore()
+        totals.append((await self.rebuild())[0])
+        self.assertEqual([(one.complete, one.messages) for one in totals], [(False, 0), (False, 0), (True, 1)])
+        self.assertEqual((await self.read_account_contents(ANNA))["Sent"][-1], [(SECRET, DATE)])
+
+    async def test_repetition_brings_a_mailbox_that_was_refused(self) -> None:
+        await self.assert_repetition_brings_refused_mail(
+            self.store.mailboxes, "create", lambda *_: fail(LimitReached("too many"))
+        )
+
+    async def test_repetition_brings_a_message_that_was_refused(self) -> None:
+        await self.assert_repetition_brings_refused_mail(
+            self.store.messages, "insert", lambda new: succeed([LimitReached("too many") for _ in new])
+        )
+
+    async def rebuild_with_damaged_contacts(self) -> tuple[str, bytes]:
+        await self.store.contacts.add_cards(self.account, [CardContent(FIRST_BOOK, "a", "{}")], count_max=9, size_max=9)
+        await self.catalogue()
+        key, data = await self.read_object("/contacts/")
+        await self.objects.put(key, b"damaged")
+        self.lose_database()
+        await self.rebuild_incompletely()
+        return key, data
+
+    async def test_repetition_brings_contacts_that_have_become_readable_but_no_removed_alias(self) -> None:
+        await self.objects.put(*await self.rebuild_with_damaged_contacts())
+        await self.store.accounts.remove_alias(self.account, "a@example.org")
+        self.assertTrue((await self.rebuild())[0].complete)
+        self.assertIsNotNone(await self.store.contacts.find_card(self.account, "a"))
+        self.assertEqual((await self.store.accounts.read_account(ANNA)).aliases, ())
+
+    async def test_repetition_is_complete_after_damaged_contacts_were_deleted(self) -> None:
+        key, _ = await self.rebuild_with_damaged_contacts()
+        await self.objects.delete([key])
+        total, _ = await self.rebuild()
+        self.assertEqual((total.complete, key in "".join(total.problems)), (True, True))

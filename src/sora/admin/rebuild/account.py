@@ -3,6 +3,7 @@
 from collections.abc import AsyncIterator, Container, Sequence
 from contextlib import suppress
 from datetime import datetime
+from typing import Final
 
 from sora.admin.migration.batches import is_fatal
 from sora.admin.migration.bulk_run import AccountReport
@@ -25,6 +26,9 @@ from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 from sora.storage.interfaces.annotations import AnnotationDepth
 from sora.storage.interfaces.contacts import CardContent
 from sora.storage.interfaces.model import NewMailbox
+
+_LACKS_CONTACTS: Final = " without contacts"
+"""Ends the progress of an account that has its settings, but not yet all its contacts."""
 
 
 class AccountRebuild:
@@ -53,6 +57,7 @@ class AccountRebuild:
         row = await tools.store.accounts.find_account(owner) or await self._make_account(record)
         if row is not None and not self._is_new and self._is_restored(row):
             self._account = tools.accounts[owner] = row
+            await self._restore_contacts(record)
             await self._add_later_mail(record, boxes)
             return
         if row is None or row.status is AccountStatus.DELETED:
@@ -63,6 +68,7 @@ class AccountRebuild:
             report.remarks.append("it is here as it was, and is left alone")
             return
         await self._restore_settings(row, record)
+        await self._restore_contacts(record)
         await self._rebuild_mailboxes(record, boxes)
 
     def _make_mailbox_rebuilder(self) -> MailboxRebuilder:
@@ -83,6 +89,7 @@ class AccountRebuild:
                 if is_fatal(error):
                     raise
                 report.add_problem(box.name, str(error))
+                tools.unfinished.add(self._planned.owner)
                 continue
             report.mailboxes += 1
             if name in existing and not self._is_new and self._is_restored(row):
@@ -241,8 +248,7 @@ class AccountRebuild:
     async def _restore_settings(self, row: AccountRow, record: CatalogueRecord | None) -> None:
         """Give the account what it had besides its mail. That is done once, so later changes of its user stay."""
         tools, store, report = self._tools, self._tools.store, self._report
-        done = await store.annotations.read(None, row.id, [PROGRESS_ENTRY], AnnotationDepth.NOTHING)
-        if done.get(PROGRESS_ENTRY) == tools.source.encode():
+        if await self._has_progress(tools.source, tools.source + _LACKS_CONTACTS):
             return
         is_suspended = record is not None and record.status == AccountStatus.SUSPENDED.value
         is_parked = row.address == _make_parking_address(self._planned)
@@ -267,15 +273,36 @@ class AccountRebuild:
             for name in record.subscriptions:
                 await store.mailboxes.subscribe(row.id, name)
             report.scripts += await restore_scripts(store, row.id, record.scripts)
-            await restore_contacts(store.contacts, row.id, settings.books, self._read_cards(record))
-        await store.annotations.write(None, row.id, {PROGRESS_ENTRY: tools.source.encode()})
+        await self._write_progress(tools.source + _LACKS_CONTACTS)
+
+    async def _has_progress(self, *states: str) -> bool:
+        annotations = self._tools.store.annotations
+        values = await annotations.read(None, self._account.id, [PROGRESS_ENTRY], AnnotationDepth.NOTHING)
+        return any(values.get(PROGRESS_ENTRY) == state.encode() for state in states)
+
+    async def _write_progress(self, state: str) -> None:
+        await self._tools.store.annotations.write(None, self._account.id, {PROGRESS_ENTRY: state.encode()})
+
+    async def _restore_contacts(self, record: CatalogueRecord | None) -> None:
+        """Give a rebuilt account its contacts, in each run until all could be read."""
+        tools, account = self._tools, self._account
+        if not await self._has_progress(tools.source + _LACKS_CONTACTS):
+            return
+        if record is not None:
+            await restore_contacts(tools.store.contacts, account.id, record.settings.books, self._read_cards(record))
+        if self._planned.owner not in tools.unfinished:
+            await self._write_progress(tools.source)
 
     async def _read_cards(self, record: CatalogueRecord) -> AsyncIterator[list[CardContent]]:
         for key in record.contact_keys:
             try:
-                yield decode_cards(await self._tools.objects.get(key) or b"")
+                if (data := await self._tools.objects.get(key)) is None:
+                    self._report.add_problem("contacts", f"they are lost: the object store does not have {key}")
+                else:
+                    yield decode_cards(data)
             except Corrupt as error:
-                self._report.add_problem("contacts", str(error))
+                self._report.add_problem("contacts", f"{error} (object {key})")
+                self._tools.unfinished.add(self._planned.owner)
 
 
 def _make_parking_address(planned: PlannedAccount) -> str:

@@ -91,8 +91,8 @@ class MailboxRebuilder:
         while batch := await tools.run_in_plan_thread(self._read_batch, self._planned.owner, box.uid_validity, last):
             last = batch[-1].entry.uid
             wanted = [one for one in batch if (box.uid_validity, one.entry.uid) not in known]
-            unread = await self._store_messages(row, wanted, present, keeps_uids=keeps_uids)
-            await self._write_missing_part(box.uid_validity, unread)
+            unstored = await self._store_messages(row, wanted, present, keeps_uids=keeps_uids)
+            await self._write_missing_part(box.uid_validity, unstored)
             if is_whole:
                 await self._write_progress(row.id, RebuildProgress(progress.source, box.uid_validity, last))
         if clears_recent:
@@ -115,20 +115,20 @@ class MailboxRebuilder:
                 last = 0
                 while batch := await tools.run_in_plan_thread(self._read_batch, prefix, validity, last):
                     last = batch[-1].entry.uid
-                    unread = [one.entry for one in batch if one.size is None]
+                    unstored = [one.entry for one in batch if one.size is None]
                     if arrived := [one for one in batch if one.size is not None]:
                         row = rows.get(validity) or await self.importer.find_or_create_mailbox(
                             folder, subscribed=True, private=True
                         )
-                        unread += await self._store_messages(row, arrived, present, keeps_uids=False)
-                    await self._write_missing_part(validity, unread)
+                        unstored += await self._store_messages(row, arrived, present, keeps_uids=False)
+                    await self._write_missing_part(validity, unstored)
             if outdated := parts.keys() - self._written_parts:
                 await tools.objects.delete(sorted(outdated))
             if count := (await tools.run_in_plan_thread(tools.plan.count_messages, prefix))[2]:
                 self._report.remarks.append(f"the object store still lacks the bodies of {count:,} messages")
 
     async def _read_present_mail(self) -> tuple[dict[int, MailboxRow], dict[MessageFingerprint, list[int]]]:
-        """Return the account's mailboxes by their present and former UIDVALIDITY, and the messages of all of them."""
+        """Return the account's mailboxes by present and former UIDVALIDITY, and its messages, also deleted ones."""
         rows: dict[int, MailboxRow] = {}
         present: dict[MessageFingerprint, list[int]] = {}
         for row in (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes:
@@ -137,6 +137,9 @@ class MailboxRebuilder:
                 rows[progress.uid_validity] = row
             for fingerprint, uids in (await self.importer.find_present_messages(row, traced=True)).items():
                 present.setdefault(fingerprint, []).extend(uids)
+        # A message may have returned from a backup, and have been deleted since.
+        for digest, date, _ in await self._tools.store.catalogue.list_deleted_messages(self._account.id):
+            present.setdefault((digest, date), []).append(0)
         return rows, present
 
     async def _write_missing_part(self, uid_validity: int, entries: Sequence[CatalogueMessage]) -> None:
@@ -185,7 +188,7 @@ class MailboxRebuilder:
         *,
         keeps_uids: bool,
     ) -> list[CatalogueMessage]:
-        """Store the messages that are not `present`, and return those without a readable body. Raises `OverQuota`."""
+        """Store the messages that are not `present`, and return the unreadable and refused ones. Raises `OverQuota`."""
         tools, report = self._tools, self._report
         missing = []
         for planned in batch:
@@ -195,11 +198,11 @@ class MailboxRebuilder:
                 report.known += 1
             else:
                 missing.append(planned)
-        new, unread = [], []
+        new, entries, unstored = [], [], []
         for planned, examined in await read_bodies(tools, missing):
             if isinstance(examined, str):
                 report.add_problem(f"{row.name}, UID {planned.entry.uid}", examined)
-                unread.append(planned.entry)
+                unstored.append(planned.entry)
                 continue
             entry = planned.entry
             message = NewMessage(
@@ -212,9 +215,10 @@ class MailboxRebuilder:
                 uid=entry.uid if keeps_uids else None,
             )
             new.append((message, entry.unique_id))
+            entries.append(entry)
         outcomes = await self.importer.insert_messages(new)
         tools.progress.add_done(len(batch))
-        for (message, _), outcome in zip(new, outcomes, strict=True):
+        for (message, _), entry, outcome in zip(new, entries, outcomes, strict=True):
             if isinstance(outcome, InsertedMessage):
                 report.messages += 1
                 report.octets += message.body.size
@@ -222,4 +226,6 @@ class MailboxRebuilder:
                 raise outcome
             else:
                 report.add_problem(row.name, str(outcome))
-        return unread
+                tools.unfinished.add(self._planned.owner)
+                unstored.append(entry)
+        return unstored

@@ -233,7 +233,7 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
             raise
         report.add_problem(report.account, str(error))
         return False
-    return True
+    return account.owner not in tools.unfinished
 
 
 async def _keep_unclaimed(tools: RebuildTools, findings: SurveyFindings, keys: Sequence[str]) -> None:

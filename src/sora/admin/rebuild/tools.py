@@ -43,6 +43,8 @@ class RebuildTools:
     """Whether the record of an account could not be read."""
     unreadable_bodies: set[str] = attrs.Factory(set)
     """The keys of the bodies that the object store has, but that are damaged or cannot be unsealed."""
+    unfinished: set[PermanentId] = attrs.Factory(set)
+    """The owners of whom a mailbox or message was refused, or whose contacts could not be read."""
     other_cell: str = ""
     """The cell of `store` and `appender`, if `objects` is not its object store."""
     tools_of_other_cells: "dict[PermanentId, RebuildTools]" = attrs.Factory(dict)
