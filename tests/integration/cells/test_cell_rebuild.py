@@ -3,6 +3,8 @@
 from typing import Any
 
 import attrs
+from blake3 import blake3
+from twisted.internet.defer import succeed
 
 from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
@@ -100,3 +102,21 @@ class CellRebuildTests(RestoredCellCase):
         self.sql("one", "SET sora.is_moving = on; DELETE FROM bodies; DELETE FROM accounts WHERE id > 0")
         total = await self.import_objects("one")
         self.assertEqual((total.problems, (await self.two.accounts.read_account(ADDRESS)).messages), ([], 0))
+
+    async def test_late_body_reaches_its_account_in_another_cell(self) -> None:
+        await self.append_later_mail("one")
+        await self.write_catalogue("one")
+        await self.store.messages.remove(self.inbox, [1, 2], self.actor)
+        self.sql("one", "DELETE FROM tombstones; DELETE FROM burials; DELETE FROM bodies")
+        await self.set_back("one")
+        await self.move("two")
+        self.sql("one", "SET sora.is_moving = on; DELETE FROM mailboxes; DELETE FROM accounts WHERE id > 0")
+        objects, raw = (await self.cells.open_cell("one")).objects, message("later")
+        [key] = [key for key, _, _ in await objects.list_keys() if blake3(raw).hexdigest() in key]
+        await objects.delete([key])
+        self.assertEqual((await self.import_objects("one")).lost, 1)
+        # A label would name the account, but a directory keeps labels only for a week.
+        self.patch(type(objects), "read_label", lambda *_: succeed(None))
+        await objects.put(key, raw)
+        self.assertEqual([(await self.import_objects("one")).messages for _ in range(2)], [1, 0])
+        self.assertEqual((await self.two.mailboxes.find(self.account, "INBOX")).messages, 2)

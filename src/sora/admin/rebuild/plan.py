@@ -310,6 +310,10 @@ class RebuildPlan:
             for uid, key, date, flags, keywords, trace, unique_id, size in rows
         ]
 
+    def list_missing_prefixes(self) -> list[str]:
+        """Return the prefixes that `add_missing_part` has got."""
+        return self._list_column("SELECT DISTINCT prefix FROM missing_parts")
+
     def list_missing_parts(self, prefix: str) -> dict[str, int]:
         """Return the keys that `add_missing_part` has got for an account, each with its UIDVALIDITY."""
         return dict(self._database.execute("SELECT key, uid_validity FROM missing_parts WHERE prefix = ?", (prefix,)))

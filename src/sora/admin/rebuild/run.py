@@ -161,6 +161,14 @@ async def _rebuild_all(
 
     cells = OtherCellFinder(run, tools)
 
+    def add_report(report: AccountReport) -> None:
+        tools.progress.clear_line()
+        total.accounts += 1
+        total.messages += report.messages
+        run.on_report(report)
+        prefix = f"{report.account}: "
+        total.problems += [prefix + problem.removeprefix(prefix) for problem in report.problems]
+
     async def make(account: PlannedAccount) -> None:
         report = AccountReport(account.address, "the object store")
         count, octets, lost_count = await tools.run_in_plan_thread(tools.plan.count_messages, account.owner)
@@ -170,16 +178,14 @@ async def _rebuild_all(
             report.mailboxes = len(await tools.run_in_plan_thread(tools.plan.list_mailboxes, account.owner))
         elif not await _rebuild_account(cells, account, report, options.folder):
             total.complete = False
-        tools.progress.clear_line()
-        total.accounts += 1
-        total.messages += report.messages
-        run.on_report(report)
-        prefix = f"{account.address}: "
-        total.problems += [prefix + problem.removeprefix(prefix) for problem in report.problems]
+        add_report(report)
 
     # An account that has lost its address may have an heir, which must exist by then.
     for has_address in (True, False):
         await aio.run_for_each([one for one in planned if one.has_address == has_address], make, concurrency=run.jobs)
+    for late in await _retry_absent_accounts(cells, tools, options):
+        total.complete = total.complete and not late.problems
+        add_report(late)
     total.notices += await _complete_lists(tools)
     if options.dry_run or not strays:
         total.recovered, total.complete = strays, total.complete and not tools.unreadable_bodies
@@ -234,6 +240,37 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
         report.add_problem(report.account, str(error))
         return False
     return account.owner not in tools.unfinished
+
+
+async def _retry_absent_accounts(
+    cells: OtherCellFinder, tools: RebuildTools, options: RebuildOptions
+) -> list[AccountReport]:
+    """Give late bodies to the accounts that this cell's catalogue no longer has, and return their reports."""
+    if options.only or options.dry_run:
+        return []
+    reports = []
+    for prefix in await tools.run_in_plan_thread(tools.plan.list_missing_prefixes):
+        owner = PermanentId(prefix.removeprefix(catalogue.MISSING_PREFIX))
+        if owner not in tools.accounts and (report := await _retry_in_other_cell(cells, owner, options.folder)):
+            reports.append(report)
+    return reports
+
+
+async def _retry_in_other_cell(cells: OtherCellFinder, owner: PermanentId, folder: str) -> AccountReport | None:
+    """Give late bodies to an account; returns None if no other cell serves it."""
+    report = AccountReport(owner, "the object store")
+    try:
+        tools = await cells.find_tools(owner)
+        if not tools.other_cell or (row := await tools.store.accounts.find_account(owner)) is None:
+            return None
+        report = AccountReport(row.address, "the object store")
+        planned = PlannedAccount(owner, row.address, (), has_address=True, at=0.0)
+        await MailboxRebuilder(tools, planned, row, report).retry_missing_messages(folder)
+    except SoraError as error:
+        if error.temporary and not isinstance(error, OverQuota):
+            raise
+        report.add_problem(report.account, str(error))
+    return report
 
 
 async def _keep_unclaimed(tools: RebuildTools, findings: SurveyFindings, keys: Sequence[str]) -> None:
