@@ -16,7 +16,7 @@ echo 'disable_hyperscan = true; dns { nameserver = ["127.0.0.1"]; timeout = 0.05
 for name in fuzzy_check rbl surbl asn greylist; do echo 'enabled = false;' > /etc/rspamd/override.d/$name.conf; done
 echo 'reject = 100;' > /etc/rspamd/override.d/actions.conf
 admin() { "$BIN/sora-admin" "$@"; }
-quickstart() { admin quickstart "$@" --hostname mail.example.org --yes; }
+quickstart() { admin quickstart "$@" --hostname mail.example.org --acme-directory-url https://127.0.0.1:9/ --yes; }
 quickstart example.org --email ann > /dev/null 2>&1 && exit 9 || [ $? = 75 ]
 printf '[submission]\nrate_limit = 7\n' >> /etc/sora.toml
 "$BIN/twistd" -n --pidfile= sora --config /etc/sora.toml > /var/log/sora.log 2>&1 &

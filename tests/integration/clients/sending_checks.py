@@ -1,6 +1,6 @@
 """Sends honest and forged mail on a host that quickstart has set up, and prints what became of each message.
 
-`tests/faults/test_case_forgery.py` runs it there. Ann and Boss of example.org have the password "secret"; Ann has
+`tests/faults/test_case_forgery.py` runs it there. Ann and Boss of example.org have the same password; Ann has
 the alias info@example.net, and a script that answers and redirects messages with certain subjects.
 """
 
@@ -17,6 +17,7 @@ from email.utils import formatdate, make_msgid
 
 from sora.admin.quickstart.host import wait_until
 
+PASSWORD = "a-long-secret"
 ANN, BOSS = "ann@example.org", "boss@example.org"
 CONTEXT = ssl._create_unverified_context()  # noqa: S323  the certificate was made a moment ago
 
@@ -30,7 +31,7 @@ def connect_user(port: int) -> smtplib.SMTP:
     client = smtplib.SMTP_SSL("127.0.0.1", port, context=CONTEXT) if port == 465 else smtplib.SMTP("127.0.0.1", port)
     if port != 465:
         client.starttls(context=CONTEXT)
-    client.login(ANN, "secret")
+    client.login(ANN, PASSWORD)
     return client
 
 
@@ -45,7 +46,7 @@ def connect_stranger() -> smtplib.SMTP:
 def find_header(subject: str, account: str = BOSS, seconds: float = 60.0) -> Message | None:
     found: list[Message] = []
     with imaplib.IMAP4_SSL("127.0.0.1", 993, ssl_context=CONTEXT) as client:
-        client.login(account, "secret")
+        client.login(account, PASSWORD)
 
         def has_arrived() -> bool:
             for mailbox in ("INBOX", "Junk"):
