@@ -133,7 +133,8 @@ class WebmailUser:
         self.browser.press("Tab")
         self.browser.write(password)
         self.browser.press("Enter")
-        self.wait("document.querySelector('.menu .mailboxes a')")
+        # The link to the starred mail is a search, and is there before the mailboxes.
+        self.wait("document.querySelector('.menu .mailboxes a:not([href^=\"#/search/\"])')")
 
     def sign_in_again(self) -> None:
         """Enter the password in the form that replaces the mail when the sign-in has ended."""
