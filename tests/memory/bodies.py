@@ -70,6 +70,7 @@ class MemoryBodies:
                         keywords=message.keywords,
                         trace=message.trace,
                         permanent_id=self._state.accounts[mailbox.account].permanent_id,
+                        mailbox_id=mailbox.id,
                     )
                     locations.setdefault(message.body.id, []).append(place)
         return locations

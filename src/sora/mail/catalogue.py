@@ -27,6 +27,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 import attrs
+from blake3 import blake3
 
 from sora.core.errors import Corrupt, NoSuchMailbox
 from sora.core.ids import NO_PERMANENT_ID, AccountId, ModSeq, PermanentId
@@ -56,6 +57,8 @@ UNCLAIMED_KEY: Final = f"{PREFIX}unclaimed"
 MISSING_PREFIX: Final = f"{PREFIX}missing/"
 UIDS_PER_PART: Final = 1_000
 """UIDs that one object covers."""
+_DERIVED_MIN: Final = 2**32
+"""No real UIDVALIDITY is so high."""
 _KEYS_PAGE: Final = 1_000
 _DELETION_AGE_MAX: Final = 900.0
 """Seconds for which records name a deleted mailbox. Later, the time of a record proves the deletion to any clock."""
@@ -86,16 +89,24 @@ class CatalogueMailbox:
     name: str
     special_use: str | None
     uid_validity: int
+    """Mailboxes that share their UIDVALIDITY have a derived one, except in records of earlier programs."""
     uid_next: int
     modseq: int
     id: int = 0
-    """The mailbox's number, if `uid_validity` is derived from its name, which another mailbox can take."""
+    """Its number in the database; a rebuild gives it another. Records of earlier programs lack it."""
+    parts: tuple[int, ...] = ()
+    """The numbers of its parts, so that a rebuild notices a missing one. Records without `id` lack them."""
+
+    @property
+    def is_derived(self) -> bool:
+        """Whether `uid_validity` comes from `derive_uid_validity`, so that no mailbox can get it."""
+        return self.uid_validity >= _DERIVED_MIN
 
     def describes(self, row: MailboxRow) -> bool:
-        """Tell whether a mailbox of the account has the UIDs of this one, whatever its name is."""
-        if self.id:
-            return self.id == row.id and self.uid_validity == derive_uid_validity(row.uid_validity, self.name)
-        return self.uid_validity == row.uid_validity
+        """Tell whether a mailbox of the account has the UIDs of this one."""
+        if self.is_derived:
+            return self.uid_validity == derive_uid_validity(row.uid_validity, row.id)
+        return self.uid_validity == row.uid_validity and (self.id in (0, row.id) or self.name == row.name)
 
 
 @attrs.frozen(kw_only=True)
@@ -130,6 +141,10 @@ class CatalogueRecord:
     """The beginning and the end of a time whose mail the database lacked, because it was set back."""
     deleted_boxes: tuple[tuple[str, int], ...] = ()
     """The names and UIDVALIDITYs of the mailboxes that were deleted shortly before."""
+
+    def count_mailboxes(self, uid_validity: int) -> int:
+        """Return how many of its mailboxes have a UIDVALIDITY, also those with one that is derived from it."""
+        return sum(box.uid_validity in (uid_validity, derive_uid_validity(uid_validity, box.id)) for box in self.boxes)
 
 
 @value
@@ -169,12 +184,21 @@ def make_parts_prefix(database: str, account: AccountId, uid_validity: int | Non
     return f"{PREFIX}{database}/messages/{account}/" + ("" if uid_validity is None else f"{uid_validity}/")
 
 
-def derive_uid_validity(shared: int, name: str) -> int:
+def list_part_keys(database: str, record: CatalogueRecord) -> list[str]:
+    """Return the keys of the parts that a record names."""
+    return [
+        f"{make_parts_prefix(database, record.account, box.uid_validity)}{part}"
+        for box in record.boxes
+        for part in box.parts
+    ]
+
+
+def derive_uid_validity(shared: int, mailbox: int | str) -> int:
     """Return the catalogue's UIDVALIDITY for a mailbox that shares its own with another mailbox of the account.
 
-    Imported mailboxes can do so. The result is below the values that the server assigns, which are times.
+    Imported mailboxes can do so. `mailbox` is its id, or its name if the id is unknown.
     """
-    return 1 + zlib.crc32(f"{shared} {name}".encode()) % 2**30
+    return _DERIVED_MIN + int.from_bytes(blake3(ascii((shared, mailbox)).encode()).digest(7))
 
 
 def make_completion_key(database: str) -> str:
@@ -199,7 +223,9 @@ def decode_record(data: bytes) -> CatalogueRecord:
         return make_known(
             CatalogueRecord,
             values,
-            boxes=tuple(make_known(CatalogueMailbox, box) for box in values["boxes"]),
+            boxes=tuple(
+                make_known(CatalogueMailbox, box, parts=tuple(box.get("parts", ()))) for box in values["boxes"]
+            ),
             scripts=tuple(make_known(SavedScript, script) for script in values["scripts"]),
             settings=decode_settings(values.get("settings", {})),
             deleted_boxes=tuple(map(tuple, values.get("deleted_boxes", ()))),
@@ -239,9 +265,9 @@ def decode_cards(data: bytes) -> list[CardContent]:
         raise Corrupt(f"contacts in the catalogue cannot be read: {error!r}") from None
 
 
-def _count_departures(mailboxes: Sequence[MailboxRow]) -> dict[tuple[int, str], int]:
+def _count_departures(mailboxes: Sequence[MailboxRow]) -> dict[tuple[int, str, int], int]:
     """Return for each mailbox a number that rises when a message leaves it, but not when one arrives."""
-    return {(box.id, box.name): box.uid_next - box.messages for box in mailboxes}
+    return {(box.id, box.name, box.uid_validity): box.uid_next - box.messages for box in mailboxes}
 
 
 class CatalogueWriter:
@@ -316,19 +342,8 @@ class CatalogueWriter:
         before = await self._read_previous_record(row.id)
         if before is None or (before.status == "deleted" and row.status is not AccountStatus.DELETED):
             await self._objects.delete([GONE_PREFIX + row.permanent_id])
-        former_boxes = {} if before is None else {box.uid_validity: box for box in before.boxes}
         listing = await self._store.mailboxes.read_listing(row.id)
-        boxes = []
-        counts = Counter(mailbox.uid_validity for mailbox in listing.mailboxes)
-        for mailbox in listing.mailboxes:
-            own = mailbox.uid_validity
-            derived = derive_uid_validity(own, mailbox.name) if counts[own] > 1 else None
-            try:
-                boxes.append(
-                    await self._write_mailbox(row.id, mailbox, former_boxes.pop(derived or own, None), derived)
-                )
-            except NoSuchMailbox:
-                continue
+        boxes, emptied_parts = await self._write_mailboxes(row.id, listing.mailboxes, before)
         contact_state = (await self._store.object_changes.read_states(row.id)).get(CARD_TYPE, 0)
         record = CatalogueRecord(
             account=row.id,
@@ -354,7 +369,10 @@ class CatalogueWriter:
             written = [key async for key in self._list_keys(make_parts_prefix(origin.name, row.id) + "contacts/")]
             if outdated := [key for key in written if key not in record.contact_keys]:
                 await self._objects.delete(outdated)
-        for deleted_validity in former_boxes:
+        if emptied_parts:
+            await self._objects.delete(emptied_parts)
+        former_validities = {box.uid_validity for box in before.boxes} if before else set()
+        for deleted_validity in sorted(former_validities - {box.uid_validity for box in boxes}):
             await self.delete_objects(make_parts_prefix(origin.name, row.id, deleted_validity))
         later = (await self._store.mailboxes.read_listing(row.id)).mailboxes
         return _count_departures(listing.mailboxes).items() <= _count_departures(later).items()
@@ -407,21 +425,43 @@ class CatalogueWriter:
             )
         return tuple(keys)
 
+    async def _write_mailboxes(
+        self, account: AccountId, mailboxes: Sequence[MailboxRow], before: CatalogueRecord | None
+    ) -> tuple[list[CatalogueMailbox], list[str]]:
+        """Write the changed parts of an account. Returns its mailboxes, and the keys of parts that are empty now."""
+        former_boxes = {box.uid_validity: box for box in before.boxes} if before else {}
+        counts = Counter(mailbox.uid_validity for mailbox in mailboxes)
+        boxes, emptied_parts = [], []
+        for mailbox in mailboxes:
+            own, is_shared = mailbox.uid_validity, counts[mailbox.uid_validity] > 1
+            former = former_boxes.get(derive_uid_validity(own, mailbox.id) if is_shared else own)
+            try:
+                box, emptied = await self._write_mailbox(account, mailbox, former, is_shared=is_shared)
+            except NoSuchMailbox:
+                continue
+            boxes.append(box)
+            emptied_parts += emptied
+        return boxes, emptied_parts
+
     async def _write_mailbox(
-        self, account: AccountId, mailbox: MailboxRow, before: CatalogueMailbox | None, derived_validity: int | None
-    ) -> CatalogueMailbox:
-        """Write the parts of a mailbox that have changed. Raises `NoSuchMailbox`."""
-        number = mailbox.id if derived_validity else 0
-        if is_replaced := before is not None and before.id != number:
+        self, account: AccountId, mailbox: MailboxRow, before: CatalogueMailbox | None, *, is_shared: bool
+    ) -> tuple[CatalogueMailbox, list[str]]:
+        """Do as `_write_mailboxes` for one mailbox. `is_shared`: another one has the same UIDVALIDITY.
+
+        Raises `NoSuchMailbox`, also if another mailbox has taken its name.
+        """
+        if is_replaced := before is not None and before.id != mailbox.id:
             before = None
         if before is not None and before.modseq == mailbox.highest_modseq and before.uid_next == mailbox.uid_next:
-            return attrs.evolve(before, name=mailbox.name, special_use=mailbox.special_use)
+            return attrs.evolve(before, name=mailbox.name, special_use=mailbox.special_use), []
         since = before.modseq if before is not None and before.modseq < mailbox.highest_modseq else 0
         opened = await self._store.mailboxes.open(
             account, mailbox.name, claim_recent=False, vanished_since=ModSeq(since)
         )
         row = opened.mailbox
-        validity = derived_validity or row.uid_validity
+        if row.id != mailbox.id:
+            raise NoSuchMailbox(f"{mailbox.name} is another mailbox now")
+        validity = derive_uid_validity(row.uid_validity, row.id) if is_shared else row.uid_validity
         names = await self._store.messages.read_foreign_unique_ids(row.id) if row.has_foreign_unique_ids else {}
         prefix = make_parts_prefix((await self.read_origin()).name, account, validity)
         everything = is_replaced or not opened.reach.covers_expunges(since)
@@ -439,9 +479,11 @@ class CatalogueWriter:
             empty = written - {f"{prefix}{part}" for part in present}
         else:
             empty = {f"{prefix}{part}" for part in changed - present.keys()}
-        if empty:
-            await self._objects.delete(sorted(empty))
-        return CatalogueMailbox(row.name, row.special_use, validity, row.uid_next, row.highest_modseq, number)
+        # A part stays as long as a record names it.
+        for key in sorted(empty):
+            await self._objects.put(key, encode_part([]))
+        numbers = validity, row.uid_next, row.highest_modseq, row.id
+        return CatalogueMailbox(row.name, row.special_use, *numbers, tuple(present)), sorted(empty)
 
     async def _read_messages(
         self, opened: OpenedMailbox, places: Sequence[int], names: Mapping[int, str]

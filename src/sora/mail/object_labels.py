@@ -86,6 +86,7 @@ def encode_location(location: CatalogueLocation) -> dict[str, Any]:
     fields = {
         **_name_account(location.address, location.permanent_id),
         "mailbox": location.mailbox,
+        "box": location.mailbox_id,
         "uidvalidity": location.uid_validity,
         "uid": location.uid,
         "date": int(location.internal_date.timestamp()),
@@ -110,6 +111,7 @@ def decode_location(member: Any) -> CatalogueLocation:
         keywords=keywords,
         trace=str(member.get("trace", "")).encode("utf-8", "surrogateescape"),
         permanent_id=_read_owner(member).permanent_id,
+        mailbox_id=int(member.get("box", 0)),
     )
 
 

@@ -148,6 +148,57 @@ class IncompleteRebuildTests(OwnerCase):
         self.assertTrue((await self.rebuild())[0].complete)
         self.assertEqual(await self.read_account_contents(ANNA), before)
 
+    async def lose_database_and_part(self) -> tuple[str, bytes]:
+        await self.give_mail_to_anna()
+        await self.deliver(message("to both"), self.account, self.bob)
+        await self.upload()
+        await self.catalogue()
+        key, data = await self.read_object(f"/messages/{self.account}/")
+        await self.objects.delete([key])
+        self.lose_database()
+        # The catalogue is newer than the bodies.
+        self.patch(label_reading, "UPLOAD_MARGIN", -86_400.0)
+        return key, data
+
+    async def test_rebuild_from_a_half_copied_catalogue_is_incomplete_until_the_part_has_arrived(self) -> None:
+        key, data = await self.lose_database_and_part()
+        total, _ = await self.rebuild()
+        self.assertEqual((total.complete, len(total.problems), key in total.problems[0]), (False, 1, True))
+        await self.objects.put(key, data)
+        self.assertTrue((await self.rebuild())[0].complete)
+        self.assertEqual(len((await self.read_account_contents(ANNA))["INBOX"][-1]), 3)
+
+    async def test_labels_bring_the_mail_of_a_part_that_the_operator_has_given_up(self) -> None:
+        key, _ = await self.lose_database_and_part()
+        await self.rebuild()
+        total, _ = await self.rebuild(accepts_missing_parts=True)
+        self.assertEqual((total.complete, total.problems, key in total.notices[0]), (True, [], True))
+        self.assertEqual(await self.count_messages(), {ANNA: 3, BOB: 1})
+
+    async def test_unlabelled_body_is_kept_if_the_record_of_its_account_is_missing(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        await self.objects.delete([(await self.read_object(f"/accounts/{self.account}"))[0]])
+        self.patch(self.objects, "read_label", lambda _: succeed(None))
+        self.patch(label_reading, "UPLOAD_MARGIN", -86_400.0)
+        self.lose_database()
+        total, _ = await self.rebuild()
+        self.assertEqual((total.unclaimed, total.deleted), (2, 0))
+
+    async def test_part_that_has_become_empty_is_not_missed_if_the_record_could_not_be_written(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        for uid in (1, 2):
+            await self.delete_message(uid)
+        put = self.objects.put
+        refusal = self.patch(
+            self.objects, "put", lambda key, *more: fail(ConnectionError()) if "/accounts/" in key else put(key, *more)
+        )
+        with self.assertRaises(ConnectionError):
+            await self.catalogue()
+        refusal.restore()
+        self.assertEqual(await self.lose_and_rebuild(), [])
+
     async def lose_database_and_body(self) -> tuple[str, bytes]:
         await self.give_mail_to_anna()
         await self.catalogue()

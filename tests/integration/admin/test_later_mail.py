@@ -406,6 +406,32 @@ class ImportedMailboxTests(LaterMailCase):
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann team shared", "ann work private"])
         self.assertEqual(server().execute(self.name, "SELECT DISTINCT uid_validity FROM mailboxes"), [(1,)])
 
+    async def lose_database_and_restore(self) -> None:
+        """Restore the backup into an empty database. The object store has the later mail, but no later record."""
+        self.patch(CatalogueWriter, "write_all_accounts", lambda *_, **__: succeed(None))
+        await save_present_mail(OpenStores(self.store, self.objects))
+        self.name = self.create_database()
+        await self.replace_database(replace=False)
+
+    async def test_private_mail_stays_private_if_mailboxes_swap_names_after_the_last_record(self) -> None:
+        await self.write_catalogue()
+        for old, new in (("Team", "Former"), ("Work", "Team"), ("Former", "Work")):
+            await self.store.mailboxes.rename(self.account, old, new)
+        await self.append("private", "Team")
+        await self.append("shared", "Work")
+        await self.lose_database_and_restore()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann team shared", "ann work private"])
+
+    async def test_shared_mailbox_gets_no_mail_of_a_later_one_with_its_uid_validity(self) -> None:
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Team'")
+        await self.back_up(self.repository)
+        await self.store.mailboxes.delete(self.account, "Team", NOBODY)
+        await self.store.mailboxes.create(self.account, NewMailbox("Diary"))
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Diary'")
+        await self.append("private", "Diary")
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann diary private", "ann inbox old"])
+
     async def test_uids_that_only_the_catalogue_knows_are_skipped(self) -> None:
         server().execute(self.name, "UPDATE mailboxes SET uid_next = 90000000")
         await save_present_mail(OpenStores(self.store, self.objects))

@@ -14,9 +14,9 @@ from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
-from sora.storage.interfaces.model import MailboxByName, NewMessage
+from sora.storage.interfaces.model import MailboxByName, NewMailbox, NewMessage
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
-from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, SMALL, RebuildCase, make_message
+from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, NOBODY, SMALL, RebuildCase, make_message
 
 SECRET, LARGE = make_message("Secret"), make_message("Payslip", size=2 * SMALL)
 
@@ -308,3 +308,77 @@ class SharedUidValidityTests(OwnerCase):
         await self.catalogue()
         await self.lose_and_rebuild()
         self.assertEqual((await self.read_account_contents(ANNA))["Sent"][-1], [(SECRET, DATE)])
+
+    async def read_subjects(self) -> dict[str, list[str]]:
+        """Return the subjects in Anna's mailboxes that have mail."""
+        rows = self.sql(
+            "SELECT b.name, array_agg(lower(o.subject) ORDER BY o.subject) FROM messages AS m"
+            " JOIN bodies AS o ON o.id = m.body_id JOIN mailboxes AS b ON b.id = m.mailbox_id GROUP BY b.name"
+        )
+        return dict(rows)
+
+    async def test_later_mail_stays_with_its_mailbox_if_two_swap_names_after_the_record(self) -> None:
+        for old, new in (("Sent", "Between"), ("Trash", "Sent"), ("Between", "Trash")):
+            await self.store.mailboxes.rename(self.account, old, new)
+        for name in ("Sent", "Trash"):
+            await self.append(name, make_message(f"later in new {name}"))
+        await self.upload()
+        await self.lose_and_rebuild()
+        expected = {"Sent": ["catalogued in sent", "later in new trash"], "Trash": ["later in new sent"]}
+        self.assertEqual(await self.read_subjects(), {"INBOX": ["catalogued in inbox"], **expected})
+
+    async def test_mailboxes_that_got_one_uid_validity_after_the_record_keep_their_later_mail(self) -> None:
+        for name in ("One", "Two"):
+            await self.store.mailboxes.create(self.account, NewMailbox(name))
+        self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name IN ('One', 'Two')")
+        for name in ("One", "Two"):
+            await self.append(name, make_message(f"in {name}"))
+        await self.upload()
+        await self.lose_and_rebuild()
+        subjects = await self.read_subjects()
+        self.assertEqual((subjects["One"], subjects["Two"]), (["in one"], ["in two"]))
+
+    async def test_new_mailbox_with_the_uid_validity_of_a_recorded_one_keeps_its_later_mail(self) -> None:
+        self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Sent'")
+        await self.catalogue()
+        await self.store.mailboxes.create(self.account, NewMailbox("New"))
+        self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name = 'New'")
+        await self.append("New", make_message("in new"))
+        await self.upload()
+        await self.lose_and_rebuild()
+        subjects = await self.read_subjects()
+        self.assertEqual((subjects["Sent"], subjects["New"]), (["catalogued in sent"], ["in new"]))
+
+    async def test_mail_of_a_deleted_mailbox_does_not_return_into_the_last_one_with_its_uid_validity(self) -> None:
+        self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name IN ('Sent', 'Trash')")
+        await self.append("Sent", SECRET)
+        await self.upload()
+        await self.store.mailboxes.delete(self.account, "Sent", NOBODY)
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        self.assertNotIn("secret", [one for subjects in (await self.read_subjects()).values() for one in subjects])
+
+    async def test_labels_without_the_id_of_their_mailbox_lose_no_mail(self) -> None:
+        encode = object_labels.encode_location
+        self.patch(object_labels, "encode_location", lambda location: encode(location) | {"box": 0})
+        await self.append_to_two_mailboxes("labelled")
+        before = await self.read_subjects()
+        await self.lose_and_rebuild()
+        self.assertEqual(await self.read_subjects(), before)
+
+    async def test_catalogue_whose_mailboxes_an_earlier_program_has_mixed_up_proves_no_deletion(self) -> None:
+        await self.objects.delete([key for key, _, _ in await self.objects.list_keys(prefix=catalogue.PREFIX)])
+        earlier = self.patch(catalogue, "derive_uid_validity", lambda shared, _: shared)
+        writer = catalogue.CatalogueWriter(self.store, self.objects)
+        await writer.write_all_accounts()
+        earlier.restore()
+        key = catalogue.make_account_key((await writer.read_origin()).name, self.account)
+        record = json.loads(await self.objects.get(key))
+        for box in record["boxes"]:
+            del box["id"], box["parts"]
+        await self.objects.put(key, json.dumps(record).encode())
+        self.patch(label_reading, "CLOCK_SKEW", 0.0)
+        self.lose_database()
+        total, _ = await self.rebuild()
+        self.assertEqual((await self.count_messages(), total.complete), ({ANNA: 2, BOB: 0}, True))
+        self.assertIn("mixed up", total.notices[0])

@@ -103,6 +103,21 @@ class CellRebuildTests(RestoredCellCase):
         total = await self.import_objects("one")
         self.assertEqual((total.problems, (await self.two.accounts.read_account(ADDRESS)).messages), ([], 0))
 
+    async def test_repetition_does_not_bring_back_mail_that_was_deleted_in_another_cell(self) -> None:
+        await self.move("two")
+        await self.append_later_mail("two")
+        self.lose_accounts()
+        self.sql("two", "DELETE FROM bodies")
+        await self.set_back("two")
+        await self.cells.recover_accounts()
+        await self.assert_gets_later_mail("two", "one")
+        for row in (await self.one.mailboxes.read_listing(self.account)).mailboxes:
+            uids = (await self.one.mailboxes.open(self.account, row.name, claim_recent=False)).columns.uids
+            await self.one.messages.remove(row.id, list(uids), self.actor)
+        self.sql("one", "DELETE FROM tombstones; DELETE FROM burials; DELETE FROM bodies")
+        total = await self.import_objects("two")
+        self.assertEqual((total.problems, (await self.one.accounts.read_account(ADDRESS)).messages), ([], 0))
+
     async def test_late_body_reaches_its_account_in_another_cell(self) -> None:
         await self.append_later_mail("one")
         await self.write_catalogue("one")

@@ -132,8 +132,7 @@ class AccountRebuild:
         self._account = tools.accounts[row.permanent_id] = row
         tools.tools_of_other_cells[row.permanent_id] = tools
         self._report.remarks.append(f"it is in the cell {tools.other_cell}")
-        # A database that was neither lost nor set back has given the account all its mail when it moved.
-        if tools.lost_time is not None or not tools.is_own_source:
+        if not tools.is_database_intact:
             await self._add_later_mail(record, boxes)
 
     # ------------------------------------------------------------ the account
@@ -235,12 +234,10 @@ class AccountRebuild:
 
         Then it has a mailbox with a UIDVALIDITY from the catalogue that no rebuild has created.
         """
-        uid_validities = (
-            {box.uid_validity for box in boxes} if self._tools.is_own_source and not self._tools.lost_time else set()
-        )
+        uid_validities = {box.uid_validity for box in boxes} if self._tools.is_database_intact else set()
         rebuilder = self._make_mailbox_rebuilder()
         for mailbox in (await self._tools.store.mailboxes.read_listing(row.id)).mailboxes:
-            own = {mailbox.uid_validity, derive_uid_validity(mailbox.uid_validity, mailbox.name)}
+            own = {mailbox.uid_validity, derive_uid_validity(mailbox.uid_validity, mailbox.id)}
             if own & uid_validities and await rebuilder.read_progress(mailbox) is None:
                 return True
         return False

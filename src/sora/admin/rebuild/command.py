@@ -31,6 +31,12 @@ if TYPE_CHECKING:
 @click.option(
     "--recovery-account", "owner", callback=address_callback, help="The account for messages without a known owner."
 )
+@click.option(
+    "--accept-missing-parts",
+    "accepts_missing_parts",
+    is_flag=True,
+    help="Do without parts of the catalogue that are lost for good. Deleted mail of their accounts may return.",
+)
 @click.option("--jobs", type=click.IntRange(1, 64), default=4, show_default=True, help="Accounts at the same time.")
 @dry_run_option
 @progress_option

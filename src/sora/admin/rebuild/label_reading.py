@@ -5,7 +5,7 @@ have had it. Mail without such a proof is kept apart for the operator.
 """
 
 import math
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from typing import Final
 
 import attrs
@@ -62,28 +62,33 @@ class CatalogueSpan:
 class LabelReader:
     """Adds the mail that labels prove to a plan."""
 
-    def __init__(self, plan: RebuildPlan, span: CatalogueSpan, source: str) -> None:
-        """`source` names the databases whose catalogue the plan has."""
+    def __init__(self, plan: RebuildPlan, span: CatalogueSpan, source: str, gaps: Container[PermanentId] = ()) -> None:
+        """`source` names the databases whose catalogue the plan has. It lacks messages of the accounts in `gaps`."""
         self._plan = plan
         self._span = span
         self._source = source
+        self._gaps = gaps
 
     def add_supplement(self, supplement: CatalogueSupplement) -> None:
         """Add the messages of a supplement that were not deleted. This comes before all labels."""
-        for key, written in supplement.messages:
-            location = self._renumber_location(written)
+        for key, location in supplement.messages:
             self._plan.add_shared(key)
             if self._is_provisional(key, supplement.at, location):
                 continue
             if self._add_location(key, None, supplement.at, location):
                 self._plan.add_supplemented(location.permanent_id, key)
 
-    def _renumber_location(self, location: CatalogueLocation) -> CatalogueLocation:
-        """Return a location with the UIDVALIDITY that the catalogue uses for its mailbox."""
-        record, own = self._plan.find_account(location.permanent_id), location.uid_validity
-        if record is None or all(box.uid_validity != derive_uid_validity(own, box.name) for box in record.boxes):
-            return location
-        return attrs.evolve(location, uid_validity=derive_uid_validity(own, location.mailbox))
+    def _choose_uid_validity(self, location: CatalogueLocation) -> int:
+        """Return the plan's UIDVALIDITY for the mailbox of a location: a derived one if another mailbox has its own."""
+        owner, own, id = location.permanent_id, location.uid_validity, location.mailbox_id
+        derived, ids = derive_uid_validity(own, id or location.mailbox), self._plan.list_mailbox_ids(owner, own)
+        if self._plan.list_mailbox_ids(owner, derived):
+            return derived
+        if id and 0 not in ids:
+            return own if not ids or id in ids else derived
+        # An earlier program has written the label or the record, without ids.
+        record = self._plan.find_account(owner)
+        return derived if record is not None and record.count_mailboxes(own) > 1 else own
 
     def _is_provisional(self, key: str, at: float, location: CatalogueLocation) -> bool:
         """Tell whether a later record has a message under another UIDVALIDITY, which a rebuild assigns at its end."""
@@ -91,13 +96,13 @@ class LabelReader:
         if record is None or at >= record.at:
             return False
         validities = dict(record.deleted_boxes) | {box.name: box.uid_validity for box in record.boxes}
-        is_renumbered = validities.get(location.mailbox, location.uid_validity) != location.uid_validity
+        own = location.uid_validity
+        is_renumbered = validities.get(location.mailbox, own) not in (own, self._choose_uid_validity(location))
         return is_renumbered and location.permanent_id in self._plan.find_holders(key)
 
     def add_message(self, body: ListedObject, location: CatalogueLocation) -> bool:
         """Add the message that a label locates, unless it was deleted; returns whether the plan has it."""
         key, size, modified = body
-        location = self._renumber_location(location)
         # The message may have moved between the label and the supplement.
         if location.permanent_id in self._plan.list_supplemented(key) or self._is_provisional(key, modified, location):
             return True
@@ -111,17 +116,15 @@ class LabelReader:
         named = LabelledOwner(location.address, location.permanent_id)
         owner = self._find_recorded_owner(named, location.uid_validity)
         record = self._find_witness(owner, modified)
-        box = next((box for box in (record.boxes if record else ()) if box.uid_validity == location.uid_validity), None)
+        validity = self._choose_uid_validity(location)
+        box = next((box for box in (record.boxes if record else ()) if box.uid_validity == validity), None)
         if self._plan.was_purged_after(named.permanent_id, modified, by_store=size is not None):
             is_deleted = True
         elif record is None:
             is_deleted = self._is_gone(named, modified)
         elif box is None:
-            is_named = any(validity == location.uid_validity for _, validity in record.deleted_boxes)
-            is_deleted = self._was_deleted(record, modified, 0.0 if is_named else CLOCK_SKEW)
-        elif box.id and self._was_deleted(record, modified, CLOCK_SKEW):
-            # Another mailbox may have had the name then, so the UID proves nothing.
-            is_deleted = True
+            is_known = _knows_mailbox(record, location, validity, modified)
+            is_deleted = self._was_deleted(record, modified, 0.0 if is_known else CLOCK_SKEW)
         else:
             is_deleted = location.uid < box.uid_next or record.status == "deleted"
         if is_deleted:
@@ -130,13 +133,17 @@ class LabelReader:
             # Without an id, a mailbox that the catalogue lacks may be that of the address's next holder.
             owner = self._name_owner(named)
         self._note_address(named, owner, modified)
+        is_uncertain = box is None and size is not None and (validity != location.uid_validity or owner in self._gaps)
+        if is_uncertain and owner in self._plan.find_holders(key):
+            # The plan may have this very message in another mailbox. Supplements have the copies.
+            return True
         if box is None:
-            box = CatalogueMailbox(location.mailbox, location.special_use, location.uid_validity, 1, 1)
+            box = CatalogueMailbox(location.mailbox, location.special_use, validity, 1, 1, location.mailbox_id)
             self._plan.add_mailbox(owner, box)
         date = int(location.internal_date.timestamp())
         entry = CatalogueMessage(location.uid, key, date, location.flags, location.keywords, location.trace)
         # A supplement proves its time. An object may have been written again after its message was deleted.
-        self._plan.add_messages(owner, location.uid_validity, [entry], size, modified if size is None else 0.0)
+        self._plan.add_messages(owner, validity, [entry], size, modified if size is None else 0.0)
         return True
 
     def add_stray(self, body: ListedObject, named_owners: Sequence[LabelledOwner]) -> bool:
@@ -161,12 +168,15 @@ class LabelReader:
         return True
 
     def _find_witness(self, owner: PermanentId | None, modified: float) -> CatalogueRecord | None:
-        """Return the latest record of an account, except those of databases that have lost the time of a body."""
+        """Return the latest record of an account, except those of databases that have lost the time of a body.
+
+        If the catalogue lacks messages of the account, the result is a record that proves no deletion.
+        """
         records = [] if owner is None else self._plan.list_records(owner)
         latest = max(records, key=lambda record: record.at, default=None)
         if latest is None or latest.status == "deleted":
             return latest
-        witnesses = [record for record in records if self._span.is_known_to(record, modified)]
+        witnesses = [one for one in records if owner not in self._gaps and self._span.is_known_to(one, modified)]
         return max(witnesses, key=lambda record: record.at, default=attrs.evolve(latest, boxes=(), at=0.0))
 
     def _find_recorded_owner(self, named: LabelledOwner, uid_validity: int | None = None) -> PermanentId | None:
@@ -199,3 +209,15 @@ class LabelReader:
         if named.address:
             # Only a label with an id can take an address from an account of the catalogue.
             self._plan.add_name(named.address, owner, modified if named.permanent_id else 0.0)
+
+
+def _knows_mailbox(record: CatalogueRecord, location: CatalogueLocation, validity: int, modified: float) -> bool:
+    """Tell whether the mailbox of a location is older than a record that lacks its planned `validity`.
+
+    The record may name it as deleted, or have it under the id that a restore or a rebuild has given it.
+    """
+    own = location.uid_validity
+    if any(deleted == own and (validity == own or name == location.mailbox) for name, deleted in record.deleted_boxes):
+        return True
+    names = [box.name for box in record.boxes if box.uid_validity == own]
+    return location.mailbox in names or (bool(names) and modified < record.since)

@@ -80,8 +80,7 @@ class MailboxRebuilder:
         if progress.done:
             return row.name
         lost = await tools.run_in_plan_thread(self.read_lost_mailbox, box)
-        if box.id:
-            # A derived UIDVALIDITY may be lower than the one that clients know (RFC 9051, 2.3.1.1).
+        if box.is_derived:
             lost = attrs.evolve(lost, uid_validity=row.uid_validity)
         keeps_uids = await importer.begin_recovery(row, lost)
         clears_recent = row.recent == 0

@@ -28,6 +28,8 @@ CREATE INDEX names_owner ON names (owner);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
                     id INTEGER, PRIMARY KEY (owner, uid_validity));
 CREATE INDEX boxes_validity ON boxes (uid_validity);
+CREATE TABLE box_ids (owner TEXT, uid_validity INTEGER, id INTEGER, PRIMARY KEY (owner, uid_validity, id));
+CREATE TABLE awaited_parts (key TEXT PRIMARY KEY, owner TEXT);
 CREATE TABLE messages (owner TEXT, uid_validity INTEGER, uid INTEGER, key TEXT, date INTEGER, flags INTEGER,
                        keywords TEXT, trace BLOB, unique_id TEXT, size INTEGER, content TEXT, seen_at REAL,
                        PRIMARY KEY (owner, uid_validity, uid)) WITHOUT ROWID;
@@ -51,11 +53,9 @@ _NAME_STATEMENT: Final = """
 INSERT INTO names VALUES (?, ?, ?, ?)
     ON CONFLICT DO UPDATE SET at = excluded.at, is_primary = excluded.is_primary WHERE excluded.at > at
 """
-# If two catalogues mean different mailboxes by a derived UIDVALIDITY, the planned one is neither of them.
 _MAILBOX_STATEMENT: Final = """
 INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?, ?)
-    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq),
-                              id = CASE WHEN excluded.id IN (0, id) THEN id ELSE -1 END
+    ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq)
 """
 # The first row of each account has its latest primary address.
 _NAMES_STATEMENT: Final = """
@@ -163,6 +163,15 @@ class RebuildPlan:
         """Add a mailbox. One that the plan has already only gets the higher numbers."""
         row = owner, box.uid_validity, box.name, box.special_use, box.uid_next, box.modseq, box.id
         self._database.execute(_MAILBOX_STATEMENT, row)
+        self._database.execute("INSERT OR IGNORE INTO box_ids VALUES (?, ?, ?)", (owner, box.uid_validity, box.id))
+
+    def await_parts(self, owner: PermanentId, keys: Sequence[str]) -> None:
+        """Record the parts that the record of an account names."""
+        self._database.executemany("INSERT OR IGNORE INTO awaited_parts VALUES (?, ?)", ((key, owner) for key in keys))
+
+    def mark_parts_present(self, keys: Sequence[str]) -> None:
+        """Record that the object store has these parts."""
+        self._database.executemany("DELETE FROM awaited_parts WHERE key = ?", ((key,) for key in keys))
 
     def add_messages(
         self,
@@ -251,6 +260,17 @@ class RebuildPlan:
         statement = "SELECT owner FROM boxes JOIN accounts USING (owner) WHERE uid_validity = ?"
         return self._list_column(statement, uid_validity)
 
+    def list_mailbox_ids(self, owner: PermanentId, uid_validity: int) -> list[int]:
+        """Return the ids that a planned mailbox has had in the databases; 0 stands for an unknown one."""
+        return self._list_column("SELECT id FROM box_ids WHERE owner = ? AND uid_validity = ?", owner, uid_validity)
+
+    def summarize_absent_parts(self) -> list[tuple[PermanentId, str, int, str]]:
+        """Return the accounts whose parts the object store lacks, with the address, the count and the first key."""
+        rows = self._database.execute(
+            "SELECT owner, record, count(*), min(key) FROM awaited_parts JOIN accounts USING (owner) GROUP BY owner"
+        )
+        return [(owner, decode_record(record).address, count, key) for owner, record, count, key in rows]
+
     def find_holders(self, key: str) -> set[PermanentId]:
         """Return the accounts that have messages with a body."""
         return set(self._list_column("SELECT owner FROM messages WHERE content = ?", find_content_name(key)))
@@ -287,10 +307,12 @@ class RebuildPlan:
 
     def list_mailboxes(self, owner: PermanentId) -> list[CatalogueMailbox]:
         """Return the mailboxes of an account, ordered by name."""
-        statement = (
-            "SELECT name, special_use, uid_validity, uid_next, modseq, id FROM boxes WHERE owner = ? ORDER BY name"
+        rows = self._database.execute(
+            "SELECT name, special_use, uid_validity, uid_next, modseq, id FROM boxes WHERE owner = ? "
+            "ORDER BY name, uid_validity",
+            (owner,),
         )
-        return [CatalogueMailbox(*row) for row in self._database.execute(statement, (owner,))]
+        return [CatalogueMailbox(*row) for row in rows]
 
     def count_messages(self, owner: PermanentId) -> tuple[int, int, int]:
         """Return the number of messages with an object, the octets of these objects, and the number without one."""

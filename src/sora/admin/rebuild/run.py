@@ -47,6 +47,8 @@ class RebuildOptions:
     owner: str | None = None
     """The account that gets messages without a known owner."""
     dry_run: bool = False
+    accepts_missing_parts: bool = False
+    """Whether to do without the parts of the catalogue that the object store lacks."""
     earlier_objects: Container[str] = frozenset()
     """The objects of the backup that was restored."""
     on_problem: Callable[[str], None] = lambda _: None
@@ -91,6 +93,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
                 alone.run,
                 origin=origin,
                 earlier_objects=options.earlier_objects,
+                accepts_missing_parts=options.accepts_missing_parts,
                 interval=run.configuration.catalogue.interval,
                 progress=looking,
             )
@@ -108,6 +111,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             run_examination=run.workers.run if survey_result.objects > run.workers.count * 100 else run.threads.run,
             progress=run.progress,
             began=origin.since,
+            catalogued_since=min(origin.since, survey_result.since),
             now=run.clock.seconds(),
             lost_time=origin.lost_time,
             is_plan_whole=not survey_result.unreadable,
@@ -146,6 +150,7 @@ async def _rebuild_all(
             options.on_problem(problem)
 
     add_problems(*findings.unreadable, *findings.disputes)
+    total.notices += findings.notices
     planned: list[PlannedAccount] = [
         account
         for account in await tools.run_in_plan_thread(tools.plan.list_accounts)

@@ -52,6 +52,8 @@ class SurveyFindings:
     source: str = ""
     """The names of the databases whose catalogue was read."""
     unreadable: list[str] = attrs.Factory(list)
+    """Objects that are damaged, cannot be unsealed, or may not have been copied yet."""
+    notices: list[str] = attrs.Factory(list)
     has_unreadable_account: bool = False
     """Whether the record of an account is among the unreadable objects."""
     disputes: list[str] = attrs.Factory(list)
@@ -90,6 +92,7 @@ class ObjectSurvey:
         *,
         origin: CatalogueOrigin,
         earlier_objects: Container[str],
+        accepts_missing_parts: bool,
         interval: float,
         progress: TerminalProgress,
     ) -> None:
@@ -101,6 +104,11 @@ class ObjectSurvey:
         self._began = origin.since
         self._lost_time = origin.lost_time
         self._earlier_objects = earlier_objects
+        self._accepts_missing_parts = accepts_missing_parts
+        self._gaps: set[PermanentId] = set()
+        """The accounts of which the catalogue lacks messages for good."""
+        self._lacks_record = False
+        """Whether the catalogue has parts of an account without its record."""
         self._lost_times: set[tuple[float, ...]] = set()
         self._marked_records: dict[PermanentId, tuple[str, CatalogueRecord]] = {}
         """The latest record of each account that is marked as gone, with its key."""
@@ -132,6 +140,7 @@ class ObjectSurvey:
             await self._read_catalogue(name, "accounts")
             self.findings.has_unreadable_account |= len(self.findings.unreadable) > count
             await self._read_catalogue(name, "messages")
+        await self._report_absent_parts()
         await self._read_missing_parts()
         await self._report_disputed_accounts()
         oldest_database = self.findings.since
@@ -142,11 +151,13 @@ class ObjectSurvey:
         )
         ends = {name: await self._read_end(name) for name in others}
         until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
-        is_complete = bool(others or databases) and all(databases[name] for name in others or databases)
+        is_complete = bool(databases) and all(databases[name] for name in others or databases)
+        if self._gaps or self._lacks_record:
+            until, is_complete = 0.0, False
         self._span = CatalogueSpan(
             self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final, oldest_database
         )
-        self._labels = LabelReader(self._plan, self._span, self.findings.source)
+        self._labels = LabelReader(self._plan, self._span, self.findings.source, self._gaps)
         for name in others or databases:
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in self._list_pages(""):
@@ -177,6 +188,23 @@ class ObjectSurvey:
                 if (purge := catalogue.read_purge_key(key))
             ]
             await self._run_in_thread(self._plan.add_purges, purges)
+
+    async def _report_absent_parts(self) -> None:
+        """Name the accounts whose records name parts that the object store lacks."""
+        for owner, address, count, key in await self._run_in_thread(self._plan.summarize_absent_parts):
+            lack = f"{address}: the catalogue lacks {key}" + f" and {count - 1:,} more parts" * (count > 1)
+            if self._accepts_missing_parts:
+                self._add_gap(owner, lack)
+            else:
+                self.findings.unreadable.append(
+                    f"{lack}. If the bucket is being copied, wait for the copy and repeat the command."
+                    " Otherwise run `import-s3 --accept-missing-parts`"
+                )
+
+    def _add_gap(self, owner: PermanentId, reason: str) -> None:
+        """Let all labels of an account count, because its record proves no deletion."""
+        self._gaps.add(owner)
+        self.findings.notices.append(f"{reason}, so some of its mail may be missing or misplaced, or deleted mail back")
 
     async def _report_disputed_accounts(self) -> None:
         """Name the accounts that are gone by their mark, but present by their latest record, and without a purge.
@@ -219,6 +247,7 @@ class ObjectSurvey:
     async def _read_catalogue(self, database: str, kind: str) -> None:
         async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
             known = [listed for listed in page if catalogue.read_key(listed[0])]
+            await self._run_in_thread(self._plan.mark_parts_present, [listed[0] for listed in known])
             contents = await self._ask_for_each(known, self._read_object)
             for (text, _, modified), data in zip(known, contents, strict=True):
                 key = catalogue.read_key(text)
@@ -297,6 +326,17 @@ class ObjectSurvey:
         owner = await self._run_in_thread(self._plan.add_account, key.database, record)
         for box in record.boxes:
             await self._run_in_thread(self._plan.add_mailbox, owner, box)
+        # The present database has the mail of its own parts, and its servers may delete one at any moment.
+        if key.database == self._database or not await self._needs_parts(key, record):
+            return
+        await self._run_in_thread(self._plan.await_parts, owner, catalogue.list_part_keys(key.database, record))
+        if len({box.uid_validity for box in record.boxes}) < len(record.boxes):
+            self._add_gap(owner, f"{record.address}: an earlier version has mixed up mailboxes of one UIDVALIDITY")
+
+    async def _needs_parts(self, key: CatalogueKey, record: CatalogueRecord) -> bool:
+        """Tell whether the messages of a record count."""
+        is_gone = record.status == "deleted" or await self._run_in_thread(self._plan.is_gone, record.permanent_id)
+        return not is_gone and not self._is_outdated(key, record, margin=label_reading.STORE_SKEW)
 
     async def _weigh_mark(self, key: CatalogueKey, record: CatalogueRecord, modified: float) -> None:
         """Disregard the mark of an account as gone if a record of the present account is newer."""
@@ -335,10 +375,13 @@ class ObjectSurvey:
             "",
             None,
         )
+        self._lacks_record |= record is None
         # An account without this mailbox means that the process was killed while it wrote the catalogue.
         if record is None or all(box.uid_validity != uid_validity for box in record.boxes):
             return
-        if record.status == "deleted" or self._is_outdated(key, record, margin=label_reading.STORE_SKEW):
+        # It is unknown to which of several mailboxes a part belongs, and a restored one may be shared.
+        is_ambiguous = self._lost_time is not None and record.count_mailboxes(uid_validity) > 1
+        if is_ambiguous or not await self._needs_parts(key, record):
             return
         try:
             entries = catalogue.decode_part(data)

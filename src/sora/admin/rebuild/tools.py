@@ -33,6 +33,8 @@ class RebuildTools:
     """When the present database was created, in seconds since 1970."""
     now: float
     """When the rebuild began."""
+    catalogued_since: float
+    """When the first of the databases began whose mail the present one has, or gets from a catalogue."""
     lost_time: LostTime | None
     """Set if the present database was set back. Its accounts then get only the mail that they lack."""
     accounts: dict[PermanentId, AccountRow | None] = attrs.Factory(dict)
@@ -49,3 +51,8 @@ class RebuildTools:
     """The cell of `store` and `appender`, if `objects` is not its object store."""
     tools_of_other_cells: "dict[PermanentId, RebuildTools]" = attrs.Factory(dict)
     """The tools for those of `accounts` that another cell serves."""
+
+    @property
+    def is_database_intact(self) -> bool:
+        """Whether the database lacks no mail of the catalogue. Then accounts that have moved away lack none either."""
+        return self.is_own_source and self.lost_time is None

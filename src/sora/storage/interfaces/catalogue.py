@@ -31,6 +31,8 @@ class CatalogueLocation:
     trace: bytes
     permanent_id: PermanentId = NO_PERMANENT_ID
     """That of the account; labels from before schema 76 lack it."""
+    mailbox_id: int = 0
+    """It tells imported mailboxes with the same UIDVALIDITY apart. Labels of earlier programs lack it."""
 
 
 @attrs.frozen
