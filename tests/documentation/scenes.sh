@@ -170,7 +170,8 @@ imap.logout()"
 
 delete_mail() {
     in_mailbox ann@example.org "${1:-INBOX}" "imap.store('1:2', '+FLAGS', r'\Deleted'); imap.expunge()"
-    wait_for sh -c 'sora-admin audit --account ann@example.org | grep expunge'
+    # The host has earlier records of expunges.
+    wait_for sh -c 'sora-admin audit --account ann@example.org --limit 1 | grep expunge'
 }
 
 empty_folder_since_last_week() {
