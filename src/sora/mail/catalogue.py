@@ -6,11 +6,13 @@
     catalogue/DATABASE/supplements/…                         newer copies of messages: `catalogue_supplements.py`
     catalogue/DATABASE/whole                                 exists once the catalogue describes every account
     catalogue/DATABASE/mark                                  a number that the database knows, unless it was set back
+    catalogue/DATABASE/retired                               exists while a rebuild deletes this catalogue
     catalogue/gone/PERMANENT-ID                              an account that was deleted for good, and must stay so
     catalogue/purged/PERMANENT-ID/TIME                       what it had until then stays gone, even if it returns
     catalogue/heirs/PERMANENT-ID                             the id of the account that got its mail in a rebuild
     catalogue/since                                          when the first of the rebuilt databases began
     catalogue/unclaimed                                      the keys of bodies for which a rebuild has found no owner
+    catalogue/seen                                           the objects that a rebuild has seen: `late_objects.py`
     catalogue/missing/PERMANENT-ID/UIDVALIDITY/HASH          a part with messages whose bodies a rebuild has lacked
 
 A part is written again when one of its messages came, left or changed. The catalogue has no secrets. Unlike bodies its
@@ -54,6 +56,7 @@ PURGED_PREFIX: Final = f"{PREFIX}purged/"
 HEIR_PREFIX: Final = f"{PREFIX}heirs/"
 SINCE_KEY: Final = f"{PREFIX}since"
 UNCLAIMED_KEY: Final = f"{PREFIX}unclaimed"
+SEEN_KEY: Final = f"{PREFIX}seen"
 MISSING_PREFIX: Final = f"{PREFIX}missing/"
 UIDS_PER_PART: Final = 1_000
 """UIDs that one object covers."""
@@ -103,10 +106,8 @@ class CatalogueMailbox:
         return self.uid_validity >= _DERIVED_MIN
 
     def describes(self, row: MailboxRow) -> bool:
-        """Tell whether a mailbox of the account has the UIDs of this one."""
-        if self.is_derived:
-            return self.uid_validity == derive_uid_validity(row.uid_validity, row.id)
-        return self.uid_validity == row.uid_validity and (self.id in (0, row.id) or self.name == row.name)
+        """Tell whether a mailbox of the account has the UIDVALIDITY of this one, whatever its name is."""
+        return self.uid_validity in (row.uid_validity, derive_uid_validity(row.uid_validity, row.id))
 
 
 @attrs.frozen(kw_only=True)
@@ -204,6 +205,17 @@ def derive_uid_validity(shared: int, mailbox: int | str) -> int:
 def make_completion_key(database: str) -> str:
     """Return the key of the object that marks the catalogue as complete."""
     return f"{PREFIX}{database}/whole"
+
+
+def make_retirement_key(database: str) -> str:
+    """Return the key of the object that marks a catalogue as no longer needed, and perhaps half-deleted."""
+    return f"{PREFIX}{database}/retired"
+
+
+def read_retirement_key(text: str) -> str | None:
+    """Return the database in a key from `make_retirement_key`; None for other keys."""
+    database = text.removeprefix(PREFIX).partition("/")[0]
+    return database if text == make_retirement_key(database) else None
 
 
 def make_mark_key(database: str) -> str:

@@ -7,11 +7,13 @@ from blake3 import blake3
 from twisted.internet.defer import fail, succeed
 
 from sora.admin.rebuild import label_reading
-from sora.core.errors import LimitReached, OverQuota
+from sora.core.errors import Corrupt, LimitReached, OverQuota
+from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
+from sora.storage.interfaces.model import NewMailbox
 from tests.contract.mail import message
 from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, NOBODY, TRACE
 from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
@@ -160,10 +162,73 @@ class IncompleteRebuildTests(OwnerCase):
         self.patch(label_reading, "UPLOAD_MARGIN", -86_400.0)
         return key, data
 
-    async def test_rebuild_from_a_half_copied_catalogue_is_incomplete_until_the_part_has_arrived(self) -> None:
+    async def test_rebuild_is_refused_until_a_missing_record_has_arrived(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        key, data = await self.read_object(f"/accounts/{self.account}")
+        await self.objects.delete([key])
+        self.assertIn(key, (await self.lose_and_rebuild())[0])
+        await self.objects.put(key, data)
+        self.assertTrue((await self.rebuild())[0].complete)
+        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_rebuild_that_was_killed_while_it_deleted_the_former_catalogue_can_be_repeated(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        key, _ = await self.read_object("/messages/")
+        self.lose_database()
+        delete = self.objects.delete
+        kill = self.patch(self.objects, "delete", lambda keys: fail(ConnectionError()) if key in keys else delete(keys))
+        with self.assertRaises(ConnectionError):
+            await self.rebuild()
+        kill.restore()
+        total, _ = await self.rebuild()
+        self.assertEqual((total.problems, total.messages), ([], 0))
+        self.assertEqual(await self.objects.list_keys(prefix=key.partition("messages/")[0]), [])
+
+    async def test_mail_from_after_the_catalogue_returns_once_if_its_bodies_arrive_after_the_rebuild(self) -> None:
+        await self.catalogue()
+        await self.give_mail_to_anna()
+        bodies = [await self.read_object(blake3(raw).hexdigest()) for raw in (SECRET, LARGE)]
+        labels = [await self.objects.read_label(key) for key, _ in bodies]
+        await self.objects.delete([key for key, _ in bodies])
+        self.assertEqual(await self.lose_and_rebuild(), [])
+        for body, label in zip(bodies, labels, strict=True):
+            await self.objects.put(*body, label)
+        # The new catalogue is newer than the bodies.
+        self.patch(label_reading, "UPLOAD_MARGIN", -86_400.0)
+        self.assertEqual((await self.rebuild())[0].recovered, 2)
+        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+        self.sql("DELETE FROM messages; DELETE FROM bodies")
+        total, _ = await self.rebuild()
+        self.assertEqual((total.recovered, total.deleted), (0, 2))
+
+    async def test_repetition_follows_a_renamed_mailbox_and_fills_no_shared_one_with_its_name(self) -> None:
+        await self.store.mailboxes.create(self.account, NewMailbox("Diary"))
+        await self.store.mailboxes.create(self.account, NewMailbox("Notes"))
+        for name, raw in (("Diary", SECRET), ("Notes", message("note"))):
+            await self.append(name, raw, internal_date=DATE)
+        await self.upload()
+        await self.catalogue()
+        await self.objects.put(UNCLAIMED_KEY, b"")
+        get = self.objects.get
+        damage = self.patch(self.objects, "get", lambda key: fail(Corrupt("x")) if key == UNCLAIMED_KEY else get(key))
+        self.lose_database()
+        await self.rebuild_incompletely()
+        damage.restore()
+        await self.store.mailboxes.rename(self.account, "Diary", "Private")
+        await self.store.mailboxes.delete(self.account, "Notes", NOBODY)
+        for name in ("Diary", "Notes"):
+            row = await self.store.mailboxes.create(self.account, NewMailbox(name))
+            await self.store.grants.change_rights(row.id, BOB, RightsEdit.REPLACE, parse_rights("lr"), negative=False)
+        await self.rebuild()
+        counts = dict(self.sql("SELECT name, messages FROM mailboxes WHERE messages > 0"))
+        self.assertEqual(counts, {"Private": 1, "Notes (later)": 1})
+
+    async def test_rebuild_is_refused_until_a_missing_part_has_arrived(self) -> None:
         key, data = await self.lose_database_and_part()
         total, _ = await self.rebuild()
-        self.assertEqual((total.complete, len(total.problems), key in total.problems[0]), (False, 1, True))
+        self.assertEqual((total.complete, key in total.problems[0], await self.count_messages()), (False, True, {}))
         await self.objects.put(key, data)
         self.assertTrue((await self.rebuild())[0].complete)
         self.assertEqual(len((await self.read_account_contents(ANNA))["INBOX"][-1]), 3)
@@ -175,6 +240,23 @@ class IncompleteRebuildTests(OwnerCase):
         self.assertEqual((total.complete, total.problems, key in total.notices[0]), (True, [], True))
         self.assertEqual(await self.count_messages(), {ANNA: 3, BOB: 1})
 
+    async def test_moved_message_is_not_doubled_if_a_part_of_its_account_is_given_up(self) -> None:
+        await self.give_mail_to_anna()
+        inbox, trash = [await self.store.mailboxes.find(self.account, name) for name in ("INBOX", "Trash")]
+        await self.store.messages.move(inbox.id, [1], trash.id, NOBODY)
+        await self.catalogue()
+        await self.objects.delete([(await self.read_object(f"/{self.account}/{inbox.uid_validity}/"))[0]])
+        self.lose_database()
+        await self.rebuild(accepts_missing_parts=True)
+        counts = dict(self.sql("SELECT name, messages FROM mailboxes WHERE messages > 0"))
+        self.assertEqual(counts, {"Trash": 1, "Recovered": 1})
+
+    async def test_missing_part_of_the_present_database_stops_no_run(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        await self.objects.delete([(await self.read_object("/messages/"))[0]])
+        self.assertEqual((await self.rebuild())[0].problems, [])
+
     async def test_unlabelled_body_is_kept_if_the_record_of_its_account_is_missing(self) -> None:
         await self.give_mail_to_anna()
         await self.catalogue()
@@ -182,7 +264,7 @@ class IncompleteRebuildTests(OwnerCase):
         self.patch(self.objects, "read_label", lambda _: succeed(None))
         self.patch(label_reading, "UPLOAD_MARGIN", -86_400.0)
         self.lose_database()
-        total, _ = await self.rebuild()
+        total, _ = await self.rebuild(accepts_missing_parts=True)
         self.assertEqual((total.unclaimed, total.deleted), (2, 0))
 
     async def test_part_that_has_become_empty_is_not_missed_if_the_record_could_not_be_written(self) -> None:
@@ -300,8 +382,9 @@ class IncompleteRebuildTests(OwnerCase):
         self.assertIsNotNone(await self.store.contacts.find_card(self.account, "a"))
         self.assertEqual((await self.store.accounts.read_account(ANNA)).aliases, ())
 
-    async def test_repetition_is_complete_after_damaged_contacts_were_deleted(self) -> None:
+    async def test_missing_contacts_stop_a_rebuild_until_the_operator_gives_them_up(self) -> None:
         key, _ = await self.rebuild_with_damaged_contacts()
         await self.objects.delete([key])
-        total, _ = await self.rebuild()
+        self.assertFalse((await self.rebuild())[0].complete)
+        total, _ = await self.rebuild(accepts_missing_parts=True)
         self.assertEqual((total.complete, key in "".join(total.problems)), (True, True))

@@ -31,6 +31,7 @@ from sora.storage.packing import PackingObjectStore
 from tests.contract.mail import message
 from tests.integration.admin.test_backup import ANN, BackupCase
 from tests.integration.admin.test_rebuild import OpenStores
+from tests.integration.admin.test_rebuild_owners import write_earlier_catalogue
 from tests.integration.database import server
 
 BOB = "bob@example.org"
@@ -422,15 +423,55 @@ class ImportedMailboxTests(LaterMailCase):
         await self.lose_database_and_restore()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann team shared", "ann work private"])
 
-    async def test_shared_mailbox_gets_no_mail_of_a_later_one_with_its_uid_validity(self) -> None:
+    async def test_private_mailbox_that_has_taken_the_name_of_a_deleted_shared_one_keeps_its_mail(self) -> None:
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name IN ('Team', 'Work')")
+        await self.back_up(self.repository)
+        await self.store.mailboxes.delete(self.account, "Team", NOBODY)
+        await self.append("private", "Work")
+        await self.store.mailboxes.rename(self.account, "Work", "Team")
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann work private"])
+
+    async def test_parts_that_an_earlier_program_has_mixed_up_reach_no_shared_mailbox(self) -> None:
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name IN ('Team', 'Work')")
+        await self.back_up(self.repository)
+        await self.append("private", "Work")
+        await write_earlier_catalogue(self, self.account)
+        await self.lose_database_and_restore()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann work private"])
+
+    async def replace_team_by_diary(self) -> None:
+        """Let a private mailbox with a message get the UIDVALIDITY that only Team has in the backup."""
         server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Team'")
         await self.back_up(self.repository)
         await self.store.mailboxes.delete(self.account, "Team", NOBODY)
         await self.store.mailboxes.create(self.account, NewMailbox("Diary"))
         server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Diary'")
         await self.append("private", "Diary")
+
+    async def test_shared_mailbox_gets_no_mail_of_a_later_one_with_its_uid_validity(self) -> None:
+        await self.replace_team_by_diary()
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann diary private", "ann inbox old"])
+
+    async def test_shared_mailbox_gets_no_mail_of_another_name_from_a_record_without_ids(self) -> None:
+        await self.replace_team_by_diary()
+        await write_earlier_catalogue(self, self.account)
+        await self.lose_database_and_restore()
+        self.assertEqual(self.list_contents(), ["ann diary private", "ann inbox old"])
+
+    async def test_late_body_of_a_deleted_mailbox_reaches_no_shared_one_with_its_uid_validity(self) -> None:
+        await self.replace_team_by_diary()
+        await save_present_mail(OpenStores(self.store, self.objects))
+        raw = message("private")
+        [key] = [key for key, _, _ in await self.objects.list_keys() if blake3(raw).hexdigest() in key]
+        await self.objects.delete([key])
+        self.name = self.create_database()
+        await self.replace_database(replace=False)
+        await self.store.mailboxes.delete(self.account, "Diary", NOBODY)
+        await self.objects.put(key, raw)
+        await self.import_objects()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann recovered private"])
 
     async def test_uids_that_only_the_catalogue_knows_are_skipped(self) -> None:
         server().execute(self.name, "UPDATE mailboxes SET uid_next = 90000000")

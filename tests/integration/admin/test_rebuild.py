@@ -411,7 +411,7 @@ class RebuildTests(RebuildCase):
         self.lose_database()
         total, reports = await self.rebuild()
         self.assertEqual((list(reports), total.lost), ([ANNA], 1))
-        self.assertRegex(total.problems[0], f"^{ANNA}: INBOX, UID 9: its octets are lost")
+        self.assertRegex(total.problems[0], f"^{ANNA}: INBOX, UID 9: its body is not in the object store")
 
 
 async def _break() -> None:

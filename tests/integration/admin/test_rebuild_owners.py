@@ -1,6 +1,7 @@
 """`sora-admin import-s3` gives mail only to the account that had it, and restores nothing that was deleted for good."""
 
 import json
+import time
 from pathlib import Path
 from typing import Any
 
@@ -19,6 +20,19 @@ from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, NOBODY, SMALL, RebuildCase, make_message
 
 SECRET, LARGE = make_message("Secret"), make_message("Payslip", size=2 * SMALL)
+
+
+async def write_earlier_catalogue(case: Any, account: AccountId) -> None:
+    """Write the catalogue of a test case as programs did that knew mailboxes only by their UIDVALIDITY."""
+    earlier = case.patch(catalogue, "derive_uid_validity", lambda shared, _: shared)
+    writer = catalogue.CatalogueWriter(case.store, case.objects)
+    key = catalogue.make_account_key((await writer.confirm_origin()).name, account)
+    await writer.write_all_accounts()
+    earlier.restore()
+    record = json.loads(await case.objects.get(key))
+    for box in record["boxes"]:
+        del box["id"], box["parts"]
+    await case.objects.put(key, json.dumps(record).encode())
 
 
 class OwnerCase(RebuildCase):
@@ -63,6 +77,23 @@ class RebuildOwnerTests(OwnerCase):
         before = {row.address: row.permanent_id for row in await self.store.accounts.list_accounts()}
         self.assertEqual(await self.lose_and_rebuild(), [])
         self.assertEqual({row.address: row.permanent_id for row in await self.store.accounts.list_accounts()}, before)
+
+    async def test_second_rebuild_from_a_copy_of_the_bucket_brings_no_deleted_mail_back(self) -> None:
+        await self.store.mailboxes.create(self.account, NewMailbox("Abroad"))
+        await self.append("Abroad", SECRET, internal_date=DATE)
+        await self.upload()
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        row = await self.store.mailboxes.find((await self.store.accounts.read_account(ANNA)).id, "Abroad")
+        await self.store.messages.remove(row.id, [1], NOBODY)
+        await self.catalogue()
+        list_keys, copied_at = self.objects.list_keys, time.time() + 5
+
+        def list_copies(**chosen: Any) -> Any:
+            return list_keys(**chosen).addCallback(lambda page: [(key, size, copied_at) for key, size, _ in page])
+
+        self.patch(self.objects, "list_keys", list_copies)
+        self.assertEqual((await self.lose_and_rebuild(), await self.count_messages()), ([], {ANNA: 0, BOB: 0}))
 
     async def test_mail_follows_its_account_after_two_accounts_have_swapped_addresses(self) -> None:
         await self.catalogue()
@@ -358,6 +389,19 @@ class SharedUidValidityTests(OwnerCase):
         await self.lose_and_rebuild()
         self.assertNotIn("secret", [one for subjects in (await self.read_subjects()).values() for one in subjects])
 
+    async def test_mailbox_that_replaces_one_with_its_uid_validity_gets_parts_of_its_own(self) -> None:
+        self.patch(label_reading, "CLOCK_SKEW", 0.0)
+        self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name = 'Sent'")
+        await self.catalogue()
+        await self.store.mailboxes.delete(self.account, "Sent", NOBODY)
+        await self.store.mailboxes.create(self.account, NewMailbox("New"))
+        self.sql("UPDATE mailboxes SET uid_validity = 7 WHERE name = 'New'")
+        await self.append("New", make_message("in new"))
+        await self.upload()
+        await self.catalogue()
+        await self.lose_and_rebuild()
+        self.assertEqual(await self.read_subjects(), {"INBOX": ["catalogued in inbox"], "New": ["in new"]})
+
     async def test_labels_without_the_id_of_their_mailbox_lose_no_mail(self) -> None:
         encode = object_labels.encode_location
         self.patch(object_labels, "encode_location", lambda location: encode(location) | {"box": 0})
@@ -368,15 +412,7 @@ class SharedUidValidityTests(OwnerCase):
 
     async def test_catalogue_whose_mailboxes_an_earlier_program_has_mixed_up_proves_no_deletion(self) -> None:
         await self.objects.delete([key for key, _, _ in await self.objects.list_keys(prefix=catalogue.PREFIX)])
-        earlier = self.patch(catalogue, "derive_uid_validity", lambda shared, _: shared)
-        writer = catalogue.CatalogueWriter(self.store, self.objects)
-        await writer.write_all_accounts()
-        earlier.restore()
-        key = catalogue.make_account_key((await writer.read_origin()).name, self.account)
-        record = json.loads(await self.objects.get(key))
-        for box in record["boxes"]:
-            del box["id"], box["parts"]
-        await self.objects.put(key, json.dumps(record).encode())
+        await write_earlier_catalogue(self, self.account)
         self.patch(label_reading, "CLOCK_SKEW", 0.0)
         self.lose_database()
         total, _ = await self.rebuild()

@@ -69,6 +69,8 @@ class AccountRebuild:
             return
         await self._restore_settings(row, record)
         await self._restore_contacts(record)
+        if not self._is_new:
+            boxes = await self._make_mailbox_rebuilder().follow_mailboxes(boxes)
         await self._rebuild_mailboxes(record, boxes)
 
     def _make_mailbox_rebuilder(self) -> MailboxRebuilder:
@@ -234,7 +236,9 @@ class AccountRebuild:
 
         Then it has a mailbox with a UIDVALIDITY from the catalogue that no rebuild has created.
         """
-        uid_validities = {box.uid_validity for box in boxes} if self._tools.is_database_intact else set()
+        if not self._tools.is_database_intact:
+            return False
+        uid_validities = {box.uid_validity for box in boxes}
         rebuilder = self._make_mailbox_rebuilder()
         for mailbox in (await self._tools.store.mailboxes.read_listing(row.id)).mailboxes:
             own = {mailbox.uid_validity, derive_uid_validity(mailbox.uid_validity, mailbox.id)}

@@ -16,7 +16,7 @@ from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.model import NewBody
 from sora.storage.packs import find_slot
 
-_MISSING: Final = "its octets are lost: the object store does not have them"
+_MISSING: Final = "its body is not in the object store: it is lost, unless it arrives later and you run `import-s3`"
 
 
 async def make_body(tools: RebuildTools, account: AccountRow, key: str, examined: DescribedBody) -> NewBody:

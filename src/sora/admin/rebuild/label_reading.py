@@ -84,11 +84,13 @@ class LabelReader:
         derived, ids = derive_uid_validity(own, id or location.mailbox), self._plan.list_mailbox_ids(owner, own)
         if self._plan.list_mailbox_ids(owner, derived):
             return derived
-        if id and 0 not in ids:
-            return own if not ids or id in ids else derived
-        # An earlier program has written the label or the record, without ids.
+        if id and (not ids or id in ids):
+            return own
         record = self._plan.find_account(owner)
-        return derived if record is not None and record.count_mailboxes(own) > 1 else own
+        if not id or 0 in ids:
+            # An earlier program has written the label or the record.
+            return derived if record is not None and record.count_mailboxes(own) > 1 else own
+        return own if record is not None and _has_successor(record, location) else derived
 
     def _is_provisional(self, key: str, at: float, location: CatalogueLocation) -> bool:
         """Tell whether a later record has a message under another UIDVALIDITY, which a rebuild assigns at its end."""
@@ -146,8 +148,11 @@ class LabelReader:
         self._plan.add_messages(owner, validity, [entry], size, modified if size is None else 0.0)
         return True
 
-    def add_stray(self, body: ListedObject, named_owners: Sequence[LabelledOwner]) -> bool:
-        """Add a body whose mailbox is unknown, unless all accounts have deleted it; returns whether it was added."""
+    def add_stray(self, body: ListedObject, named_owners: Sequence[LabelledOwner], is_late: bool = False) -> bool:
+        """Add a body whose mailbox is unknown, unless all accounts have deleted it; returns whether it was added.
+
+        `is_late`: it has arrived after a rebuild, so no record proves its deletion.
+        """
         key, size, modified = body
         holders = self._plan.find_holders(key)
         owners = []
@@ -156,15 +161,16 @@ class LabelReader:
                 continue
             owner = self._find_recorded_owner(named)
             record = self._find_witness(owner, modified)
-            if self._is_gone(named, modified) if record is None else self._was_deleted(record, modified, UPLOAD_MARGIN):
+            margin = math.inf if is_late else UPLOAD_MARGIN
+            if self._is_gone(named, modified) if record is None else self._was_deleted(record, modified, margin):
                 continue
             owner = owner or self._name_owner(named)
             if owner not in holders:
                 self._note_address(named, owner, modified)
                 owners.append(owner)
-        if not owners and (named_owners or holders or self._span.covers(modified)):
+        if not owners and (named_owners or holders or (self._span.covers(modified) and not is_late)):
             return False
-        self._plan.add_stray(StrayBody(key, size, modified, tuple(owners)))
+        self._plan.add_stray(StrayBody(key, size, modified, tuple(owners), is_late))
         return True
 
     def _find_witness(self, owner: PermanentId | None, modified: float) -> CatalogueRecord | None:
@@ -214,10 +220,17 @@ class LabelReader:
 def _knows_mailbox(record: CatalogueRecord, location: CatalogueLocation, validity: int, modified: float) -> bool:
     """Tell whether the mailbox of a location is older than a record that lacks its planned `validity`.
 
-    The record may name it as deleted, or have it under the id that a restore or a rebuild has given it.
+    The record may name it as deleted, or have it with another name and the id that a rebuild has given it.
     """
     own = location.uid_validity
     if any(deleted == own and (validity == own or name == location.mailbox) for name, deleted in record.deleted_boxes):
         return True
-    names = [box.name for box in record.boxes if box.uid_validity == own]
-    return location.mailbox in names or (bool(names) and modified < record.since)
+    return modified < record.since and any(box.uid_validity == own for box in record.boxes)
+
+
+def _has_successor(record: CatalogueRecord, location: CatalogueLocation) -> bool:
+    """Tell whether a record has the mailbox of an earlier message, with a new id from a rebuild or restore."""
+    is_earlier = location.internal_date.timestamp() < record.at
+    return is_earlier and any(
+        (box.name, box.uid_validity) == (location.mailbox, location.uid_validity) for box in record.boxes
+    )

@@ -49,6 +49,13 @@ class RebuildProgress:
     done: bool = False
 
 
+def choose_private_name(name: str, shared_names: Container[str]) -> str:
+    """Return a name for a planned mailbox that no shared mailbox has. An account has only ever had one INBOX."""
+    while name in shared_names and name != "INBOX":
+        name += " (later)"
+    return name
+
+
 class MailboxRebuilder:
     """Rebuilds mailboxes in the account that gets the mail of a planned one."""
 
@@ -64,13 +71,34 @@ class MailboxRebuilder:
             tools.store.messages, tools.store.mailboxes, tools.appender, account=account.id, address=account.address
         )
 
+    async def follow_mailboxes(self, boxes: Sequence[CatalogueMailbox]) -> list[CatalogueMailbox]:
+        """Return planned mailboxes with the names of those that get their mail, in an account that is in use already.
+
+        A mailbox that an earlier run has begun may have been renamed. A shared one gets no mail for its name alone.
+        """
+        rows = (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes
+        begun = {validity: row.name for validity, row in (await self._find_begun_mailboxes(rows)).items()}
+        shared_names = await self.list_shared_names(rows)
+        return [
+            attrs.evolve(box, name=begun.get(box.uid_validity) or choose_private_name(box.name, shared_names))
+            for box in boxes
+        ]
+
+    async def list_shared_names(self, rows: Sequence[MailboxRow]) -> set[str]:
+        """Return the names of those mailboxes of the account in which others have rights."""
+        shares = await self._tools.store.grants.list_shares(self._account.id)
+        return {row.name for row in rows if row.id in shares}
+
+    async def _find_begun_mailboxes(self, rows: Sequence[MailboxRow]) -> dict[int, MailboxRow]:
+        """Return the mailboxes that earlier runs have filled, by the UIDVALIDITY of the planned ones."""
+        return {progress.uid_validity: row for row in rows if (progress := await self._read_last_progress(row))}
+
     async def rebuild_mailbox(self, box: CatalogueMailbox, known: Container[MessagePlace]) -> str:
         """Rebuild a mailbox without the `known` messages, and return its name."""
         tools, importer = self._tools, self.importer
         try:
-            # A restored parent may grant rights that were withdrawn since.
-            is_private = tools.lost_time is not None or bool(tools.other_cell)
-            row = await importer.find_or_create_mailbox(box.name, private=is_private)
+            # Its parent may grant rights that the former mailbox did not give.
+            row = await importer.find_or_create_mailbox(box.name, private=True)
         except MailboxNameInvalid:
             row = await importer.find_or_create_mailbox(f"UIDVALIDITY {box.uid_validity}")
         progress = await self.read_progress(row)
@@ -128,12 +156,12 @@ class MailboxRebuilder:
 
     async def _read_present_mail(self) -> tuple[dict[int, MailboxRow], dict[MessageFingerprint, list[int]]]:
         """Return the account's mailboxes by present and former UIDVALIDITY, and its messages, also deleted ones."""
-        rows: dict[int, MailboxRow] = {}
+        listed = (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes
+        shared_names = await self.list_shared_names(listed)
+        rows = {row.uid_validity: row for row in listed if row.name not in shared_names}
+        rows |= await self._find_begun_mailboxes(listed)
         present: dict[MessageFingerprint, list[int]] = {}
-        for row in (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes:
-            rows.setdefault(row.uid_validity, row)
-            if (progress := await self._read_last_progress(row)) is not None:
-                rows[progress.uid_validity] = row
+        for row in listed:
             for fingerprint, uids in (await self.importer.find_present_messages(row, traced=True)).items():
                 present.setdefault(fingerprint, []).extend(uids)
         # A message may have returned from a backup, and have been deleted since.

@@ -1,11 +1,11 @@
 """Finds the planned mail that an account lacks after its database was set back."""
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 
 import attrs
 
-from sora.admin.rebuild.mailboxes import MailboxRebuilder, MessagePlace
+from sora.admin.rebuild.mailboxes import MailboxRebuilder, MessagePlace, choose_private_name
 from sora.admin.rebuild.plan import PlannedAccount
 from sora.admin.rebuild.tools import RebuildTools
 from sora.mail.catalogue import CatalogueMailbox
@@ -40,7 +40,8 @@ class MissingMailFinder:
         for row in rows:
             found = await importer.find_present_messages(row, traced=True)
             present[row.name] = Counter({fingerprint: len(uids) for fingerprint, uids in found.items()})
-        targets = [await self._choose_restored_mailbox(box, rows) for box in boxes]
+        shared_names = await self._mailboxes.list_shared_names(rows)
+        targets = [_choose_restored_mailbox(box, rows, shared_names) for box in boxes]
         absent: list[tuple[int, int, MessageFingerprint]] = []
         for box, target in targets:
             own = Counter[MessageFingerprint]() if target is None else present[target.name]
@@ -91,23 +92,22 @@ class MissingMailFinder:
                     times.pop()
                     self.known.add((validity, uid))
 
-    async def _choose_restored_mailbox(
-        self, box: CatalogueMailbox, rows: Sequence[MailboxRow]
-    ) -> tuple[CatalogueMailbox, MailboxRow | None]:
-        """Return a planned mailbox and the one that gets its mail. A shared one gets none for its name alone."""
-        target = _find_restored_mailbox(box, rows)
-        if target is None or box.describes(target) or box.name == "INBOX":
-            return box, target
-        if target.id not in await self._tools.store.grants.list_shares(self._account.id):
-            return box, target
-        return await self._choose_restored_mailbox(attrs.evolve(box, name=f"{box.name} (later)"), rows)
 
+def _choose_restored_mailbox(
+    box: CatalogueMailbox, rows: Sequence[MailboxRow], shared_names: Container[str]
+) -> tuple[CatalogueMailbox, MailboxRow | None]:
+    """Return a planned mailbox and the one that gets its mail: the one that it was in the backup, or else by name.
 
-def _find_restored_mailbox(box: CatalogueMailbox, rows: Sequence[MailboxRow]) -> MailboxRow | None:
-    """Return the mailbox that a planned one was at the moment of the backup, or else the one that has its name."""
+    Imported mailboxes can have one UIDVALIDITY, so a shared mailbox must also have the id, or without one the name.
+    """
     same = [row for row in rows if box.describes(row)]
-    # Imported mailboxes can have one UIDVALIDITY.
-    return same[0] if len(same) == 1 else next((row for row in rows if row.name == box.name), None)
+    same = [row for row in same if row.id == box.id] or same
+    if len(same) == 1:
+        is_proven = same[0].id == box.id if box.id else same[0].name == box.name
+        if is_proven or same[0].name not in shared_names:
+            return box, same[0]
+    name = choose_private_name(box.name, shared_names)
+    return attrs.evolve(box, name=name), next((row for row in rows if row.name == name), None)
 
 
 def _has_higher_numbers(box: CatalogueMailbox, row: MailboxRow) -> bool:

@@ -5,7 +5,7 @@ An account is named by its permanent id, called its owner here. Everything here 
 
 import json
 import sqlite3
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from typing import Any, Final
 from uuid import NAMESPACE_URL, uuid5
 
@@ -38,7 +38,8 @@ CREATE INDEX messages_content ON messages (content);
 CREATE TABLE supplemented (content TEXT, owner TEXT, PRIMARY KEY (content, owner)) WITHOUT ROWID;
 CREATE TABLE shared (content TEXT PRIMARY KEY) WITHOUT ROWID;
 CREATE TABLE missing_parts (prefix TEXT, uid_validity INTEGER, key TEXT, PRIMARY KEY (prefix, key));
-CREATE TABLE strays (key TEXT PRIMARY KEY, size INTEGER, modified REAL, owners TEXT);
+CREATE TABLE strays (key TEXT PRIMARY KEY, size INTEGER, modified REAL, owners TEXT, is_late INTEGER);
+CREATE TABLE seen (digest BLOB PRIMARY KEY, is_present INTEGER) WITHOUT ROWID;
 """
 
 
@@ -103,6 +104,8 @@ class StrayBody:
     modified: float
     owners: tuple[PermanentId, ...]
     """The accounts that had the body, if they are known."""
+    is_late: bool = False
+    """Whether it has reached the object store after a rebuild."""
 
 
 class RebuildPlan:
@@ -206,8 +209,19 @@ class RebuildPlan:
 
     def add_stray(self, stray: StrayBody) -> None:
         """Add a body whose mailbox is unknown."""
-        row = stray.key, stray.size, stray.modified, json.dumps(stray.owners)
-        self._database.execute("INSERT OR REPLACE INTO strays VALUES (?, ?, ?, ?)", row)
+        row = stray.key, stray.size, stray.modified, json.dumps(stray.owners), stray.is_late
+        self._database.execute("INSERT OR REPLACE INTO strays VALUES (?, ?, ?, ?, ?)", row)
+
+    def add_earlier_digests(self, digests: Iterable[bytes]) -> None:
+        """Record the objects that an earlier rebuild has seen, by the digests of their keys."""
+        self._database.executemany("INSERT OR IGNORE INTO seen VALUES (?, false)", ((one,) for one in digests))
+
+    def add_seen_objects(self, digests: Mapping[str, bytes]) -> set[str]:
+        """Record objects by the digests of their keys, and return the keys that no earlier rebuild has seen."""
+        statement = "SELECT digest FROM seen WHERE digest = ?"
+        unseen = {key for key, digest in digests.items() if not self._list_column(statement, digest)}
+        self._database.executemany("INSERT OR REPLACE INTO seen VALUES (?, true)", ((one,) for one in digests.values()))
+        return unseen
 
     def match_objects(self, objects: Sequence[tuple[str, int, float]]) -> set[str]:
         """Record which objects have the bodies of planned messages, and their sizes; returns the keys of these objects.
@@ -348,9 +362,16 @@ class RebuildPlan:
     def list_strays(self, after: str, limit: int) -> list[StrayBody]:
         """Return up to `limit` bodies of unknown mailboxes with keys above `after`, ascending by key."""
         rows: Iterator[Any] = self._database.execute(
-            "SELECT key, size, modified, owners FROM strays WHERE key > ? ORDER BY key LIMIT ?", (after, limit)
+            "SELECT key, size, modified, owners, is_late FROM strays WHERE key > ? ORDER BY key LIMIT ?", (after, limit)
         )
-        return [StrayBody(key, size, modified, tuple(json.loads(owners))) for key, size, modified, owners in rows]
+        return [StrayBody(key, size, at, tuple(json.loads(owners)), bool(late)) for key, size, at, owners, late in rows]
+
+    def join_seen_digests(self) -> bytes:
+        """Return the digests that `add_seen_objects` has got. An object that is gone cannot arrive late."""
+        joined = bytearray()
+        for (digest,) in self._database.execute("SELECT digest FROM seen WHERE is_present"):
+            joined += digest
+        return bytes(joined)
 
     def count_strays(self) -> int:
         """Return the number of bodies whose mailbox is unknown."""

@@ -98,6 +98,8 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
                 progress=looking,
             )
             survey_result = await survey.survey_objects()
+        if survey_result.refusals:
+            return _refuse_rebuild(survey_result, options)
         tools = RebuildTools(
             store=storage.store,
             objects=storage.objects,
@@ -120,7 +122,11 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         total, unclaimed = await _rebuild_all(run, tools, survey_result, options)
         if total.complete and not options.only and not options.dry_run:
             await _keep_unclaimed(tools, survey_result, unclaimed)
-            lost_databases = [name for name in survey_result.databases if name != origin.name]
+            if not tools.is_database_intact or survey.late_objects.has_list or total.messages or total.recovered:
+                await survey.late_objects.write_list(storage.objects)
+            lost_databases = [
+                name for name in (*survey_result.databases, *survey_result.retired) if name != origin.name
+            ]
             writes = origin.lost_time is None or run.configuration.catalogue.enabled
             await _renew_catalogue(tools, cataloguer, survey_result, lost_databases, writes=writes)
             if origin.lost_time is not None:
@@ -134,6 +140,18 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
     finally:
         alone.stop()
         plan.close()
+
+
+def _refuse_rebuild(findings: SurveyFindings, options: RebuildOptions) -> RebuildTotals:
+    """Return the result of a run that has written nothing, because objects of the catalogue are missing."""
+    advice = (
+        "no mail was brought in. If the bucket is being copied, wait for the copy, and run `sora-admin import-s3`."
+        " If these objects are lost for good, add `--accept-missing-parts`"
+    )
+    total = RebuildTotals(complete=False, problems=[*findings.refusals, advice])
+    for problem in total.problems:
+        options.on_problem(problem)
+    return total
 
 
 async def _rebuild_all(
@@ -305,5 +323,7 @@ async def _renew_catalogue(
     await tools.objects.put(catalogue.SINCE_KEY, str(findings.since).encode())
     for name in lost:
         # Its mark stays, for the day on which a dump of it is loaded again.
+        await tools.objects.put(catalogue.make_retirement_key(name), b"")
         for part in ("whole", "accounts/", "messages/", SUPPLEMENTS_PART):
             await cataloguer.delete_objects(f"{catalogue.PREFIX}{name}/{part}")
+        await tools.objects.delete([catalogue.make_retirement_key(name)])

@@ -52,9 +52,10 @@ class StrayBodyRestorer:
                 continue
             otherwise = datetime.fromtimestamp(stray.modified, UTC)
             arrived = header_notes.find_arrival(examined.raw, b"", delivered=False, otherwise=otherwise)
+            was_delivered = tools.is_database_intact and stray.modified > tools.catalogued_since and not stray.is_late
             for owner in self._find_owners(stray):
                 own = tools.tools_of_other_cells.get(owner.permanent_id, tools)
-                if own.other_cell and tools.is_database_intact and stray.modified > tools.catalogued_since:
+                if own.other_cell and was_delivered:
                     # The account has got this mail, and only its own cell knows whether it was deleted since.
                     continue
                 if await own.store.checks.find_bodies_by_hash(owner.id, examined.hash):

@@ -5,15 +5,18 @@ A body that is older than the catalogue but not mentioned in it was deleted, and
 
 import math
 import re
+from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Final, TypeVar
 
 import attrs
 
 from sora import aio
+from sora.admin.migration.bulk_run import BlockingRunner
 from sora.admin.rebuild import label_reading
 from sora.admin.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
+from sora.admin.rebuild.late_objects import LateObjectFinder
 from sora.admin.rebuild.plan import RebuildPlan, StrayBody
 from sora.admin.terminal import TerminalProgress
 from sora.core.errors import Corrupt
@@ -21,7 +24,7 @@ from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
 from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
-from sora.mail.object_labels import decode_label
+from sora.mail.object_labels import LabelledOwner, decode_label
 from sora.mail.uploaded_blobs import UPLOAD_LABEL
 from sora.storage import packs
 from sora.storage.interfaces.accounts import AccountStatus
@@ -39,8 +42,6 @@ REQUESTS_AT_ONCE: Final = 32
 _BODY_KEY: Final = re.compile(r"(.+)/[0-9a-f]{2}/([0-9a-f]{64})\.[0-9a-f]+")
 _MISSING_KEY: Final = re.compile(rf"({catalogue.MISSING_PREFIX}[0-9a-f-]+)/([0-9]+)/[0-9a-f]+")
 
-ThreadRunner = Callable[..., Awaitable[Any]]
-
 
 @attrs.define
 class SurveyFindings:
@@ -52,7 +53,8 @@ class SurveyFindings:
     source: str = ""
     """The names of the databases whose catalogue was read."""
     unreadable: list[str] = attrs.Factory(list)
-    """Objects that are damaged, cannot be unsealed, or may not have been copied yet."""
+    refusals: list[str] = attrs.Factory(list)
+    """What the catalogue lacks, if that is not accepted. The survey has then ended early."""
     notices: list[str] = attrs.Factory(list)
     has_unreadable_account: bool = False
     """Whether the record of an account is among the unreadable objects."""
@@ -60,6 +62,8 @@ class SurveyFindings:
     """Contradictions between objects, which the operator must settle."""
     databases: dict[str, bool] = attrs.Factory(dict)
     """The databases in the catalogue, and whether the accounts of each are complete."""
+    retired: set[str] = attrs.Factory(set)
+    """The databases whose catalogue an earlier run has begun to delete."""
     since: float = float("inf")
     """The catalogue knows nothing of objects that were stored before this time."""
     is_final: bool = False
@@ -88,7 +92,7 @@ class ObjectSurvey:
         plan: RebuildPlan,
         objects: PackStore,
         store: MailStore,
-        thread: ThreadRunner,
+        thread: BlockingRunner,
         *,
         origin: CatalogueOrigin,
         earlier_objects: Container[str],
@@ -107,8 +111,9 @@ class ObjectSurvey:
         self._accepts_missing_parts = accepts_missing_parts
         self._gaps: set[PermanentId] = set()
         """The accounts of which the catalogue lacks messages for good."""
-        self._lacks_record = False
-        """Whether the catalogue has parts of an account without its record."""
+        self._unreadable_records: set[str] = set()
+        self._absent_records: set[str] = set()
+        """The keys of the records that the catalogue lacks, although it has parts of their accounts."""
         self._lost_times: set[tuple[float, ...]] = set()
         self._marked_records: dict[PermanentId, tuple[str, CatalogueRecord]] = {}
         """The latest record of each account that is marked as gone, with its key."""
@@ -120,14 +125,13 @@ class ObjectSurvey:
         self._progress = progress
         self._span = CatalogueSpan(float("inf"), 0.0, is_complete=False)
         self._labels = LabelReader(plan, self._span, "")
+        self.late_objects = LateObjectFinder(plan, store, thread)
         self.findings = SurveyFindings()
 
     async def survey_objects(self) -> SurveyFindings:
         """Read the whole object store. Raises `ObjectStoreUnavailable`."""
+        await self._list_databases()
         databases = self.findings.databases
-        async for page in self._list_pages(catalogue.PREFIX):
-            for key in filter(None, (catalogue.read_key(listed[0]) for listed in page)):
-                databases[key.database] = databases.get(key.database, False) or key.account is None
         # The catalogue of the present database is needed only if there is no other: the database itself has this data,
         # unless it was restored to an earlier moment.
         others = [name for name in databases if name != self._database]
@@ -136,11 +140,12 @@ class ObjectSurvey:
         unclaimed = await self._read_object((catalogue.UNCLAIMED_KEY, 0, 0.0)) or b""
         self.findings.unclaimed = frozenset(unclaimed.decode("utf-8", "replace").splitlines())
         for name in others or databases:
-            count = len(self.findings.unreadable)
             await self._read_catalogue(name, "accounts")
-            self.findings.has_unreadable_account |= len(self.findings.unreadable) > count
             await self._read_catalogue(name, "messages")
-        await self._report_absent_parts()
+        self.findings.has_unreadable_account = bool(self._unreadable_records)
+        await self._report_absent_objects()
+        if self.findings.refusals:
+            return self.findings
         await self._read_missing_parts()
         await self._report_disputed_accounts()
         oldest_database = self.findings.since
@@ -152,7 +157,11 @@ class ObjectSurvey:
         ends = {name: await self._read_end(name) for name in others}
         until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
         is_complete = bool(databases) and all(databases[name] for name in others or databases)
-        if self._gaps or self._lacks_record:
+        try:
+            await self.late_objects.read_list(self._objects, until)
+        except Corrupt as error:
+            self.findings.unreadable.append(f"{catalogue.SEEN_KEY}: {error}")
+        if self._gaps or self._absent_records:
             until, is_complete = 0.0, False
         self._span = CatalogueSpan(
             self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final, oldest_database
@@ -161,18 +170,34 @@ class ObjectSurvey:
         for name in others or databases:
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in self._list_pages(""):
-            await self._survey_bodies(
-                [
-                    listed
-                    for listed in page
-                    if not listed[0].startswith((catalogue.PREFIX, packs.PACK_PREFIX, TEXT_PACK_PREFIX))
-                ],
-                {},
-            )
-            held = [listed for listed in page if packs.is_pack_key(listed[0])]
-            for start in range(0, len(held), REQUESTS_AT_ONCE):
-                await self._survey_packs(held[start : start + REQUESTS_AT_ONCE])
+            await self._survey_page(page)
+        if not self.findings.objects and not self.findings.databases:
+            self.findings.notices.append("the object store is empty: is it the right one, and is its disk mounted?")
         return self.findings
+
+    async def _list_databases(self) -> None:
+        databases, retired = self.findings.databases, self.findings.retired
+        async for page in self._list_pages(catalogue.PREFIX):
+            retired.update(filter(None, (catalogue.read_retirement_key(listed[0]) for listed in page)))
+            for key in filter(None, (catalogue.read_key(listed[0]) for listed in page)):
+                databases[key.database] = databases.get(key.database, False) or key.account is None
+        retired.discard(self._database)
+        for name in retired:
+            databases.pop(name, None)
+
+    async def _survey_page(self, page: Sequence[ListedObject]) -> None:
+        """Survey the single bodies and the packs among some objects."""
+        singles = [
+            one for one in page if not one[0].startswith((catalogue.PREFIX, packs.PACK_PREFIX, TEXT_PACK_PREFIX))
+        ]
+        held = [listed for listed in page if packs.is_pack_key(listed[0])]
+        late = await self.late_objects.find_late([*singles, *held])
+        if self._lost_time is not None or self.findings.source != self._database:
+            # This database does not know the objects of the lost one, late or not.
+            late = set()
+        await self._survey_bodies(singles, {}, late)
+        for start in range(0, len(held), REQUESTS_AT_ONCE):
+            await self._survey_packs(held[start : start + REQUESTS_AT_ONCE], late)
 
     async def _read_marks(self) -> None:
         """Read which accounts are gone, and when accounts were purged."""
@@ -189,21 +214,26 @@ class ObjectSurvey:
             ]
             await self._run_in_thread(self._plan.add_purges, purges)
 
-    async def _report_absent_parts(self) -> None:
-        """Name the accounts whose records name parts that the object store lacks."""
+    async def _report_absent_objects(self) -> None:
+        """Name the parts that records need, and the records that parts need, if the object store lacks them."""
+        for key in sorted(self._absent_records):
+            self._report_absence(None, f"the catalogue lacks {key}, the record of an account")
         for owner, address, count, key in await self._run_in_thread(self._plan.summarize_absent_parts):
             lack = f"{address}: the catalogue lacks {key}" + f" and {count - 1:,} more parts" * (count > 1)
-            if self._accepts_missing_parts:
-                self._add_gap(owner, lack)
-            else:
-                self.findings.unreadable.append(
-                    f"{lack}. If the bucket is being copied, wait for the copy and repeat the command."
-                    " Otherwise run `import-s3 --accept-missing-parts`"
-                )
+            # Contacts sort after messages, and the account's report names those that are given up.
+            if "/contacts/" not in key or not self._accepts_missing_parts:
+                self._report_absence(owner, lack)
 
-    def _add_gap(self, owner: PermanentId, reason: str) -> None:
-        """Let all labels of an account count, because its record proves no deletion."""
-        self._gaps.add(owner)
+    def _report_absence(self, owner: PermanentId | None, lack: str) -> None:
+        if self._accepts_missing_parts:
+            self._add_gap(owner, lack)
+        else:
+            self.findings.refusals.append(lack)
+
+    def _add_gap(self, owner: PermanentId | None, reason: str) -> None:
+        """Let all labels of an account count, because no record proves a deletion."""
+        if owner is not None:
+            self._gaps.add(owner)
         self.findings.notices.append(f"{reason}, so some of its mail may be missing or misplaced, or deleted mail back")
 
     async def _report_disputed_accounts(self) -> None:
@@ -226,7 +256,7 @@ class ObjectSurvey:
         except (ValueError, Corrupt):
             return 0.0
 
-    async def _survey_packs(self, page: Sequence[ListedObject]) -> None:
+    async def _survey_packs(self, page: Sequence[ListedObject], late_packs: Container[str]) -> None:
         """Read the lists of bodies in packs, with their labels."""
 
         async def contents(body: ListedObject) -> list[packs.PackedBody]:
@@ -242,24 +272,37 @@ class ObjectSurvey:
             for (_, _, modified), held in zip(page, pack_contents, strict=True)
             for body in held
         ]
-        await self._survey_bodies(bodies, {body.key: body.label for held in pack_contents for body in held})
+        late = {
+            one.key for pack, held in zip(page, pack_contents, strict=True) if pack[0] in late_packs for one in held
+        }
+        await self._survey_bodies(bodies, {body.key: body.label for held in pack_contents for body in held}, late)
 
     async def _read_catalogue(self, database: str, kind: str) -> None:
+        async def read(listed: ListedObject) -> bytes | Corrupt | None:
+            try:
+                return await self._objects.get(listed[0])
+            except Corrupt as error:
+                return error
+
         async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
             known = [listed for listed in page if catalogue.read_key(listed[0])]
-            await self._run_in_thread(self._plan.mark_parts_present, [listed[0] for listed in known])
-            contents = await self._ask_for_each(known, self._read_object)
+            await self._run_in_thread(self._plan.mark_parts_present, [listed[0] for listed in page])
+            contents = await self._ask_for_each(known, read)
             for (text, _, modified), data in zip(known, contents, strict=True):
                 key = catalogue.read_key(text)
                 if key is None or data is None:
                     continue
                 try:
+                    if isinstance(data, Corrupt):
+                        raise data
                     if key.uid_validity is None:
                         await self._add_account(key, catalogue.decode_record(data), modified)
                     else:
                         await self._add_part(key, key.uid_validity, data)
                 except Corrupt as error:
                     self.findings.unreadable.append(f"{text}: {error}")
+                    if key.uid_validity is None:
+                        self._unreadable_records.add(text)
 
     async def _read_missing_parts(self) -> None:
         """Read the messages whose bodies an earlier run has lacked."""
@@ -329,8 +372,10 @@ class ObjectSurvey:
         # The present database has the mail of its own parts, and its servers may delete one at any moment.
         if key.database == self._database or not await self._needs_parts(key, record):
             return
-        await self._run_in_thread(self._plan.await_parts, owner, catalogue.list_part_keys(key.database, record))
-        if len({box.uid_validity for box in record.boxes}) < len(record.boxes):
+        parts = [*catalogue.list_part_keys(key.database, record), *record.contact_keys]
+        await self._run_in_thread(self._plan.await_parts, owner, parts)
+        counts = Counter(box.uid_validity for box in record.boxes)
+        if any(counts[box.uid_validity] > 1 and box.uid_next > 1 for box in record.boxes):
             self._add_gap(owner, f"{record.address}: an earlier version has mixed up mailboxes of one UIDVALIDITY")
 
     async def _needs_parts(self, key: CatalogueKey, record: CatalogueRecord) -> bool:
@@ -375,7 +420,8 @@ class ObjectSurvey:
             "",
             None,
         )
-        self._lacks_record |= record is None
+        if record is None and key.account is not None and key.database != self._database:
+            self._absent_records |= {catalogue.make_account_key(key.database, key.account)} - self._unreadable_records
         # An account without this mailbox means that the process was killed while it wrote the catalogue.
         if record is None or all(box.uid_validity != uid_validity for box in record.boxes):
             return
@@ -391,10 +437,12 @@ class ObjectSurvey:
 
     # ------------------------------------------------------------ bodies
 
-    async def _survey_bodies(self, page: Sequence[ListedObject], labels_by_key: Mapping[str, str]) -> None:
+    async def _survey_bodies(
+        self, page: Sequence[ListedObject], labels_by_key: Mapping[str, str], late: Container[str]
+    ) -> None:
         """Match bodies with planned messages, and read the labels of the others.
 
-        `labels_by_key` has labels that are already known.
+        `labels_by_key` has labels that are already known. The `late` bodies have arrived after a rebuild.
         """
         self.findings.objects += len(page)
         self._progress.show(self.findings.objects)
@@ -405,7 +453,10 @@ class ObjectSurvey:
             if text == UPLOAD_LABEL:
                 continue
             places, owners = decode_label(text or "")
-            if places:
+            if listed[0] in late and listed[0] not in matched:
+                owners += [LabelledOwner(place.address, place.permanent_id) for place in places]
+                is_added = await self._run_in_thread(self._labels.add_stray, listed, list(dict.fromkeys(owners)), True)
+            elif places:
                 is_added = any([await self._run_in_thread(self._labels.add_message, listed, one) for one in places])
             elif listed[0] in matched and not owners:
                 continue
