@@ -216,7 +216,9 @@ class StorageCheck:
         if key == catalogue.make_mark_key(match[1]):
             return True
         self._origin = self._origin or await self._origins.identify_database()
-        return self._origin.lost_time is None or match[1] == self._origin.name
+        lost = self._origin.lost_time
+        # All objects of a former catalogue become orphans together, because a rebuild refuses one with gaps.
+        return lost is None or match[1] == self._origin.name or lost.until >= self._now() - ORPHAN_AGE
 
     async def _check_remaining_bodies(self, after: str) -> tuple[list[CheckFinding], str | None]:
         refs = await self._audit.list_bodies_by_key(after=after, upto=None, limit=self._page)

@@ -203,6 +203,25 @@ class IncompleteRebuildTests(OwnerCase):
         total, _ = await self.rebuild()
         self.assertEqual((total.recovered, total.deleted), (0, 2))
 
+    async def test_late_body_returns_although_its_mailbox_was_rebuilt_before_the_other_accounts(self) -> None:
+        await self.catalogue()
+        await self.give_mail_to_anna()
+        key, data = await self.read_object(blake3(SECRET).hexdigest())
+        label = await self.objects.read_label(key)
+        await self.objects.delete([key])
+        self.lose_database()
+        await self.rebuild(only=frozenset([ANNA]))
+        await self.objects.put(key, data, label)
+        await self.rebuild()
+        self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_shared_mailbox_gets_no_mail_of_an_unknown_place(self) -> None:
+        await add_unclaimed_body(self.objects)
+        row = await self.store.mailboxes.create(self.account, NewMailbox("Recovered"))
+        await self.store.grants.change_rights(row.id, BOB, RightsEdit.REPLACE, parse_rights("lr"), negative=False)
+        await self.rebuild(owner=ANNA)
+        self.assertEqual(self.sql("SELECT name FROM mailboxes WHERE messages > 0"), [("Recovered (later)",)])
+
     async def test_repetition_follows_a_renamed_mailbox_and_fills_no_shared_one_with_its_name(self) -> None:
         await self.store.mailboxes.create(self.account, NewMailbox("Diary"))
         await self.store.mailboxes.create(self.account, NewMailbox("Notes"))

@@ -355,6 +355,28 @@ class LaterMailTests(LaterMailCase):
         await self.import_objects()
         self.assertEqual(self.list_contents(), ["ann inbox later", "ann inbox old"])
 
+    async def test_old_parts_of_a_former_catalogue_are_no_orphans_before_its_records(self) -> None:
+        await self.write_catalogue()
+        await self.replace_database(with_later_mail=False)
+        list_keys = self.objects.list_keys
+
+        def age_parts(page: Any) -> Any:
+            return [(key, size, 0.0 if "/messages/" in key else modified) for key, size, modified in page]
+
+        self.patch(self.objects, "list_keys", lambda **chosen: list_keys(**chosen).addCallback(age_parts))
+        check = StorageCheck(
+            self.store.checks, PackingObjectStore(self.objects), now=time.time, origins=self.store.catalogue
+        )
+        self.assertEqual([finding async for finding in check.list_findings()], [])
+
+    async def test_import_after_a_restore_takes_no_deleted_mail_for_a_late_body(self) -> None:
+        uid = await self.append("deleted")
+        await save_present_mail(OpenStores(self.store, self.objects))
+        await self.store.messages.remove(self.inbox, [uid], NOBODY)
+        await self.replace_database()
+        await self.import_objects()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
     async def test_numbers_rise_in_each_restore_also_for_a_mailbox_that_was_deleted_in_between(self) -> None:
         await self.replace_database()
         for _ in range(2):

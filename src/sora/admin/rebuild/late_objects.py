@@ -18,41 +18,49 @@ from sora.mail.catalogue import SEEN_KEY
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
 
-_TIME: Final = struct.Struct(">d")
+_HEADER: Final = struct.Struct(">8sd")
+"""The digest of the name of the database whose rebuild has written the list, and the time from which it counts."""
 _DIGEST_SIZE: Final = 8
 
 
 class LateObjectFinder:
-    """Reads and writes the object `SEEN_KEY`: a time, and the digests of the keys of objects that are newer than it."""
+    """Reads and writes the object `SEEN_KEY`: a header, and the digests of the keys of objects."""
 
-    def __init__(self, plan: RebuildPlan, store: MailStore, thread: BlockingRunner) -> None:
+    def __init__(self, plan: RebuildPlan, store: MailStore, thread: BlockingRunner, database: str) -> None:
+        self._database = _make_digest(database)
         self._plan = plan
         self._store = store
         self._run_in_thread = thread
         self._since = 0.0
         """The mail of older objects is in a catalogue, or was deleted."""
         self.has_list = False
-        """Whether an earlier rebuild has recorded what it has seen."""
+        """Whether an earlier run for this database has recorded what it has seen."""
 
     async def read_list(self, objects: ObjectStore, catalogued_until: float) -> None:
         """Read what earlier rebuilds have seen. Raises `Corrupt`."""
         self._since = catalogued_until
         if (data := await objects.get(SEEN_KEY)) is None:
             return
-        if len(data) < _TIME.size or len(data) % _DIGEST_SIZE:
+        if len(data) < _HEADER.size or len(data) % _DIGEST_SIZE:
             raise Corrupt("the list of the objects that a rebuild has seen cannot be read")
-        self._since, self.has_list = min(self._since, *_TIME.unpack_from(data)), True
-        digests = (data[at : at + _DIGEST_SIZE] for at in range(_TIME.size, len(data), _DIGEST_SIZE))
+        database, self._since = _HEADER.unpack_from(data)
+        self.has_list = database == self._database
+        digests = (data[at : at + _DIGEST_SIZE] for at in range(_HEADER.size, len(data), _DIGEST_SIZE))
         await self._run_in_thread(self._plan.add_earlier_digests, digests)
 
     async def find_late(self, page: Sequence[ListedObject]) -> set[str]:
         """Record objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
         keys = [key for key, _, modified in page if modified > self._since]
         known_keys = await self._store.checks.find_known_keys(keys) if keys else set()
-        digests = {key: blake3(key.encode()).digest(_DIGEST_SIZE) for key in keys if key not in known_keys}
+        digests = {key: _make_digest(key) for key in keys if key not in known_keys}
         unseen: set[str] = await self._run_in_thread(self._plan.add_seen_objects, digests)
         return unseen if self.has_list else set()
 
     async def write_list(self, objects: ObjectStore) -> None:
         """Record what this run has seen."""
-        await objects.put(SEEN_KEY, _TIME.pack(self._since) + await self._run_in_thread(self._plan.join_seen_digests))
+        digests = await self._run_in_thread(self._plan.join_seen_digests)
+        await objects.put(SEEN_KEY, _HEADER.pack(self._database, self._since) + digests)
+
+
+def _make_digest(text: str) -> bytes:
+    return blake3(text.encode()).digest(_DIGEST_SIZE)

@@ -19,7 +19,7 @@ from sora.admin.rebuild.plan import PlannedAccount, PlannedMessage
 from sora.admin.rebuild.survey import find_hash
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import MailboxNameInvalid
-from sora.core.ids import MailboxId, PermanentId
+from sora.core.ids import AccountId, MailboxId, PermanentId
 from sora.mail.catalogue import MISSING_PREFIX, CatalogueMailbox, CatalogueMessage, encode_part
 from sora.mail.importing import (
     LostMailbox,
@@ -28,9 +28,11 @@ from sora.mail.importing import (
     count_skipped_numbers,
     describe_lost_mailbox,
 )
+from sora.mail.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.annotations import AnnotationDepth
-from sora.storage.interfaces.model import InsertedMessage, MailboxRow, NewMessage
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.model import InsertedMessage, MailboxRow, NewMailbox, NewMessage
 
 PROGRESS_ENTRY: Final = "/private/vendor/sora/rebuilt"
 MessagePlace = tuple[int, int]
@@ -49,11 +51,24 @@ class RebuildProgress:
     done: bool = False
 
 
+async def list_shared_names(store: MailStore, account: AccountId, rows: Sequence[MailboxRow]) -> set[str]:
+    """Return the names of those mailboxes of an account in which others have rights."""
+    shares = await store.grants.list_shares(account)
+    return {row.name for row in rows if row.id in shares}
+
+
 def choose_private_name(name: str, shared_names: Container[str]) -> str:
     """Return a name for a planned mailbox that no shared mailbox has. An account has only ever had one INBOX."""
     while name in shared_names and name != "INBOX":
         name += " (later)"
     return name
+
+
+async def find_recovery_mailbox(store: MailStore, account: AccountId, folder: str) -> MailboxRow:
+    """Return a private mailbox for mail of an unknown place, which is created if it is missing."""
+    rows = (await store.mailboxes.read_listing(account)).mailboxes
+    name = choose_private_name(validate_mailbox_name(folder), await list_shared_names(store, account, rows))
+    return (await find_or_create_mailbox(store.mailboxes, account, NewMailbox(name, subscribed=True, private=True)))[0]
 
 
 class MailboxRebuilder:
@@ -78,16 +93,11 @@ class MailboxRebuilder:
         """
         rows = (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes
         begun = {validity: row.name for validity, row in (await self._find_begun_mailboxes(rows)).items()}
-        shared_names = await self.list_shared_names(rows)
+        shared_names = await list_shared_names(self._tools.store, self._account.id, rows)
         return [
             attrs.evolve(box, name=begun.get(box.uid_validity) or choose_private_name(box.name, shared_names))
             for box in boxes
         ]
-
-    async def list_shared_names(self, rows: Sequence[MailboxRow]) -> set[str]:
-        """Return the names of those mailboxes of the account in which others have rights."""
-        shares = await self._tools.store.grants.list_shares(self._account.id)
-        return {row.name for row in rows if row.id in shares}
 
     async def _find_begun_mailboxes(self, rows: Sequence[MailboxRow]) -> dict[int, MailboxRow]:
         """Return the mailboxes that earlier runs have filled, by the UIDVALIDITY of the planned ones."""
@@ -144,9 +154,7 @@ class MailboxRebuilder:
                     last = batch[-1].entry.uid
                     unstored = [one.entry for one in batch if one.size is None]
                     if arrived := [one for one in batch if one.size is not None]:
-                        row = rows.get(validity) or await self.importer.find_or_create_mailbox(
-                            folder, subscribed=True, private=True
-                        )
+                        row = rows.get(validity) or await find_recovery_mailbox(tools.store, self._account.id, folder)
                         unstored += await self._store_messages(row, arrived, present, keeps_uids=False)
                     await self._write_missing_part(validity, unstored)
             if outdated := parts.keys() - self._written_parts:
@@ -157,7 +165,7 @@ class MailboxRebuilder:
     async def _read_present_mail(self) -> tuple[dict[int, MailboxRow], dict[MessageFingerprint, list[int]]]:
         """Return the account's mailboxes by present and former UIDVALIDITY, and its messages, also deleted ones."""
         listed = (await self._tools.store.mailboxes.read_listing(self._account.id)).mailboxes
-        shared_names = await self.list_shared_names(listed)
+        shared_names = await list_shared_names(self._tools.store, self._account.id, listed)
         rows = {row.uid_validity: row for row in listed if row.name not in shared_names}
         rows |= await self._find_begun_mailboxes(listed)
         present: dict[MessageFingerprint, list[int]] = {}

@@ -5,7 +5,7 @@ from collections.abc import Container, Sequence
 
 import attrs
 
-from sora.admin.rebuild.mailboxes import MailboxRebuilder, MessagePlace, choose_private_name
+from sora.admin.rebuild.mailboxes import MailboxRebuilder, MessagePlace, choose_private_name, list_shared_names
 from sora.admin.rebuild.plan import PlannedAccount
 from sora.admin.rebuild.tools import RebuildTools
 from sora.mail.catalogue import CatalogueMailbox
@@ -40,7 +40,7 @@ class MissingMailFinder:
         for row in rows:
             found = await importer.find_present_messages(row, traced=True)
             present[row.name] = Counter({fingerprint: len(uids) for fingerprint, uids in found.items()})
-        shared_names = await self._mailboxes.list_shared_names(rows)
+        shared_names = await list_shared_names(tools.store, account.id, rows)
         targets = [_choose_restored_mailbox(box, rows, shared_names) for box in boxes]
         absent: list[tuple[int, int, MessageFingerprint]] = []
         for box, target in targets:

@@ -100,6 +100,9 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             survey_result = await survey.survey_objects()
         if survey_result.refusals:
             return _refuse_rebuild(survey_result, options)
+        if not (options.dry_run or survey.late_objects.has_list):
+            # A repetition skips the mailboxes that this run finishes, also if the run is killed or incomplete.
+            await survey.late_objects.write_list(storage.objects)
         tools = RebuildTools(
             store=storage.store,
             objects=storage.objects,
@@ -122,7 +125,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         total, unclaimed = await _rebuild_all(run, tools, survey_result, options)
         if total.complete and not options.only and not options.dry_run:
             await _keep_unclaimed(tools, survey_result, unclaimed)
-            if not tools.is_database_intact or survey.late_objects.has_list or total.messages or total.recovered:
+            if survey.late_objects.has_list:
                 await survey.late_objects.write_list(storage.objects)
             lost_databases = [
                 name for name in (*survey_result.databases, *survey_result.retired) if name != origin.name
@@ -146,7 +149,7 @@ def _refuse_rebuild(findings: SurveyFindings, options: RebuildOptions) -> Rebuil
     """Return the result of a run that has written nothing, because objects of the catalogue are missing."""
     advice = (
         "no mail was brought in. If the bucket is being copied, wait for the copy, and run `sora-admin import-s3`."
-        " If these objects are lost for good, add `--accept-missing-parts`"
+        " If these objects are lost for good, or were never written, add `--accept-missing-parts`"
     )
     total = RebuildTotals(complete=False, problems=[*findings.refusals, advice])
     for problem in total.problems:

@@ -7,14 +7,15 @@ from sora.admin.migration.batches import BATCH_SIZE
 from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.mail_files import header_notes
 from sora.admin.rebuild.bodies import make_body, read_bodies
+from sora.admin.rebuild.mailboxes import find_recovery_mailbox
 from sora.admin.rebuild.plan import PlannedMessage, StrayBody
 from sora.admin.rebuild.tools import RebuildTools
-from sora.core.errors import MailboxExists, OverQuota, SoraError
+from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.catalogue import CatalogueMessage
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.model import InsertedMessage, NewMailbox, NewMessage
+from sora.storage.interfaces.model import InsertedMessage, NewMessage
 
 
 class StrayBodyRestorer:
@@ -84,15 +85,12 @@ class StrayBodyRestorer:
 
     async def _find_folder(self, store: MailStore, owner: AccountRow) -> MailboxId:
         if owner.address not in self._folders:
-            mailboxes = store.mailboxes
             try:
-                row = await mailboxes.create(owner.id, NewMailbox(self._folder, subscribed=True))
-            except MailboxExists:
-                row = await mailboxes.find(owner.id, self._folder)
+                row = await find_recovery_mailbox(store, owner.id, self._folder)
             except SoraError as error:
                 if error.temporary:
                     raise
                 self._report.add_problem(owner.address, f"{self._folder} cannot be made ({error}): it goes to INBOX")
-                row = await mailboxes.find(owner.id, "INBOX")
+                row = await store.mailboxes.find(owner.id, "INBOX")
             self._folders[owner.address] = row.id
         return self._folders[owner.address]

@@ -125,7 +125,7 @@ class ObjectSurvey:
         self._progress = progress
         self._span = CatalogueSpan(float("inf"), 0.0, is_complete=False)
         self._labels = LabelReader(plan, self._span, "")
-        self.late_objects = LateObjectFinder(plan, store, thread)
+        self.late_objects = LateObjectFinder(plan, store, thread, origin.name)
         self.findings = SurveyFindings()
 
     async def survey_objects(self) -> SurveyFindings:
@@ -160,7 +160,7 @@ class ObjectSurvey:
         try:
             await self.late_objects.read_list(self._objects, until)
         except Corrupt as error:
-            self.findings.unreadable.append(f"{catalogue.SEEN_KEY}: {error}")
+            self.findings.notices.append(f"{catalogue.SEEN_KEY}: {error}, so bodies that arrived late are not found")
         if self._gaps or self._absent_records:
             until, is_complete = 0.0, False
         self._span = CatalogueSpan(
@@ -173,6 +173,8 @@ class ObjectSurvey:
             await self._survey_page(page)
         if not self.findings.objects and not self.findings.databases:
             self.findings.notices.append("the object store is empty: is it the right one, and is its disk mounted?")
+        elif self.findings.objects and not others and not await self._run_in_thread(self._plan.find_latest_time):
+            self.findings.notices.append("the catalogue describes no account, so settings and later moves are unknown")
         return self.findings
 
     async def _list_databases(self) -> None:
@@ -192,9 +194,6 @@ class ObjectSurvey:
         ]
         held = [listed for listed in page if packs.is_pack_key(listed[0])]
         late = await self.late_objects.find_late([*singles, *held])
-        if self._lost_time is not None or self.findings.source != self._database:
-            # This database does not know the objects of the lost one, late or not.
-            late = set()
         await self._survey_bodies(singles, {}, late)
         for start in range(0, len(held), REQUESTS_AT_ONCE):
             await self._survey_packs(held[start : start + REQUESTS_AT_ONCE], late)
@@ -447,7 +446,7 @@ class ObjectSurvey:
         self.findings.objects += len(page)
         self._progress.show(self.findings.objects)
         matched = await self._run_in_thread(self._plan.match_objects, page)
-        bodies_to_read = await self._choose_labels(page, matched)
+        bodies_to_read = await self._choose_labels(page, matched, late)
         labels = await self._ask_for_each(bodies_to_read, lambda listed: self._read_label(listed[0], labels_by_key))
         for listed, text in zip(bodies_to_read, labels, strict=True):
             if text == UPLOAD_LABEL:
@@ -469,9 +468,11 @@ class ObjectSurvey:
             else:
                 self.findings.deleted_count += 1
 
-    async def _choose_labels(self, page: Sequence[ListedObject], matched: Container[str]) -> list[ListedObject]:
+    async def _choose_labels(
+        self, page: Sequence[ListedObject], matched: Container[str], late: Container[str]
+    ) -> list[ListedObject]:
         """Return the bodies whose labels may name a message that neither the plan nor the database has."""
-        bodies = [listed for listed in page if find_scope(listed[0]) is not None and self._may_be_lost(listed)]
+        bodies = [one for one in page if find_scope(one[0]) is not None and (one[0] in late or self._may_be_lost(one))]
         planned = [listed for listed in bodies if listed[0] in matched]
         shared = await self._run_in_thread(self._labels.find_shared, planned)
         # If several messages share a body, the catalogue may have only the first one.
