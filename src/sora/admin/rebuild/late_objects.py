@@ -18,8 +18,8 @@ from sora.mail.catalogue import SEEN_KEY
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
 
-_HEADER: Final = struct.Struct(">8sd")
-"""The digest of the name of the database whose rebuild has written the list, and the time from which it counts."""
+_HEADER: Final = struct.Struct(">8s8sd")
+"""Digests of the names of the rebuilt database and of its source, and the time from which the list counts."""
 _DIGEST_SIZE: Final = 8
 
 
@@ -27,24 +27,27 @@ class LateObjectFinder:
     """Reads and writes the object `SEEN_KEY`: a header, and the digests of the keys of objects."""
 
     def __init__(self, plan: RebuildPlan, store: MailStore, thread: BlockingRunner, database: str) -> None:
-        self._database = _make_digest(database)
+        self._database = self._source = _make_digest(database)
         self._plan = plan
         self._store = store
         self._run_in_thread = thread
         self._since = 0.0
         """The mail of older objects is in a catalogue, or was deleted."""
         self.has_list = False
-        """Whether an earlier run for this database has recorded what it has seen."""
+        """Whether an earlier run of this rebuild has recorded what it has seen."""
 
-    async def read_list(self, objects: ObjectStore, catalogued_until: float) -> None:
-        """Read what earlier rebuilds have seen. Raises `Corrupt`."""
-        self._since = catalogued_until
+    async def read_list(self, objects: ObjectStore, source: str, catalogued_until: float) -> None:
+        """Read what earlier runs have seen. `source` names the catalogues of this run. Raises `Corrupt`."""
+        self._source, self._since = _make_digest(source), catalogued_until
         if (data := await objects.get(SEEN_KEY)) is None:
             return
         if len(data) < _HEADER.size or len(data) % _DIGEST_SIZE:
             raise Corrupt("the list of the objects that a rebuild has seen cannot be read")
-        database, self._since = _HEADER.unpack_from(data)
-        self.has_list = database == self._database
+        database, listed_source, since = _HEADER.unpack_from(data)
+        # A catalogue that has arrived since then judges all objects anew.
+        if database != self._database or self._source not in (listed_source, self._database):
+            return
+        self._source, self._since, self.has_list = listed_source, since, True
         digests = (data[at : at + _DIGEST_SIZE] for at in range(_HEADER.size, len(data), _DIGEST_SIZE))
         await self._run_in_thread(self._plan.add_earlier_digests, digests)
 
@@ -59,7 +62,7 @@ class LateObjectFinder:
     async def write_list(self, objects: ObjectStore) -> None:
         """Record what this run has seen."""
         digests = await self._run_in_thread(self._plan.join_seen_digests)
-        await objects.put(SEEN_KEY, _HEADER.pack(self._database, self._since) + digests)
+        await objects.put(SEEN_KEY, _HEADER.pack(self._database, self._source, self._since) + digests)
 
 
 def _make_digest(text: str) -> bytes:

@@ -158,7 +158,7 @@ class ObjectSurvey:
         until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
         is_complete = bool(databases) and all(databases[name] for name in others or databases)
         try:
-            await self.late_objects.read_list(self._objects, until)
+            await self.late_objects.read_list(self._objects, self.findings.source, until)
         except Corrupt as error:
             self.findings.notices.append(f"{catalogue.SEEN_KEY}: {error}, so bodies that arrived late are not found")
         if self._gaps or self._absent_records:
