@@ -13,7 +13,7 @@ from sora.core.errors import Busy, NoSuchAccount, SoraError
 from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.catalogue import CatalogueStore, ExaminedAccount
 
 log = Logger()

@@ -7,8 +7,8 @@ from typing import Final
 from twisted.internet.interfaces import IReactorTime
 
 from sora.jobs.worker import BackgroundWorker
-from sora.mail.catalogue import CatalogueWriter
 from sora.mail.catalogue_supplements import encode_supplement, make_supplement_key, make_supplements_prefix
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.catalogue import CatalogueStore
 from sora.storage.interfaces.objects import ObjectStore
 

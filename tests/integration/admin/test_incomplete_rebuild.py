@@ -9,7 +9,8 @@ from twisted.internet.defer import fail, succeed
 from sora.admin.rebuild import label_reading
 from sora.core.errors import Corrupt, LimitReached, OverQuota
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, CatalogueWriter
+from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
@@ -214,6 +215,17 @@ class IncompleteRebuildTests(OwnerCase):
         await self.objects.put(key, data, label)
         await self.rebuild()
         self.assertEqual(await self.count_messages(), {ANNA: 2, BOB: 0})
+
+    async def test_run_on_an_empty_bucket_warns_and_lets_no_deleted_mail_count_as_late(self) -> None:
+        await self.give_mail_to_anna()
+        await self.delete_message(1)
+        await self.catalogue()
+        self.lose_database()
+        unmounted = self.patch(self.objects, "list_keys", lambda **_: succeed([]))
+        self.assertIn("is empty", (await self.rebuild())[0].notices[0])
+        unmounted.restore()
+        await self.rebuild()
+        self.assertEqual(await self.count_messages(), {ANNA: 1, BOB: 0})
 
     async def test_shared_mailbox_gets_no_mail_of_an_unknown_place(self) -> None:
         await add_unclaimed_body(self.objects)

@@ -23,7 +23,8 @@ from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail import storage_check
 from sora.mail.append import Appender
-from sora.mail.catalogue import GONE_PREFIX, CatalogueWriter
+from sora.mail.catalogue import GONE_PREFIX
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.storage_check import StorageCheck
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox

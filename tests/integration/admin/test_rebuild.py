@@ -23,7 +23,7 @@ from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
 from sora.mail.append import Appender
 from sora.mail.body_reader import CachedBodyReader
-from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import MailboxExporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore

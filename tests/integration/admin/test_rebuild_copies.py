@@ -11,7 +11,8 @@ from sora.admin.rebuild import label_reading
 from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue_supplements import SupplementWriter
-from sora.mail.catalogue import PREFIX, CatalogueWriter
+from sora.mail.catalogue import PREFIX
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import LostMailbox, MailboxImporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage

@@ -10,7 +10,7 @@ from twisted.internet import reactor
 from sora.admin.rebuild import label_reading
 from sora.core.ids import AccountId
 from sora.core.password_marker import make_marker
-from sora.mail import catalogue, object_labels
+from sora.mail import catalogue, catalogue_writer, object_labels
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
@@ -24,8 +24,8 @@ SECRET, LARGE = make_message("Secret"), make_message("Payslip", size=2 * SMALL)
 
 async def write_earlier_catalogue(case: Any, account: AccountId) -> None:
     """Write the catalogue of a test case as programs did that knew mailboxes only by their UIDVALIDITY."""
-    earlier = case.patch(catalogue, "derive_uid_validity", lambda shared, _: shared)
-    writer = catalogue.CatalogueWriter(case.store, case.objects)
+    earlier = case.patch(catalogue_writer, "derive_uid_validity", lambda shared, _: shared)
+    writer = catalogue_writer.CatalogueWriter(case.store, case.objects)
     key = catalogue.make_account_key((await writer.confirm_origin()).name, account)
     await writer.write_all_accounts()
     earlier.restore()

@@ -10,7 +10,7 @@ from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
 from sora.mail.append import Appender
-from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from tests.contract.base import ADDRESS, FIRST, HASH

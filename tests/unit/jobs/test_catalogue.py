@@ -10,7 +10,8 @@ from sora.core.errors import ObjectStoreUnavailable
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue import CatalogueKeeper
 from sora.mail import catalogue
-from sora.mail.catalogue import CatalogueWriter, decode_part, decode_record
+from sora.mail.catalogue import decode_part, decode_record
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox
 from tests.contract.mail import new_message

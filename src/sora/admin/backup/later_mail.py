@@ -17,7 +17,7 @@ from sora.app.wiring.storage import OpenStorage, open_database
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
 from sora.core.ids import BodyId
-from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import encode_label
 from sora.storage.postgres.connection.settings import DatabaseSettings
 

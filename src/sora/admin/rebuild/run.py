@@ -19,8 +19,8 @@ from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.account_settings import list_missing_members
-from sora.mail.catalogue import CatalogueWriter
 from sora.mail.catalogue_supplements import SUPPLEMENTS_PART
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus

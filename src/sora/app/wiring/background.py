@@ -32,7 +32,7 @@ from sora.jobs.upload import Uploader
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.attachment_reader import AttachmentReader
 from sora.mail.body_reader import CachedBodyReader
-from sora.mail.catalogue import CatalogueWriter
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.description_renewal import DescriptionRenewer
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.text_reader import TextReader
