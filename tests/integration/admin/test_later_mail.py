@@ -370,6 +370,10 @@ class LaterMailTests(LaterMailCase):
         )
         self.assertEqual([finding async for finding in check.list_findings()], [])
 
+    async def test_restore_without_any_catalogue_does_not_warn(self) -> None:
+        self.name = self.create_database()
+        self.assertEqual((await self.replace_database(replace=False)).later.warnings, [])
+
     async def test_import_after_a_restore_takes_no_deleted_mail_for_a_late_body(self) -> None:
         uid = await self.append("deleted")
         await save_present_mail(OpenStores(self.store, self.objects))

@@ -171,11 +171,16 @@ class ObjectSurvey:
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in self._list_pages(""):
             await self._survey_page(page)
+        if self._lost_time is None and not others:
+            await self._report_missing_catalogue()
+        return self.findings
+
+    async def _report_missing_catalogue(self) -> None:
+        """Warn of a rebuild without any record. After a restore that is usual: a backup has no catalogue."""
         if not self.findings.objects and not self.findings.databases:
             self.findings.notices.append("the object store is empty: is it the right one, and is its disk mounted?")
-        elif self.findings.objects and not others and not await self._run_in_thread(self._plan.find_latest_time):
+        elif self.findings.objects and not await self._run_in_thread(self._plan.find_latest_time):
             self.findings.notices.append("the catalogue describes no account, so settings and later moves are unknown")
-        return self.findings
 
     async def _list_databases(self) -> None:
         databases, retired = self.findings.databases, self.findings.retired
