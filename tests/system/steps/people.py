@@ -2,6 +2,7 @@
 
 from functools import partial
 
+from tests.system.checks import check_relay
 from tests.system.clients import JmapSocket, eventually, expect, make_basic_header, request
 from tests.system.model import CATCH_ALL, DOMAIN, OUTSIDE, Person, Team
 from tests.system.steps.table import step
@@ -146,6 +147,9 @@ def delete_account(world: World) -> None:
     person = world.pick_person(lambda one: not one.is_from_directory)
     require(sum(map(is_local, world.model.list_present())) > 2)
     address, how = person.address, "" if person.is_held else world.pick(("", "", "free_address", "purge"))
+    if OUTSIDE in person.targets:
+        # A copy that is still in the queue would wait there (sending-rules.md).
+        eventually(partial(check_relay, world))
     if how == "purge" and not world.installation.has_cells:
         world.wait_for_new_accounts(person.cell)
     if person.is_list and not how:
