@@ -43,6 +43,7 @@ from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.mail_files.reading import examine_all
 from sora.admin.quickstart.unit import ACCOUNT
+from sora.admin.rebuild.late_objects import keep_late_bodies
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
@@ -244,6 +245,7 @@ class RestoreRun:
         try:
             async with open_storage(self._configuration, settings, self._reactor) as storage:
                 await save_present_mail(storage)
+                await keep_late_bodies(storage.store, storage.objects, self._reactor)
         except (SoraError, psycopg2.Error) as error:
             if needs_all and isinstance(error, SoraError) and error.temporary:
                 advice = "try again, or give it up with --without-later-mail"

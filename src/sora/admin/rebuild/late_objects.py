@@ -6,6 +6,7 @@ deleted. So a rebuild records the objects that it has seen, and a later run take
 
 import struct
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Final
 
 from blake3 import blake3
@@ -13,14 +14,22 @@ from blake3 import blake3
 from sora.admin.migration.bulk_run import BlockingRunner
 from sora.admin.rebuild.label_reading import ListedObject
 from sora.admin.rebuild.plan import RebuildPlan
+from sora.aio import Reactor
 from sora.core.errors import Corrupt
-from sora.mail.catalogue import SEEN_KEY
+from sora.mail.catalogue import PREFIX, SEEN_KEY, UNCLAIMED_KEY
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, PackStore
+from sora.storage.packs import is_pack_key
+from sora.storage.text_packs import TEXT_PACK_PREFIX
 
 _HEADER: Final = struct.Struct(">8s8sd")
 """Digests of the names of the rebuilt database and of its source, and the time from which the list counts."""
 _DIGEST_SIZE: Final = 8
+_PAGE_SIZE: Final = 1_000
+_OTHER_PREFIXES: Final = (PREFIX, TEXT_PACK_PREFIX)
+"""Objects that hold no bodies."""
 
 
 class LateObjectFinder:
@@ -63,6 +72,28 @@ class LateObjectFinder:
         """Record what this run has seen."""
         digests = await self._run_in_thread(self._plan.join_seen_digests)
         await objects.put(SEEN_KEY, _HEADER.pack(self._database, self._source, self._since) + digests)
+
+
+async def keep_late_bodies(store: MailStore, objects: PackStore, clock: Reactor) -> None:
+    """Record late bodies as ownerless before a restore, because only the database that it replaces can tell them."""
+    plan, thread = RebuildPlan(), FileThreads(clock, 1, "plan")
+    keys: set[str] = set()
+    try:
+        database = (await CatalogueWriter(store, objects).read_origin()).name
+        finder, after = LateObjectFinder(plan, store, thread.run, database), ""
+        with suppress(Corrupt):
+            await finder.read_list(objects, database, 0.0)
+        while finder.has_list and (page := await objects.list_keys(prefix="", after=after, limit=_PAGE_SIZE)):
+            after = page[-1][0]
+            for key in await finder.find_late([one for one in page if not one[0].startswith(_OTHER_PREFIXES)]):
+                with suppress(Corrupt):
+                    keys |= {body.key for body in await objects.list_packed_bodies(key)} if is_pack_key(key) else {key}
+    finally:
+        thread.stop()
+        plan.close()
+    if keys:
+        keys.update((await objects.get(UNCLAIMED_KEY) or b"").decode().splitlines())
+        await objects.put(UNCLAIMED_KEY, "\n".join(sorted(keys)).encode())
 
 
 def _make_digest(text: str) -> bytes:
