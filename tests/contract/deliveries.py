@@ -6,8 +6,8 @@ from typing import Any
 from sora.core.flags import DELETED
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate, DeliveryQuery, MessageLocation
-from sora.storage.interfaces.model import InsertedMessage
-from tests.contract.base import ADDRESS, StoreContract
+from sora.storage.interfaces.model import InsertedMessage, NewMailbox
+from tests.contract.base import ADDRESS, HASH, StoreContract
 from tests.contract.mail import new_message
 
 
@@ -38,6 +38,7 @@ class DeliveriesContract(StoreContract):
         }
         if stored is not None and stored.body is not None:
             told |= {"uid_validity": stored.uid_validity, "uid": int(stored.uid), "body": stored.body.id}
+            told["mailbox_id"] = stored.mailbox
         return Delivery(**{**told, **different})
 
     async def trace(self, **sought: Any) -> list[str]:
@@ -65,6 +66,16 @@ class DeliveriesContract(StoreContract):
         [found] = await deliveries.list_deliveries(DeliveryQuery(queue_id="4VfX2s"), limit=9)
         assert found.removal is not None
         self.assertEqual((found.locations, found.removal.by, found.removal.protocol), ((), ADDRESS, "imap"))
+
+    async def test_delivery_log_names_no_other_mailbox_with_the_same_uidvalidity(self) -> None:
+        other = await self.store.accounts.create("carl@example.org", HASH, [NewMailbox("INBOX")])
+        diary = await self.store.mailboxes.create(other, NewMailbox("Diary"))
+        for mailbox in (diary.id, self.inbox, self.work):
+            await self.store.mailboxes.adopt_uid_numbering(mailbox, 14, 1)
+        [stored] = await self.insert(new_message(self.work))
+        await self.store.deliveries.add([self.delivery(stored)])
+        found = await self.store.deliveries.list_deliveries(DeliveryQuery(queue_id="4VfX2s"), limit=9)
+        self.assertEqual([one.mailbox for one in found], ["Work"])
 
     async def test_delivery_log_can_be_filtered_by_each_supported_field(self) -> None:
         now = self.now

@@ -107,6 +107,29 @@ class MailboxesContract(StoreContract):
         self.assertEqual((new.uid_validity, list((await self.open_mailbox()).columns.uids)), (validity, [1, 2, 100]))
         self.assertGreater((await self.store.mailboxes.create(self.account, NewMailbox("Next"))).uid_validity, validity)
 
+    async def import_mailboxes(self, *names: str) -> None:
+        """Create mailboxes that all have the UIDVALIDITY 14."""
+        for name in names:
+            row = await self.store.mailboxes.create(self.account, NewMailbox(name))
+            await self.store.mailboxes.adopt_uid_numbering(row.id, 14, 1)
+
+    async def keeps_uid_validity(self, old: str, new: str) -> bool:
+        before = await self.read_row(old)
+        await self.store.mailboxes.rename(self.account, old, new)
+        return (await self.read_row(new)).uid_validity == before.uid_validity
+
+    async def test_imported_mailboxes_that_swap_names_get_new_uidvalidities(self) -> None:
+        await self.import_mailboxes("A", "A/Sub", "B", "B/Sub", "B/Other")
+        renames = [("A", "C"), ("C", "A"), ("A", "C"), ("B", "A"), ("C", "B")]
+        self.assertEqual([await self.keeps_uid_validity(*names) for names in renames], [True] * 3 + [False] * 2)
+        rows = [await self.read_row(name) for name in ("A/Sub", "B/Sub", "A/Other")]
+        self.assertEqual([row.uid_validity == 14 for row in rows], [False, False, True])
+
+    async def test_imported_mailbox_that_takes_the_name_of_a_deleted_one_gets_a_new_uidvalidity(self) -> None:
+        await self.import_mailboxes("A", "B")
+        await self.store.mailboxes.delete(self.account, "A", self.actor)
+        self.assertFalse(await self.keeps_uid_validity("B", "A"))
+
     # Covers V9 of docs/develop/test-cases.md.
     async def test_recreating_an_imported_mailbox_gives_it_a_greater_uidvalidity(self) -> None:
         validity = (await self.read_row()).uid_validity + 100_000_000

@@ -6,7 +6,9 @@ from twisted.trial import unittest
 
 from sora.aio import sleep
 from sora.core.ids import MailboxId
+from sora.storage.interfaces.deliveries import DeliveryQuery
 from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 from sora.storage.postgres.sql_store import StoragePolicy
@@ -17,7 +19,7 @@ from tests.contract.annotations import AnnotationsContract
 from tests.contract.api_keys import ApiKeysContract
 from tests.contract.audit_trail import AuditTrailContract
 from tests.contract.backups import BackupsContract
-from tests.contract.base import ADDRESS, StoreContract
+from tests.contract.base import ADDRESS, HASH, StoreContract
 from tests.contract.blobs import UploadedBlobsContract
 from tests.contract.bodies import BodiesContract
 from tests.contract.catalogue import CatalogueContract
@@ -163,6 +165,15 @@ class PostgresUploadsTests(PostgresStoreSetup, UploadsContract, unittest.TestCas
 
 class PostgresDeliveriesTests(PostgresStoreSetup, DeliveriesContract, unittest.TestCase):
     """Records of deliveries in PostgreSQL."""
+
+    async def test_entry_of_an_earlier_program_names_only_an_unambiguous_mailbox_of_its_account(self) -> None:
+        other = await self.store.accounts.create("carl@example.org", HASH, [NewMailbox("INBOX")])
+        await self.store.deliveries.add([self.delivery(uid_validity=14, uid=1)])
+        names = []
+        for mailbox in ((await self.store.mailboxes.find(other, "INBOX")).id, self.work, self.inbox):
+            await self.store.mailboxes.adopt_uid_numbering(mailbox, 14, 1)
+            names += [one.mailbox for one in await self.store.deliveries.list_deliveries(DeliveryQuery(), limit=9)]
+        self.assertEqual(names, [None, "Work", None])
 
     async def test_delivery_log_accepts_an_entry_while_its_daily_partition_is_being_created(self) -> None:
         # Another test may have created the partitions of the coming days.

@@ -58,7 +58,7 @@ class MemoryDeliveries:
     def _trace_delivery(self, id: int, one: Delivery) -> TracedDelivery:
         state = self._state
         mailboxes = [*state.mailboxes.values(), *(former.mailbox for former in state.deleted_mailboxes.values())]
-        names = [mailbox.name for mailbox in mailboxes if mailbox.uid_validity == one.uid_validity]
+        names = [mailbox.name for mailbox in mailboxes if mailbox.id == one.mailbox_id]
         now = sorted(
             (mailbox.name, message.uid)
             for mailbox in state.mailboxes.values()

@@ -193,6 +193,7 @@ class MemoryMailboxes:
         left = mailbox.messages.values()
         state.make_tombstones(mailbox, left, modseq=mailbox.raise_modseq(), actor=actor, departure=Departure.DELETE)
         state.deleted_mailboxes[mailbox.id] = StoredDeletedMailbox(mailbox, state.seconds(), actor)
+        state.get_account(account).former_names[name, mailbox.uid_validity] = mailbox.id
         del siblings[name]
         del state.mailboxes[mailbox.id]
         state.record_audit_event(make_message_event("delete mailbox", mailbox.id, (), actor, state.now()))
@@ -213,8 +214,13 @@ class MemoryMailboxes:
         moving = [name for name in owner.mailboxes if name == old or name.startswith(old + "/")]
         moved = [owner.mailboxes.pop(name) for name in moving]
         for mailbox in moved:
+            owner.former_names[mailbox.name, mailbox.uid_validity] = mailbox.id
+        for mailbox in moved:
             mailbox.name = new + mailbox.name[len(old) :]
             owner.mailboxes[mailbox.name] = mailbox
+            if owner.former_names.get((mailbox.name, mailbox.uid_validity), mailbox.id) != mailbox.id:
+                mailbox.uid_validity = state.take_uid_validity()
+                state.announce((mailbox.id, 0))
         for parent in parents:
             _add_one_mailbox(state, owner, NewMailbox(parent))
         state.announce((get_account_feed_id(account), 0))

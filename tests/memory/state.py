@@ -258,6 +258,8 @@ class StoredAccount:
     status: AccountStatus = AccountStatus.ACTIVE
     deleted_at: float | None = None
     subscriptions: set[str] = attrs.Factory(set)
+    former_names: dict[tuple[str, int], MailboxId] = attrs.Factory(dict)
+    """The mailbox that has last given up each name, by that name and its UIDVALIDITY."""
     mailboxes: dict[str, StoredMailbox] = attrs.Factory(dict)
     quota: dict[str, int | None] = attrs.Factory(dict)
     """The limits of this account by name. The defaults apply to the others."""

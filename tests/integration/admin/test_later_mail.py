@@ -86,11 +86,12 @@ class LaterMailCase(BackupCase):
         await writer.write_all_accounts()
         return origin.name
 
-    async def import_objects(self) -> RebuildTotals:
+    async def import_objects(self, owner: str | None = None) -> RebuildTotals:
         self.shown_problems: list[str] = []
         stores = OpenStores(self.store, PackingObjectStore(self.objects))
         async with open_bulk_run(stores, self.configure(self.name), reactor) as run:
-            return await run_rebuild(run, RebuildOptions(folder="Recovered", on_problem=self.shown_problems.append))
+            options = RebuildOptions(folder="Recovered", owner=owner, on_problem=self.shown_problems.append)
+            return await run_rebuild(run, options)
 
     async def lose_and_rebuild_database(self) -> RebuildTotals:
         await self.store.stop()
@@ -382,6 +383,23 @@ class LaterMailTests(LaterMailCase):
         await self.import_objects()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    async def test_body_that_arrives_between_a_rebuild_and_a_restore_is_kept_for_the_operator(self) -> None:
+        await self.write_catalogue()
+        await self.append("late")
+        no_catalogue = self.patch(CatalogueWriter, "write_all_accounts", lambda *_, **__: succeed(None))
+        await save_present_mail(OpenStores(self.store, self.objects))
+        no_catalogue.restore()
+        raw = message("late")
+        [key] = [key for key, _, _ in await self.objects.list_keys() if blake3(raw).hexdigest() in key]
+        label = await self.objects.read_label(key)
+        await self.objects.delete([key])
+        await self.lose_and_rebuild_database()
+        await self.objects.put(key, raw, label)
+        result = await self.replace_database()
+        self.assertIn("1 later messages have no known owner", "".join(result.later.warnings))
+        await self.import_objects(owner=ANN)
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann recovered late"])
+
     async def test_numbers_rise_in_each_restore_also_for_a_mailbox_that_was_deleted_in_between(self) -> None:
         await self.replace_database()
         for _ in range(2):
@@ -425,14 +443,30 @@ class ImportedMailboxTests(LaterMailCase):
         self.settings = attrs.evolve(self.settings, name=self.name)
         await self.back_up(self.repository)
 
+    def rename_as_earlier_program(self, *renames: tuple[str, str]) -> None:
+        """Rename mailboxes without giving any a new UIDVALIDITY."""
+        for old, new in renames:
+            server().execute(self.name, "UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
+
     async def test_renamed_and_shared_mailboxes_get_their_own_later_mail(self) -> None:
         await self.append("shared", "Team")
         await self.append("private", "Work")
-        for old, new in (("Team", "Former"), ("Work", "Team")):
-            server().execute(self.name, "UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
+        self.rename_as_earlier_program(("Team", "Former"), ("Work", "Team"))
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann team shared", "ann work private"])
         self.assertEqual(server().execute(self.name, "SELECT DISTINCT uid_validity FROM mailboxes"), [(1,)])
+
+    async def test_mailbox_that_a_rename_has_renumbered_keeps_its_later_mail_private(self) -> None:
+        await self.append("saved", "Work")
+        await self.back_up(self.repository)
+        await self.append("private", "Work")
+        await self.write_catalogue()
+        for old, new in (("Team", "Former"), ("Work", "Team")):
+            await self.store.mailboxes.rename(self.account, old, new)
+        await self.append("later", "Team")
+        await self.replace_database()
+        later = ["ann team (later) later", "ann team (later) private"]
+        self.assertEqual(self.list_contents(), ["ann inbox old", *later, "ann work saved"])
 
     async def lose_database_and_restore(self) -> None:
         """Restore the backup into an empty database. The object store has the later mail, but no later record."""
@@ -443,8 +477,7 @@ class ImportedMailboxTests(LaterMailCase):
 
     async def test_private_mail_stays_private_if_mailboxes_swap_names_after_the_last_record(self) -> None:
         await self.write_catalogue()
-        for old, new in (("Team", "Former"), ("Work", "Team"), ("Former", "Work")):
-            await self.store.mailboxes.rename(self.account, old, new)
+        self.rename_as_earlier_program(("Team", "Former"), ("Work", "Team"), ("Former", "Work"))
         await self.append("private", "Team")
         await self.append("shared", "Work")
         await self.lose_database_and_restore()
@@ -455,7 +488,7 @@ class ImportedMailboxTests(LaterMailCase):
         await self.back_up(self.repository)
         await self.store.mailboxes.delete(self.account, "Team", NOBODY)
         await self.append("private", "Work")
-        await self.store.mailboxes.rename(self.account, "Work", "Team")
+        self.rename_as_earlier_program(("Work", "Team"))
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann work private"])
 

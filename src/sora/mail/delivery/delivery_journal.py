@@ -90,7 +90,8 @@ def _make_record(
         delivery.fate = DeliveryFate.DUPLICATE if outcome.is_duplicate else DeliveryFate.STORED
         delivery.body = None if outcome.body is None else outcome.body.id
         if outcome.uid:
-            delivery.uid_validity, delivery.uid = outcome.uid_validity, outcome.uid
+            delivery.mailbox_id, delivery.uid = outcome.mailbox, outcome.uid
+            delivery.uid_validity = outcome.uid_validity
     elif isinstance(outcome, SoraError):
         delivery.fate = DeliveryFate.DEFERRED if outcome.temporary else DeliveryFate.REFUSED
         delivery.error = (str(outcome) or type(outcome).__name__)[:ERROR_MAX]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 
 import attrs
 
-from sora.core.ids import AccountId, BodyId
+from sora.core.ids import AccountId, BodyId, MailboxId
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
@@ -46,12 +46,14 @@ class Delivery:
     protocol: str
     fate: DeliveryFate
     uid_validity: int | None = None
-    """UIDVALIDITY of the mailbox with the stored message. It is unique among all mailboxes."""
+    """UIDVALIDITY of the mailbox with the stored message."""
     uid: int | None = None
     body: BodyId | None = None
     reasons: tuple[str, ...] = ()
     """The actions of filter scripts, each with the script line."""
     error: str = ""
+    mailbox_id: MailboxId | None = None
+    """The mailbox with the stored message."""
 
 
 @attrs.frozen

@@ -16,11 +16,11 @@ from sora.storage.postgres.sql_store import SqlStore
 
 _ADD: Final = BinaryStatement("""
 INSERT INTO deliveries (at, queue_id, message_id, sender, recipient, account_id, address, peer, protocol, fate,
-                        uid_validity, uid, body_id, reasons, error)
+                        uid_validity, uid, body_id, reasons, error, mailbox_id)
 SELECT * FROM unnest(%(ats)s::timestamptz[], %(queue_ids)s::text[], %(message_ids)s::text[], %(senders)s::text[],
                      %(recipients)s::text[], %(accounts)s::bigint[], %(addresses)s::text[], %(peers)s::text[],
                      %(protocols)s::text[], %(fates)s::text[], %(uid_validities)s::bigint[], %(uids)s::bigint[],
-                     %(bodies)s::bigint[], %(reasons)s::text[], %(errors)s::text[])
+                     %(bodies)s::bigint[], %(reasons)s::text[], %(errors)s::text[], %(mailboxes)s::bigint[])
 """)
 _CONDITIONS: Final = {
     "queue_id": "queue_id = %(queue_id)s",
@@ -34,14 +34,19 @@ _CONDITIONS: Final = {
     "until": "at < %(until)s",
     "before": "id < %(before)s",
 }
+# Rows of earlier programs have only the UIDVALIDITY of their mailbox, which imported mailboxes can share.
 _TRACE: Final = """
 SELECT d.id, d.at, d.queue_id, d.message_id, d.sender, d.recipient, d.account_id, d.address, d.peer, d.protocol,
-       d.fate, d.uid_validity, d.uid, d.body_id, string_to_array(d.reasons, E'\\n'), d.error,
+       d.fate, d.uid_validity, d.uid, d.body_id, string_to_array(d.reasons, E'\\n'), d.error, d.mailbox_id,
        coalesce(b.name, f.name), p.places, t.expunged_at, t.who_address, t.protocol, t.session
   FROM (SELECT * FROM deliveries{where} ORDER BY id DESC LIMIT %(limit)s) AS d
-  LEFT JOIN mailboxes AS b ON b.uid_validity = d.uid_validity
-  LEFT JOIN LATERAL (SELECT name FROM former_mailboxes WHERE b.id IS NULL AND uid_validity = d.uid_validity
-                      ORDER BY deleted_at DESC LIMIT 1) AS f ON true
+  LEFT JOIN LATERAL (SELECT min(x.id) AS id
+                       FROM (SELECT id, account_id, uid_validity FROM mailboxes UNION ALL
+                             SELECT id, account_id, uid_validity FROM former_mailboxes) AS x
+                      WHERE d.mailbox_id IS NULL AND x.account_id = d.account_id AND x.uid_validity = d.uid_validity
+                     HAVING count(*) = 1) AS own ON true
+  LEFT JOIN mailboxes AS b ON b.id = coalesce(d.mailbox_id, own.id)
+  LEFT JOIN former_mailboxes AS f ON f.id = coalesce(d.mailbox_id, own.id)
  CROSS JOIN LATERAL (SELECT json_agg(json_build_array(x.name, m.uid) ORDER BY x.name, m.uid)::text AS places
                        FROM messages AS m JOIN mailboxes AS x ON x.id = m.mailbox_id
                       WHERE m.body_id = d.body_id AND x.account_id IN (d.account_id, b.account_id)) AS p
@@ -87,6 +92,7 @@ class PostgresDeliveries(SqlStore):
                 "bodies": format_integers([delivery.body for delivery in deliveries]),
                 "reasons": make_text_array(["\n".join(delivery.reasons) for delivery in deliveries]),
                 "errors": make_text_array([delivery.error for delivery in deliveries]),
+                "mailboxes": format_integers([delivery.mailbox_id for delivery in deliveries]),
             },
             mailboxes=(),
         )
@@ -111,8 +117,8 @@ class PostgresDeliveries(SqlStore):
 
 
 def _make_traced(row: tuple[Any, ...]) -> TracedDelivery:
-    id, *delivery = row[:16]
-    mailbox, places, *removed = row[16:]
+    id, *delivery = row[:17]
+    mailbox, places, *removed = row[17:]
     return TracedDelivery(
         id=id,
         delivery=make_value(Delivery, delivery),

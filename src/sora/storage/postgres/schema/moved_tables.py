@@ -93,6 +93,7 @@ MOVED_TABLES: Final = (
     MovedTable("share_notifications", AccountPart.RIGHTS),
     MovedTable("uploaded_blobs", AccountPart.SIGN_INS, object_column="object_key", has_large_rows=True),
     MovedTable("former_mailboxes", AccountPart.DELETED_MAIL),
+    MovedTable("former_names", AccountPart.BOOKKEEPING),
     MovedTable("mailboxes", AccountPart.MAIL, own_columns=_MAILBOX_COLUMNS, vacate="name = chr(1) || id"),
     MovedTable(
         "mailboxes",

@@ -123,6 +123,43 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION furnish_account IS 'Create the first mailboxes of an account that has only INBOX.';
 
+CREATE OR REPLACE FUNCTION record_former_names(account bigint, box_ids bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+BEGIN
+    INSERT INTO former_names (account_id, uid_validity, name_hash, mailbox_id)
+    SELECT account, b.uid_validity, sha256(convert_to(b.name, 'UTF8')), b.id FROM mailboxes AS b
+     WHERE b.id = ANY (box_ids)
+       AND b.uid_validity IN (SELECT uid_validity FROM mailboxes WHERE account_id = account
+                               GROUP BY uid_validity HAVING count(*) > 1)
+        ON CONFLICT DO NOTHING;
+END $$;
+COMMENT ON FUNCTION record_former_names IS
+    'Record the names that mailboxes are about to give up, if another one has the same UIDVALIDITY.';
+
+CREATE OR REPLACE FUNCTION renumber_renamed_mailboxes(account bigint, box_ids bigint[], names_max integer) RETURNS void
+LANGUAGE plpgsql AS $$
+DECLARE
+    -- A mailbox with a UIDVALIDITY of its own adds no more names.
+    is_full constant boolean := (SELECT count(*) FROM former_names WHERE account_id = account) > names_max;
+    renumbered bigint[];
+BEGIN
+    WITH changed AS (
+        UPDATE mailboxes AS b SET uid_validity = nextval('uid_validities')
+         WHERE b.id = ANY (box_ids)
+           AND (EXISTS (SELECT FROM former_names AS f
+                         WHERE f.account_id = account AND f.uid_validity = b.uid_validity
+                           AND f.name_hash = sha256(convert_to(b.name, 'UTF8')) AND f.mailbox_id <> b.id)
+                OR is_full AND EXISTS (SELECT FROM former_names AS f
+                                        WHERE f.account_id = account AND f.uid_validity = b.uid_validity))
+        RETURNING b.id)
+    SELECT array_agg(id) INTO renumbered FROM changed;
+    IF renumbered IS NOT NULL THEN
+        PERFORM announce(renumbered, array_fill(0::bigint, ARRAY[cardinality(renumbered)]));
+    END IF;
+END $$;
+COMMENT ON FUNCTION renumber_renamed_mailboxes IS
+    'Give a new UIDVALIDITY to the mailboxes whose name and UIDVALIDITY clients may know for other messages (RFC 9051 '
+    '2.3.1.1).';
+
 CREATE OR REPLACE FUNCTION delete_mailbox(
     account bigint, old_name text, who_account bigint, who_address text, protocol text, session text
 ) RETURNS bigint LANGUAGE plpgsql AS $$
@@ -143,6 +180,7 @@ BEGIN
                                   protocol, session, forgotten_modseq)
     VALUES (box.id, account, box.name, box.uid_validity, box.special_use, box.attic_id, delete_mailbox.who_account,
             delete_mailbox.who_address, delete_mailbox.protocol, delete_mailbox.session, box.forgotten_modseq);
+    PERFORM record_former_names(account, ARRAY[box.id]);
     DELETE FROM mailboxes WHERE id = box.id;
     PERFORM announce(ARRAY[box.id], ARRAY[0::bigint]);
     RETURN box.id;
@@ -152,6 +190,8 @@ COMMENT ON FUNCTION delete_mailbox IS 'Delete a mailbox and turn its messages in
 CREATE OR REPLACE FUNCTION rename_mailbox(
     account bigint, old_name text, new_name text, mailboxes_max integer, octets_max integer
 ) RETURNS void LANGUAGE plpgsql AS $$
+DECLARE
+    renamed bigint[];
 BEGIN
     PERFORM lock_mailbox_names(account);
     IF NOT EXISTS (SELECT FROM mailboxes WHERE account_id = account AND name = old_name) THEN
@@ -163,8 +203,11 @@ BEGIN
     IF starts_with(new_name, old_name || '/') THEN
         RAISE EXCEPTION USING ERRCODE = 'SO004', MESSAGE = 'a mailbox cannot be moved below itself';
     END IF;
-    UPDATE mailboxes SET name = new_name || substr(name, length(old_name) + 1)
+    SELECT array_agg(id) INTO renamed FROM mailboxes
      WHERE account_id = account AND (name = old_name OR (name > old_name || '/' AND name < old_name || '0'));
+    PERFORM record_former_names(account, renamed);
+    UPDATE mailboxes SET name = new_name || substr(name, length(old_name) + 1) WHERE id = ANY (renamed);
+    PERFORM renumber_renamed_mailboxes(account, renamed, mailboxes_max);
     INSERT INTO mailboxes (account_id, name) SELECT account, p FROM list_parent_names(new_name) AS p
         ON CONFLICT (account_id, name) DO NOTHING;
     IF EXISTS (SELECT FROM mailboxes WHERE account_id = account AND octet_length(name) > octets_max) THEN
