@@ -113,22 +113,32 @@ class MailboxesContract(StoreContract):
             row = await self.store.mailboxes.create(self.account, NewMailbox(name))
             await self.store.mailboxes.adopt_uid_numbering(row.id, 14, 1)
 
-    async def keeps_uid_validity(self, old: str, new: str) -> bool:
-        before = await self.read_row(old)
-        await self.store.mailboxes.rename(self.account, old, new)
-        return (await self.read_row(new)).uid_validity == before.uid_validity
+    async def assert_rename_is_refused(self, old: str, new: str) -> None:
+        with self.assertRaises(MailboxNameInvalid) as refusal:
+            await self.store.mailboxes.rename(self.account, old, new)
+        self.assertIn("mail programs would confuse", str(refusal.exception))
+        self.assertEqual((await self.read_row(old)).name, old)
 
-    async def test_imported_mailboxes_that_swap_names_get_new_uidvalidities(self) -> None:
-        await self.import_mailboxes("A", "A/Sub", "B", "B/Sub", "B/Other")
-        renames = [("A", "C"), ("C", "A"), ("A", "C"), ("B", "A"), ("C", "B")]
-        self.assertEqual([await self.keeps_uid_validity(*names) for names in renames], [True] * 3 + [False] * 2)
-        rows = [await self.read_row(name) for name in ("A/Sub", "B/Sub", "A/Other")]
-        self.assertEqual([row.uid_validity == 14 for row in rows], [False, False, True])
-
-    async def test_imported_mailbox_that_takes_the_name_of_a_deleted_one_gets_a_new_uidvalidity(self) -> None:
+    async def test_imported_mailbox_can_take_its_own_former_name_but_not_that_of_another(self) -> None:
         await self.import_mailboxes("A", "B")
-        await self.store.mailboxes.delete(self.account, "A", self.actor)
-        self.assertFalse(await self.keeps_uid_validity("B", "A"))
+        for old, new in (("A", "C"), ("C", "A"), ("A", "D")):
+            await self.store.mailboxes.rename(self.account, old, new)
+        await self.assert_rename_is_refused("B", "A")
+        await self.assert_rename_is_refused("B", "C")
+        await self.store.mailboxes.rename(self.account, "Work", "A")
+
+    async def test_rename_is_refused_if_a_mailbox_below_would_be_confused_with_a_deleted_one(self) -> None:
+        await self.import_mailboxes("A/Sub", "Work/Sub")
+        for name in ("A/Sub", "A"):
+            await self.store.mailboxes.delete(self.account, name, self.actor)
+        await self.assert_rename_is_refused("Work", "A")
+
+    async def test_name_that_was_given_up_while_the_other_imported_mailbox_was_deleted_counts_too(self) -> None:
+        await self.import_mailboxes("A", "B")
+        await self.store.mailboxes.delete(self.account, "B", self.actor)
+        await self.store.mailboxes.rename(self.account, "A", "Old")
+        await self.import_mailboxes("B")
+        await self.assert_rename_is_refused("B", "A")
 
     # Covers V9 of docs/develop/test-cases.md.
     async def test_recreating_an_imported_mailbox_gives_it_a_greater_uidvalidity(self) -> None:

@@ -5,6 +5,8 @@ from twisted.internet.defer import Deferred
 from twisted.trial import unittest
 
 from sora.aio import sleep
+from sora.core import limits
+from sora.core.errors import LimitReached
 from sora.core.ids import MailboxId
 from sora.storage.interfaces.deliveries import DeliveryQuery
 from sora.storage.interfaces.mail_store import MailStore
@@ -121,6 +123,17 @@ class PostgresCertificatesTests(PostgresStoreSetup, CertificatesContract, unitte
 class PostgresMailboxesTests(PostgresStoreSetup, MailboxesContract, unittest.TestCase):
     """Mailboxes in PostgreSQL."""
 
+    async def test_only_imported_mailboxes_have_a_limited_number_of_former_names(self) -> None:
+        await self.import_mailboxes("0", "Other")
+        count = len((await self.store.mailboxes.read_listing(self.account)).mailboxes)
+        self.patch(limits, "MAILBOXES_MAX", count)
+        for number in range(count):
+            await self.store.mailboxes.rename(self.account, str(number), str(number + 1))
+        with self.assertRaises(LimitReached):
+            await self.store.mailboxes.rename(self.account, str(count), "Last")
+        await self.store.mailboxes.delete(self.account, "Other", self.actor)
+        await self.store.mailboxes.rename(self.account, "Work", "Done")
+
 
 class PostgresMessagesTests(PostgresStoreSetup, MessagesContract, unittest.TestCase):
     """Messages in PostgreSQL."""
@@ -174,6 +187,12 @@ class PostgresDeliveriesTests(PostgresStoreSetup, DeliveriesContract, unittest.T
             await self.store.mailboxes.adopt_uid_numbering(mailbox, 14, 1)
             names += [one.mailbox for one in await self.store.deliveries.list_deliveries(DeliveryQuery(), limit=9)]
         self.assertEqual(names, [None, "Work", None])
+
+    async def test_entry_of_an_earlier_program_names_a_deleted_mailbox(self) -> None:
+        await self.store.deliveries.add([self.delivery(uid_validity=(await self.read_row("Work")).uid_validity, uid=1)])
+        await self.store.mailboxes.delete(self.account, "Work", self.actor)
+        [found] = await self.store.deliveries.list_deliveries(DeliveryQuery(), limit=9)
+        self.assertEqual(found.mailbox, "Work")
 
     async def test_delivery_log_accepts_an_entry_while_its_daily_partition_is_being_created(self) -> None:
         # Another test may have created the partitions of the coming days.

@@ -212,15 +212,14 @@ class MemoryMailboxes:
         parents = _list_missing_parents(owner, new)
         _check_mailbox_count(owner, parents)
         moving = [name for name in owner.mailboxes if name == old or name.startswith(old + "/")]
+        for one in map(owner.mailboxes.__getitem__, moving):
+            if owner.former_names.get((new + one.name[len(old) :], one.uid_validity), one.id) != one.id:
+                raise MailboxNameInvalid("mail programs would confuse this imported mailbox with an earlier one")
         moved = [owner.mailboxes.pop(name) for name in moving]
         for mailbox in moved:
             owner.former_names[mailbox.name, mailbox.uid_validity] = mailbox.id
-        for mailbox in moved:
             mailbox.name = new + mailbox.name[len(old) :]
             owner.mailboxes[mailbox.name] = mailbox
-            if owner.former_names.get((mailbox.name, mailbox.uid_validity), mailbox.id) != mailbox.id:
-                mailbox.uid_validity = state.take_uid_validity()
-                state.announce((mailbox.id, 0))
         for parent in parents:
             _add_one_mailbox(state, owner, NewMailbox(parent))
         state.announce((get_account_feed_id(account), 0))

@@ -13,8 +13,10 @@ from twisted.internet.defer import succeed
 from sora.admin.backup import backup_location
 from sora.admin.backup import restore as restore_module
 from sora.admin.backup.later_mail import save_present_mail
+from sora.admin.backup.repository import BackupFailed
 from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_backup
 from sora.admin.migration.bulk_run import open_bulk_run
+from sora.admin.rebuild import late_objects
 from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate
@@ -86,12 +88,11 @@ class LaterMailCase(BackupCase):
         await writer.write_all_accounts()
         return origin.name
 
-    async def import_objects(self, owner: str | None = None) -> RebuildTotals:
+    async def import_objects(self) -> RebuildTotals:
         self.shown_problems: list[str] = []
         stores = OpenStores(self.store, PackingObjectStore(self.objects))
         async with open_bulk_run(stores, self.configure(self.name), reactor) as run:
-            options = RebuildOptions(folder="Recovered", owner=owner, on_problem=self.shown_problems.append)
-            return await run_rebuild(run, options)
+            return await run_rebuild(run, RebuildOptions(folder="Recovered", on_problem=self.shown_problems.append))
 
     async def lose_and_rebuild_database(self) -> RebuildTotals:
         await self.store.stop()
@@ -383,7 +384,8 @@ class LaterMailTests(LaterMailCase):
         await self.import_objects()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
-    async def test_body_that_arrives_between_a_rebuild_and_a_restore_is_kept_for_the_operator(self) -> None:
+    async def rebuild_without_body(self) -> tuple[str, bytes, str]:
+        """Rebuild while a message from after the catalogue is not in the bucket; returns its key, body and label."""
         await self.write_catalogue()
         await self.append("late")
         no_catalogue = self.patch(CatalogueWriter, "write_all_accounts", lambda *_, **__: succeed(None))
@@ -394,10 +396,36 @@ class LaterMailTests(LaterMailCase):
         label = await self.objects.read_label(key)
         await self.objects.delete([key])
         await self.lose_and_rebuild_database()
+        return key, raw, label
+
+    async def test_restore_is_refused_until_a_body_that_arrived_after_a_rebuild_is_imported(self) -> None:
+        await self.objects.put(*await self.rebuild_without_body())
+        with self.assertRaises(BackupFailed) as refusal:
+            await self.replace_database()
+        self.assertIn("run `sora-admin import-s3` first", str(refusal.exception))
+        await self.import_objects()
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann recovered late"])
+
+    async def test_late_body_does_not_stop_a_restore_without_later_mail(self) -> None:
+        await self.objects.put(*await self.rebuild_without_body())
+        await self.replace_database(with_later_mail=False)
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def test_orphan_from_long_after_a_rebuild_does_not_stop_a_restore(self) -> None:
+        await self.objects.put(*await self.rebuild_without_body())
+        self.patch(late_objects, "_COPY_TIME_MAX", -1.0)
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def test_body_that_is_copied_with_its_time_after_a_rebuild_and_a_restore_returns(self) -> None:
+        before = time.time()
+        key, raw, label = await self.rebuild_without_body()
+        await self.replace_database()
         await self.objects.put(key, raw, label)
-        result = await self.replace_database()
-        self.assertIn("1 later messages have no known owner", "".join(result.later.warnings))
-        await self.import_objects(owner=ANN)
+        [path] = self.directory.rglob(f"*{key.rpartition('/')[2]}")
+        os.utime(path, (before, before))
+        await self.import_objects()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann recovered late"])
 
     async def test_numbers_rise_in_each_restore_also_for_a_mailbox_that_was_deleted_in_between(self) -> None:
@@ -444,7 +472,7 @@ class ImportedMailboxTests(LaterMailCase):
         await self.back_up(self.repository)
 
     def rename_as_earlier_program(self, *renames: tuple[str, str]) -> None:
-        """Rename mailboxes without giving any a new UIDVALIDITY."""
+        """Rename mailboxes, also to a name that another one had with the same UIDVALIDITY."""
         for old, new in renames:
             server().execute(self.name, "UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
 
@@ -455,18 +483,6 @@ class ImportedMailboxTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann team shared", "ann work private"])
         self.assertEqual(server().execute(self.name, "SELECT DISTINCT uid_validity FROM mailboxes"), [(1,)])
-
-    async def test_mailbox_that_a_rename_has_renumbered_keeps_its_later_mail_private(self) -> None:
-        await self.append("saved", "Work")
-        await self.back_up(self.repository)
-        await self.append("private", "Work")
-        await self.write_catalogue()
-        for old, new in (("Team", "Former"), ("Work", "Team")):
-            await self.store.mailboxes.rename(self.account, old, new)
-        await self.append("later", "Team")
-        await self.replace_database()
-        later = ["ann team (later) later", "ann team (later) private"]
-        self.assertEqual(self.list_contents(), ["ann inbox old", *later, "ann work saved"])
 
     async def lose_database_and_restore(self) -> None:
         """Restore the backup into an empty database. The object store has the later mail, but no later record."""

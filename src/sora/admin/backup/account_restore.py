@@ -314,7 +314,6 @@ class AccountRestore:
             for shared in mailboxes:
                 by_validity.setdefault(shared.row.uid_validity, {})[shared.row.name] = _combine_denials(shared)
             by_name = {shared.row.name: _combine_denials(shared) for shared in mailboxes}
-            by_id = {shared.row.id: _combine_denials(shared) for shared in mailboxes}
             denials: dict[str, Rights] = {}
             listing = await self._target.mailboxes.read_listing(owner.id)
             for row in sorted(listing.mailboxes, key=lambda row: row.name):
@@ -323,9 +322,6 @@ class AccountRestore:
                 candidates = by_validity.get(row.uid_validity) or {row.name: by_name.get(row.name, inherited)}
                 if (denied := candidates.get(row.name)) is None:
                     denied = NO_RIGHTS.union(*candidates.values())
-                if row.uid_validity not in by_validity:
-                    # A rename may have given it a new one.
-                    denied |= by_id.get(row.id, NO_RIGHTS)
                 denials[row.name] = denied
                 if not denied:
                     continue

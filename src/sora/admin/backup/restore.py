@@ -43,7 +43,7 @@ from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.mail_files.reading import examine_all
 from sora.admin.quickstart.unit import ACCOUNT
-from sora.admin.rebuild.late_objects import keep_late_bodies
+from sora.admin.rebuild.late_objects import find_late_object
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
@@ -244,8 +244,11 @@ class RestoreRun:
         """Save the mail of the database that is about to be dropped; returns a warning if it is too damaged."""
         try:
             async with open_storage(self._configuration, settings, self._reactor) as storage:
+                if needs_all:
+                    await self._check_no_late_objects(storage)
                 await save_present_mail(storage)
-                await keep_late_bodies(storage.store, storage.objects, self._reactor)
+        except BackupFailed:
+            raise
         except (SoraError, psycopg2.Error) as error:
             if needs_all and isinstance(error, SoraError) and error.temporary:
                 advice = "try again, or give it up with --without-later-mail"
@@ -256,6 +259,14 @@ class RestoreRun:
                 f"the replaced database cannot be read, so mail that only it had is lost: {str(error).splitlines()[0]}"
             ]
         return []
+
+    async def _check_no_late_objects(self, storage: CommandStorage) -> None:
+        """Refuse while an object has arrived unnoticed. After the restore, its mail would count as deleted."""
+        if key := await find_late_object(storage.store, storage.objects, self._reactor, self._source.inventory.objects):
+            raise BackupFailed(
+                f"objects such as {key} have arrived after the last rebuild or restore, and may be mail that a copy of"
+                " the bucket has brought: run `sora-admin import-s3` first, or give them up with --without-later-mail"
+            )
 
     async def restore_bodies(self, closers: Closers) -> BackupRestoreResult:
         """Copy back the objects that are missing or damaged in the object store. The server may be running."""

@@ -5,7 +5,7 @@ deleted. So a rebuild records the objects that it has seen, and a later run take
 """
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Container, Sequence
 from contextlib import suppress
 from typing import Final
 
@@ -16,20 +16,19 @@ from sora.admin.rebuild.label_reading import ListedObject
 from sora.admin.rebuild.plan import RebuildPlan
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
-from sora.mail.catalogue import PREFIX, SEEN_KEY, UNCLAIMED_KEY
+from sora.mail.catalogue import PREFIX, SEEN_KEY
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.objects import ObjectStore, PackStore
-from sora.storage.packs import is_pack_key
+from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.text_packs import TEXT_PACK_PREFIX
 
 _HEADER: Final = struct.Struct(">8s8sd")
 """Digests of the names of the rebuilt database and of its source, and the time from which the list counts."""
 _DIGEST_SIZE: Final = 8
 _PAGE_SIZE: Final = 1_000
-_OTHER_PREFIXES: Final = (PREFIX, TEXT_PACK_PREFIX)
-"""Objects that hold no bodies."""
+_COPY_TIME_MAX: Final = 30 * 86_400.0
+"""Seconds after a run in which an unknown object may come from a copy of the bucket. Later ones are left by crashes."""
 
 
 class LateObjectFinder:
@@ -53,6 +52,9 @@ class LateObjectFinder:
         if len(data) < _HEADER.size or len(data) % _DIGEST_SIZE:
             raise Corrupt("the list of the objects that a rebuild has seen cannot be read")
         database, listed_source, since = _HEADER.unpack_from(data)
+        if database == self._source:
+            # A restore has replaced the rebuilt database, and the copy may keep the times of its objects.
+            self._since = min(self._since, since)
         # A catalogue that has arrived since then judges all objects anew.
         if database != self._database or self._source not in (listed_source, self._database):
             return
@@ -74,26 +76,30 @@ class LateObjectFinder:
         await objects.put(SEEN_KEY, _HEADER.pack(self._database, self._source, self._since) + digests)
 
 
-async def keep_late_bodies(store: MailStore, objects: PackStore, clock: Reactor) -> None:
-    """Record late bodies as ownerless before a restore, because only the database that it replaces can tell them."""
+async def find_late_object(
+    store: MailStore, objects: ObjectStore, clock: Reactor, ignored: Container[str]
+) -> str | None:
+    """Return the key of an object that has arrived soon after the last rebuild or restore, and was never looked at."""
+    origin = await CatalogueWriter(store, objects).confirm_origin()
+    lists = await objects.list_keys(prefix=SEEN_KEY, limit=1)
+    # A database that was set back lacks many objects, and its import is still to come.
+    if origin.lost_time is not None or not lists:
+        return None
+    until, after = lists[0][2] + _COPY_TIME_MAX, ""
     plan, thread = RebuildPlan(), FileThreads(clock, 1, "plan")
-    keys: set[str] = set()
     try:
-        database = (await CatalogueWriter(store, objects).read_origin()).name
-        finder, after = LateObjectFinder(plan, store, thread.run, database), ""
+        finder = LateObjectFinder(plan, store, thread.run, origin.name)
         with suppress(Corrupt):
-            await finder.read_list(objects, database, 0.0)
+            await finder.read_list(objects, origin.name, 0.0)
         while finder.has_list and (page := await objects.list_keys(prefix="", after=after, limit=_PAGE_SIZE)):
             after = page[-1][0]
-            for key in await finder.find_late([one for one in page if not one[0].startswith(_OTHER_PREFIXES)]):
-                with suppress(Corrupt):
-                    keys |= {body.key for body in await objects.list_packed_bodies(key)} if is_pack_key(key) else {key}
+            bodies = [one for one in page if one[2] < until and not one[0].startswith((PREFIX, TEXT_PACK_PREFIX))]
+            if late := await finder.find_late([one for one in bodies if one[0] not in ignored]):
+                return min(late)
+        return None
     finally:
         thread.stop()
         plan.close()
-    if keys:
-        keys.update((await objects.get(UNCLAIMED_KEY) or b"").decode().splitlines())
-        await objects.put(UNCLAIMED_KEY, "\n".join(sorted(keys)).encode())
 
 
 def _make_digest(text: str) -> bytes:

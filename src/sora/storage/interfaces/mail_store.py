@@ -152,9 +152,8 @@ class MailboxStore(Protocol):
     def rename(self, account: AccountId, old: str, new: str) -> "Deferred[None]":
         """Rename a mailbox and all below it, and create missing parents of `new`. Subscriptions do not change.
 
-        A mailbox gets a new UIDVALIDITY if another one has had its new name together with its present UIDVALIDITY.
-        Raises `NoSuchMailbox`, `MailboxExists`, `MailboxNameInvalid` (`new` is below `old`). For INBOX use
-        `rename_inbox`.
+        Raises `NoSuchMailbox`, `MailboxExists`, `MailboxNameInvalid` (`new` is below `old`, or another mailbox has had
+        it with the same UIDVALIDITY), `LimitReached`. For INBOX use `rename_inbox`.
         """
 
     def rename_inbox(self, account: AccountId, new: str, actor: Actor) -> "Deferred[None]":

@@ -496,18 +496,6 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
         self.share(self.live, "Done/New", "anyone")
         self.assertEqual(self.restore_bob_and_list_readable(), ["Done/Open"])
 
-    def test_restored_user_stays_locked_out_of_a_mailbox_that_a_rename_has_renumbered(self) -> None:
-        account = self.wait(self.find("Work"))[0]
-        for store in (self.backup, self.live):
-            for name in ("Open", "Closed"):
-                row = self.wait(store.mailboxes.create(account, NewMailbox(name)))
-                self.wait(store.mailboxes.adopt_uid_numbering(row.id, 14, 1))
-                self.share(store, name, "anyone")
-            self.share(store, "Closed", negative=True)
-        self.wait(self.live.mailboxes.delete(account, "Open", ACTOR))
-        self.wait(self.live.mailboxes.rename(account, "Closed", "Open"))
-        self.assertEqual(self.restore_bob_and_list_readable(), [])
-
     def test_restore_renames_a_sieve_script_if_the_active_script_would_otherwise_include_it(self) -> None:
         for address in (ANN, BOB):
             account = self.wait(self.live.accounts.read_account(address)).id

@@ -14,5 +14,5 @@ CREATE TABLE former_names (
     PRIMARY KEY (account_id, uid_validity, name_hash, mailbox_id)
 );
 COMMENT ON TABLE former_names IS
-    'A name that a mailbox has given up while another one of the account had the same UIDVALIDITY.';
+    'A name that a mailbox has given up, if another one of the account has had the same UIDVALIDITY.';
 COMMENT ON COLUMN former_names.name_hash IS 'SHA-256, so that the name of a deleted mailbox leaves no text.';

@@ -123,42 +123,20 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION furnish_account IS 'Create the first mailboxes of an account that has only INBOX.';
 
-CREATE OR REPLACE FUNCTION record_former_names(account bigint, box_ids bigint[]) RETURNS void LANGUAGE plpgsql AS $$
+CREATE OR REPLACE FUNCTION record_former_names(account bigint, box_ids bigint[]) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
     INSERT INTO former_names (account_id, uid_validity, name_hash, mailbox_id)
     SELECT account, b.uid_validity, sha256(convert_to(b.name, 'UTF8')), b.id FROM mailboxes AS b
      WHERE b.id = ANY (box_ids)
        AND b.uid_validity IN (SELECT uid_validity FROM mailboxes WHERE account_id = account
-                               GROUP BY uid_validity HAVING count(*) > 1)
+                               GROUP BY uid_validity HAVING count(*) > 1
+                              UNION SELECT uid_validity FROM former_names WHERE account_id = account)
         ON CONFLICT DO NOTHING;
+    RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION record_former_names IS
-    'Record the names that mailboxes are about to give up, if another one has the same UIDVALIDITY.';
-
-CREATE OR REPLACE FUNCTION renumber_renamed_mailboxes(account bigint, box_ids bigint[], names_max integer) RETURNS void
-LANGUAGE plpgsql AS $$
-DECLARE
-    -- A mailbox with a UIDVALIDITY of its own adds no more names.
-    is_full constant boolean := (SELECT count(*) FROM former_names WHERE account_id = account) > names_max;
-    renumbered bigint[];
-BEGIN
-    WITH changed AS (
-        UPDATE mailboxes AS b SET uid_validity = nextval('uid_validities')
-         WHERE b.id = ANY (box_ids)
-           AND (EXISTS (SELECT FROM former_names AS f
-                         WHERE f.account_id = account AND f.uid_validity = b.uid_validity
-                           AND f.name_hash = sha256(convert_to(b.name, 'UTF8')) AND f.mailbox_id <> b.id)
-                OR is_full AND EXISTS (SELECT FROM former_names AS f
-                                        WHERE f.account_id = account AND f.uid_validity = b.uid_validity))
-        RETURNING b.id)
-    SELECT array_agg(id) INTO renumbered FROM changed;
-    IF renumbered IS NOT NULL THEN
-        PERFORM announce(renumbered, array_fill(0::bigint, ARRAY[cardinality(renumbered)]));
-    END IF;
-END $$;
-COMMENT ON FUNCTION renumber_renamed_mailboxes IS
-    'Give a new UIDVALIDITY to the mailboxes whose name and UIDVALIDITY clients may know for other messages (RFC 9051 '
-    '2.3.1.1).';
+    'Record the names that mailboxes are about to give up, if another one has or had the same UIDVALIDITY. Returns '
+    'whether any was new.';
 
 CREATE OR REPLACE FUNCTION delete_mailbox(
     account bigint, old_name text, who_account bigint, who_address text, protocol text, session text
@@ -192,6 +170,7 @@ CREATE OR REPLACE FUNCTION rename_mailbox(
 ) RETURNS void LANGUAGE plpgsql AS $$
 DECLARE
     renamed bigint[];
+    advice constant text := 'create a new mailbox, and move the messages into it';
 BEGIN
     PERFORM lock_mailbox_names(account);
     IF NOT EXISTS (SELECT FROM mailboxes WHERE account_id = account AND name = old_name) THEN
@@ -205,9 +184,20 @@ BEGIN
     END IF;
     SELECT array_agg(id) INTO renamed FROM mailboxes
      WHERE account_id = account AND (name = old_name OR (name > old_name || '/' AND name < old_name || '0'));
-    PERFORM record_former_names(account, renamed);
+    IF record_former_names(account, renamed) THEN
+        IF (SELECT count(*) FROM former_names WHERE account_id = account) > mailboxes_max THEN
+            RAISE EXCEPTION USING ERRCODE = 'SO006', MESSAGE = 'imported mailboxes have had too many names: ' || advice;
+        END IF;
+    END IF;
     UPDATE mailboxes SET name = new_name || substr(name, length(old_name) + 1) WHERE id = ANY (renamed);
-    PERFORM renumber_renamed_mailboxes(account, renamed, mailboxes_max);
+    -- A name and a UIDVALIDITY must always mean the same messages (RFC 9051 2.3.1.1).
+    IF EXISTS (SELECT FROM mailboxes AS b JOIN former_names AS f USING (account_id, uid_validity)
+                WHERE b.id = ANY (renamed) AND f.name_hash = sha256(convert_to(b.name, 'UTF8'))
+                  AND f.mailbox_id <> b.id) THEN
+        RAISE EXCEPTION USING ERRCODE = 'SO004', MESSAGE =
+            'mail programs would confuse this imported mailbox with one that had the name before: choose another name, or '
+            || advice;
+    END IF;
     INSERT INTO mailboxes (account_id, name) SELECT account, p FROM list_parent_names(new_name) AS p
         ON CONFLICT (account_id, name) DO NOTHING;
     IF EXISTS (SELECT FROM mailboxes WHERE account_id = account AND octet_length(name) > octets_max) THEN
