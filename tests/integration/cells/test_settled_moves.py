@@ -1,5 +1,7 @@
 """The nodes settle moves whose command has died, and restores neither lose nor double a moved account."""
 
+import time
+
 from twisted.internet.task import Clock
 
 from sora.admin.backup.database_dump import disconnect_other_cells, read_facts
@@ -14,6 +16,7 @@ from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from sora.storage.postgres.cells.comparison import compare_cell
 from sora.storage.postgres.cells.own_cell import OwnCell
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN
@@ -127,6 +130,29 @@ class LostAccountTests(RestoredCellCase):
         self.assertEqual(await self.cells.recover_accounts(), LostAccounts({ADDRESS: "one"}, {}))
         self.store = self.one
         self.assertEqual(len(await self.read_uids()), 1)
+
+    async def restore_source_and_lose_target(self, backup_age: float) -> LostAccounts:
+        """Restore `two` from a backup that has the account, and then `one` from a backup with only its left rows."""
+        await self.move("two")
+        left = self.sql("one", "SELECT account_id, move FROM move_marks")[0]
+        await self.move("one")
+        self.restore_copies("two")
+        await self.two.database.change(RENAME_CATALOGUE, {"moment": time.time() - backup_age}, mailboxes=())
+        self.note_restore("two")
+        await self.cells.compare_cells()
+        await self.one.database.fetch(
+            "SELECT mark_accounts(ARRAY[%(account)s::bigint], %(move)s, 1, 'left', 0); "
+            "UPDATE move_marks SET settled_at = now()",
+            dict(zip(("account", "move"), left, strict=True)),
+        )
+        self.note_restore("one")
+        return await self.cells.recover_accounts()
+
+    async def test_restored_copy_from_after_a_move_is_served_instead_of_the_rows_that_this_move_has_left(self) -> None:
+        self.assertEqual(await self.restore_source_and_lose_target(0), LostAccounts({ADDRESS: "two"}, {}))
+
+    async def test_rows_that_a_move_has_left_are_served_instead_of_a_copy_from_an_earlier_backup(self) -> None:
+        self.assertEqual(await self.restore_source_and_lose_target(3_600), LostAccounts({ADDRESS: "one"}, {}))
 
     async def test_access_that_was_withdrawn_after_the_move_does_not_return(self) -> None:
         names = ("factor", "kept", "link", "password", "revoked", "rights", "status")

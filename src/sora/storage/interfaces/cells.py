@@ -175,10 +175,15 @@ def name_move(record: MoveRow) -> str:
     return f"{record.id} {record.started_at.timestamp()}"
 
 
-def read_move_start(name: str) -> float:
-    """Return when the move with a name began; 0 for the marks of restored copies."""
-    number, _, start = name.partition(" ")
-    return float(start) if number.isdigit() else 0.0
+def name_restored_copies(cell: str, moment: float) -> str:
+    """Return what stands for a move in the marks of copies that a backup from `moment` has of a cell's accounts."""
+    return f"restored copies of {cell} {moment:f}"
+
+
+def read_copy_time(move: str) -> float:
+    """Return the time of the copies that a move has left, or of their backup. Marks of earlier programs may give 0."""
+    whole, point, fraction = move.rpartition(" ")[2].partition(".")
+    return float(whole + point + fraction) if whole.isdecimal() and fraction.isdecimal() else 0.0
 
 
 class CellDirectory(Protocol):

@@ -6,7 +6,7 @@ from typing import Final
 import attrs
 
 from sora.core.errors import AccountExists
-from sora.storage.interfaces.cells import CellAccount, CellDirectory, LostAccounts, read_move_start
+from sora.storage.interfaces.cells import CellAccount, CellDirectory, LostAccounts, read_copy_time
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.cells.own_cell import ACCESS_NAMES, ACTIVE_ACCESS, PASSWORD_ACCESS, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient, DatabaseTransaction
@@ -41,7 +41,7 @@ async def revive_lost_accounts(directory: CellDirectory, databases: Mapping[str,
             moves.setdefault((copy.move, cell), []).append(copy)
     revived: dict[str, str] = {}
     suspended: list[str] = []
-    for move, cell in sorted(moves, key=lambda key: read_move_start(key[0]), reverse=True):
+    for move, cell in sorted(moves, key=lambda key: read_copy_time(key[0]), reverse=True):
         # A later copy may be live by now, and the cells were not read at one moment.
         copies = [copy for copy in await _find_left_copies(directory, databases, cell) if copy in moves[move, cell]]
         for account in await _revive_copies(directory, databases, cell, copies):

@@ -6,10 +6,11 @@ from contextlib import suppress
 
 from sora.core.errors import ConfigurationInvalid, Temporary
 from sora.core.ids import PermanentId
-from sora.storage.interfaces.cells import AccountConflict, CellDirectory
+from sora.storage.interfaces.cells import AccountConflict, CellDirectory, name_restored_copies
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
+from sora.storage.postgres.mail.catalogue import READ_RESTORED_MOMENT
 from sora.storage.postgres.moves.leftovers import discard_owners_of_returned_domains
 from sora.storage.postgres.moves.marks import SourceMarks
 
@@ -47,7 +48,8 @@ async def compare_cell(
             elif not account.is_deleted:
                 addresses[account.address] = cell
         for domain in sorted(by_domain, key=bool):
-            await SourceMarks(database, f"restored copies of {cell}", domain).give_up_copies(by_domain[domain])
+            ((moment,),) = await database.fetch(READ_RESTORED_MOMENT)
+            await SourceMarks(database, name_restored_copies(cell, moment), domain).give_up_copies(by_domain[domain])
     await discard_owners_of_returned_domains(database, directory, name)
     if is_complete and not addresses:
         await own_cell.mark_compared()

@@ -34,10 +34,13 @@ INSERT INTO keys (name, value) SELECT 'catalogue state', convert_to(({new})::tex
 _RENAMED: Final = """
 jsonb_build_object(
     'name', encode(uuid_send(gen_random_uuid()), 'hex'), 'former', state -> 'name', 'until', extract(epoch FROM now()),
+    'moment', coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0),
     'since', least((state ->> 'since')::float8, coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0)))
 """
 RENAME_CATALOGUE: Final = _CHANGE_STATE.format(new=_RENAMED, state=_STATE)
 """Gives a database that was set back to `moment` a catalogue of its own. Without a moment, its last mark counts."""
+READ_RESTORED_MOMENT: Final = f"SELECT coalesce((({_STATE}) ->> 'moment')::float8, 0)"
+"""The moment to which the database was last set back, in seconds since 1970; 0 if none is known."""
 _KEPT_STATE: Final = "CASE WHEN state ? 'former' THEN state ELSE state - 'name' END"
 _SET_MARK: Final = _CHANGE_STATE.format(
     new=f"{_KEPT_STATE} || jsonb_build_object('mark', %(mark)s::float8)", state=_STATE

@@ -7,7 +7,7 @@ import attrs
 
 from sora.core.ids import PermanentId
 from sora.core.value import value
-from sora.storage.interfaces.cells import CellDirectory, name_move, read_move_start
+from sora.storage.interfaces.cells import CellDirectory, name_move, read_copy_time
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.connection.database_client import DatabaseClient
 from sora.storage.postgres.connection.statement import format_integers
@@ -136,7 +136,7 @@ async def find_lost_copies(
     for name, database in databases.items():
         if name != cell:
             notes = await database.fetch(FIND_DELETED, {"accounts": format_integers(lost)})
-            lost -= {one for one, deleted_at in notes if deleted_at >= read_move_start(copies[one].move)}
+            lost -= {one for one, deleted_at in notes if deleted_at >= read_copy_time(copies[one].move)}
         # A restored account has a new number. The owner of a domain's mailboxes has the same name in each cell.
         names = [copies[account].address for account in lost if name == cell or not copies[account].is_owner]
         addresses = {row[0] for row in await database.fetch(_SERVED_ADDRESSES, {"addresses": names})}
