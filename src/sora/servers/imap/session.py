@@ -136,8 +136,9 @@ class ImapSession(ClientConnection[ImapInput]):
         self.send(responses.bye(reason))
 
     def send_bye(self, text: str) -> None:
-        """Send BYE; the connection closes when the present command has ended."""
-        self.send(responses.bye(text))
+        """Send BYE once; the connection closes when the present command has ended."""
+        if not self.leaving:
+            self.send(responses.bye(text))
         self.leaving = True
 
     # ------------------------------------------------------------ the client and its user
