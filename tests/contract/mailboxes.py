@@ -139,6 +139,9 @@ class MailboxesContract(StoreContract):
         await self.store.mailboxes.rename(self.account, "A", "Old")
         await self.import_mailboxes("B")
         await self.assert_rename_is_refused("B", "A")
+        # The second B has taken the place of the first.
+        for old, new in (("B", "C"), ("C", "B")):
+            await self.store.mailboxes.rename(self.account, old, new)
 
     # Covers V9 of docs/develop/test-cases.md.
     async def test_recreating_an_imported_mailbox_gives_it_a_greater_uidvalidity(self) -> None:

@@ -410,6 +410,21 @@ class LaterMailTests(LaterMailCase):
     async def test_late_body_does_not_stop_a_restore_without_later_mail(self) -> None:
         await self.objects.put(*await self.rebuild_without_body())
         await self.replace_database(with_later_mail=False)
+        await self.import_objects()
+        self.assertEqual(self.list_contents(), ["ann inbox old"])
+
+    async def test_mail_is_saved_although_the_database_is_too_damaged_to_tell_late_bodies(self) -> None:
+        await self.objects.put(*await self.rebuild_without_body())
+        self.account = (await self.store.accounts.read_account(ANN)).id
+        await self.append("later")
+        server().execute(self.name, "DROP TABLE discarded_objects CASCADE")
+        await self.replace_database()
+        self.assertIn("ann inbox later", self.list_contents())
+
+    async def test_foreign_object_among_the_packs_stops_no_restore(self) -> None:
+        await self.rebuild_without_body()
+        await self.objects.put("pack/notes", b"no pack")
+        await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
     async def test_orphan_from_long_after_a_rebuild_does_not_stop_a_restore(self) -> None:

@@ -133,20 +133,38 @@ class LostAccountTests(RestoredCellCase):
 
     async def restore_source_and_lose_target(self, backup_age: float) -> LostAccounts:
         """Restore `two` from a backup that has the account, and then `one` from a backup with only its left rows."""
-        await self.move("two")
-        left = self.sql("one", "SELECT account_id, move FROM move_marks")[0]
-        await self.move("one")
+        move = await self.move_away_and_back()
         self.restore_copies("two")
         await self.two.database.change(RENAME_CATALOGUE, {"moment": time.time() - backup_age}, mailboxes=())
         self.note_restore("two")
         await self.cells.compare_cells()
+        return await self.restore_left_rows(move)
+
+    async def move_away_and_back(self) -> str:
+        """Return the name of the first move."""
+        await self.move("two")
+        [(move,)] = self.sql("one", "SELECT move FROM move_marks")
+        await self.move("one")
+        return str(move)
+
+    async def restore_left_rows(self, move: str) -> LostAccounts:
+        """Set `one` back to the time after a move, and recover the accounts."""
         await self.one.database.fetch(
+            "UPDATE accounts SET status = 'active', deleted_at = NULL; DELETE FROM leases WHERE holder = ''; "
             "SELECT mark_accounts(ARRAY[%(account)s::bigint], %(move)s, 1, 'left', 0); "
             "UPDATE move_marks SET settled_at = now()",
-            dict(zip(("account", "move"), left, strict=True)),
+            {"account": self.account, "move": move},
         )
         self.note_restore("one")
         return await self.cells.recover_accounts()
+
+    async def test_account_that_was_deleted_after_its_return_is_not_served_from_the_rows_that_it_once_left(
+        self,
+    ) -> None:
+        move = await self.move_away_and_back()
+        await self.one.accounts.set_status(self.account, AccountStatus.DELETED)
+        self.assertEqual(await self.restore_left_rows(move), LostAccounts({}, {}))
+        self.assertEqual(self.list_marks("one"), [("left", True)])
 
     async def test_restored_copy_from_after_a_move_is_served_instead_of_the_rows_that_this_move_has_left(self) -> None:
         self.assertEqual(await self.restore_source_and_lose_target(0), LostAccounts({ADDRESS: "two"}, {}))

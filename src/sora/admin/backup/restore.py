@@ -262,10 +262,18 @@ class RestoreRun:
 
     async def _check_no_late_objects(self, storage: CommandStorage) -> None:
         """Refuse while an object has arrived unnoticed. After the restore, its mail would count as deleted."""
-        if key := await find_late_object(storage.store, storage.objects, self._reactor, self._source.inventory.objects):
+        try:
+            key = await find_late_object(storage.store, storage.objects, self._reactor, self._source.inventory.objects)
+        except (SoraError, psycopg2.Error) as error:
+            if isinstance(error, SoraError) and error.temporary:
+                raise
+            # The mail of a damaged database must still be saved.
+            return
+        if key is not None:
             raise BackupFailed(
                 f"objects such as {key} have arrived after the last rebuild or restore, and may be mail that a copy of"
-                " the bucket has brought: run `sora-admin import-s3` first, or give them up with --without-later-mail"
+                " the bucket has brought: run `sora-admin import-s3` first, and correct what it reports. To give them"
+                " up, restore with --without-later-mail, and run `sora-admin import-s3` afterwards"
             )
 
     async def restore_bodies(self, closers: Closers) -> BackupRestoreResult:

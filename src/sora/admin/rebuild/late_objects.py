@@ -21,6 +21,7 @@ from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.packs import PACK_PREFIX, is_pack_key
 from sora.storage.text_packs import TEXT_PACK_PREFIX
 
 _HEADER: Final = struct.Struct(">8s8sd")
@@ -63,8 +64,8 @@ class LateObjectFinder:
         await self._run_in_thread(self._plan.add_earlier_digests, digests)
 
     async def find_late(self, page: Sequence[ListedObject]) -> set[str]:
-        """Record objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
-        keys = [key for key, _, modified in page if modified > self._since]
+        """Record the objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
+        keys = [key for key, _, modified in page if modified > self._since and _may_have_bodies(key)]
         known_keys = await self._store.checks.find_known_keys(keys) if keys else set()
         digests = {key: _make_digest(key) for key in keys if key not in known_keys}
         unseen: set[str] = await self._run_in_thread(self._plan.add_seen_objects, digests)
@@ -93,13 +94,16 @@ async def find_late_object(
             await finder.read_list(objects, origin.name, 0.0)
         while finder.has_list and (page := await objects.list_keys(prefix="", after=after, limit=_PAGE_SIZE)):
             after = page[-1][0]
-            bodies = [one for one in page if one[2] < until and not one[0].startswith((PREFIX, TEXT_PACK_PREFIX))]
-            if late := await finder.find_late([one for one in bodies if one[0] not in ignored]):
+            if late := await finder.find_late([one for one in page if one[2] < until and one[0] not in ignored]):
                 return min(late)
         return None
     finally:
         thread.stop()
         plan.close()
+
+
+def _may_have_bodies(key: str) -> bool:
+    return is_pack_key(key) or not key.startswith((PREFIX, PACK_PREFIX, TEXT_PACK_PREFIX))
 
 
 def _make_digest(text: str) -> bytes:

@@ -198,7 +198,7 @@ class ObjectSurvey:
             one for one in page if not one[0].startswith((catalogue.PREFIX, packs.PACK_PREFIX, TEXT_PACK_PREFIX))
         ]
         held = [listed for listed in page if packs.is_pack_key(listed[0])]
-        late = await self.late_objects.find_late([*singles, *held])
+        late = await self.late_objects.find_late(page)
         await self._survey_bodies(singles, {}, late)
         for start in range(0, len(held), REQUESTS_AT_ONCE):
             await self._survey_packs(held[start : start + REQUESTS_AT_ONCE], late)

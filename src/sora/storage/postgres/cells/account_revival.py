@@ -62,11 +62,11 @@ async def _claim_account(
 ) -> bool:
     """Return whether the directory gives a lost account to the cell with its copy."""
     found = (await directory.locate_accounts([copy.permanent_id])).get(copy.permanent_id)
+    if found is not None and found.is_deleted:
+        # Its last cell has lost its note of the deletion too.
+        await note_deletion(databases[found.cell], copy.account)
+        return False
     if found is not None and found.cell != cell:
-        if found.is_deleted:
-            # The other cell has lost its note of the deletion too.
-            await note_deletion(databases[found.cell], copy.account)
-            return False
         await directory.record_missing(found.cell, [copy.permanent_id], checked=0)
     try:
         await directory.claim_account(cell, copy.permanent_id, copy.address)

@@ -134,9 +134,11 @@ async def find_lost_copies(
             copies[one] = attrs.evolve(copies[one], address=report.address)
     lost = {one for one in lost if copies[one].address}
     for name, database in databases.items():
-        if name != cell:
-            notes = await database.fetch(FIND_DELETED, {"accounts": format_integers(lost)})
-            lost -= {one for one, deleted_at in notes if deleted_at >= read_copy_time(copies[one].move)}
+        for one, deleted_at in await database.fetch(FIND_DELETED, {"accounts": format_integers(lost)}):
+            copied_at = read_copy_time(copies[one].move)
+            # A cell's own note may be from before a copy of unknown age.
+            if deleted_at >= copied_at and (name != cell or copied_at):
+                lost.discard(one)
         # A restored account has a new number. The owner of a domain's mailboxes has the same name in each cell.
         names = [copies[account].address for account in lost if name == cell or not copies[account].is_owner]
         addresses = {row[0] for row in await database.fetch(_SERVED_ADDRESSES, {"addresses": names})}

@@ -11,8 +11,8 @@ CREATE TABLE former_names (
     uid_validity  bigint NOT NULL,
     name_hash     bytea NOT NULL,
     mailbox_id    bigint NOT NULL,
-    PRIMARY KEY (account_id, uid_validity, name_hash, mailbox_id)
+    PRIMARY KEY (account_id, uid_validity, name_hash)
 );
 COMMENT ON TABLE former_names IS
-    'A name that a mailbox has given up, if another one of the account has had the same UIDVALIDITY.';
+    'A name with the last mailbox that has given it up, if another one of the account has had the same UIDVALIDITY.';
 COMMENT ON COLUMN former_names.name_hash IS 'SHA-256, so that the name of a deleted mailbox leaves no text.';

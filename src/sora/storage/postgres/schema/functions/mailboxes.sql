@@ -131,7 +131,9 @@ BEGIN
        AND b.uid_validity IN (SELECT uid_validity FROM mailboxes WHERE account_id = account
                                GROUP BY uid_validity HAVING count(*) > 1
                               UNION SELECT uid_validity FROM former_names WHERE account_id = account)
-        ON CONFLICT DO NOTHING;
+        -- A restored mailbox has a new id.
+        ON CONFLICT (account_id, uid_validity, name_hash) DO UPDATE SET mailbox_id = excluded.mailbox_id
+     WHERE former_names.mailbox_id <> excluded.mailbox_id;
     RETURN FOUND;
 END $$;
 COMMENT ON FUNCTION record_former_names IS
