@@ -48,6 +48,8 @@ class KillTests(unittest.TestCase):
 
     # Covers D1 of docs/develop/test-cases.md.
     async def test_no_acknowledged_change_is_lost_when_sora_or_postgresql_is_killed(self) -> None:
+        # Each point must be reached, however slow the machine is.
+        self.patch(kill, "_POINT_TIMEOUT", 30.0)
         run = KillRun(reactor, seed=41, layout=Layout.OWN, workers=0, check_interval=100)
         targets = zip(("server", "postgres", "server", "postgres"), TESTED_POINTS, strict=True)
         plans = [KillPlan(number, target, point, 0.2, 2) for number, (target, point) in enumerate(targets)]

@@ -350,7 +350,8 @@ class SharedUidValidityTests(OwnerCase):
 
     async def test_later_mail_stays_with_its_mailbox_if_two_swap_names_after_the_record(self) -> None:
         for old, new in (("Sent", "Between"), ("Trash", "Sent"), ("Between", "Trash")):
-            await self.store.mailboxes.rename(self.account, old, new)
+            # Earlier programs have allowed this.
+            self.sql("UPDATE mailboxes SET name = %s WHERE name = %s", (new, old))
         for name in ("Sent", "Trash"):
             await self.append(name, make_message(f"later in new {name}"))
         await self.upload()
