@@ -12,10 +12,7 @@ import attrs
 
 from sora.core.errors import Corrupt, NoSuchMailbox
 from sora.core.ids import AccountId, ModSeq, PermanentId
-from sora.mail.account_settings import (
-    read_scripts,
-    read_settings,
-)
+from sora.mail.account_settings import read_scripts, read_settings
 from sora.mail.catalogue import (
     GONE_PREFIX,
     MISSING_PREFIX,
@@ -40,7 +37,7 @@ from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.contacts import CARD_TYPE, iterate_card_pages
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import FetchWant, MailboxRow, OpenedMailbox
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 
 _KEYS_PAGE: Final = 1_000
 _DELETION_AGE_MAX: Final = 900.0
@@ -290,11 +287,9 @@ class CatalogueWriter:
         ]
 
     async def _list_keys(self, prefix: str) -> AsyncIterator[str]:
-        after = ""
-        while listed := await self._objects.list_keys(prefix=prefix, after=after, limit=_KEYS_PAGE):
-            for key, _, _ in listed:
+        async for page in iterate_object_pages(self._objects, prefix):
+            for key, _, _ in page:
                 yield key
-            after = listed[-1][0]
 
     async def delete_objects(self, prefix: str) -> None:
         """Delete all objects whose keys begin with `prefix`."""

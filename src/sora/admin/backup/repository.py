@@ -25,7 +25,7 @@ from twisted.internet.defer import Deferred, succeed
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectStoreUnavailable, SoraError
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 from sora.storage.seal import (
     CHUNK,
     TAG,
@@ -443,14 +443,9 @@ class BackedUpObjects:
 
 async def list_all_objects(store: ObjectStore, prefix: str = "") -> AsyncIterator[tuple[str, int]]:
     """Yield keys and stored sizes, ascending by key."""
-    after = ""
-    while page := await store.list_keys(prefix=prefix, after=after, limit=_PAGE):
+    async for page in iterate_object_pages(store, prefix):
         for key, size, _ in page:
             yield key, size
-        # The folder of a web console has the empty key.
-        if page[-1][0] == after:
-            return
-        after = page[-1][0]
 
 
 def _make_chunk_key(name: str) -> str:

@@ -20,14 +20,13 @@ from sora.mail.catalogue import PREFIX, SEEN_KEY
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 from sora.storage.packs import PACK_PREFIX, is_pack_key
 from sora.storage.text_packs import TEXT_PACK_PREFIX
 
 _HEADER: Final = struct.Struct(">8s8sd")
 """Digests of the names of the rebuilt database and of its source, and the time from which the list counts."""
 _DIGEST_SIZE: Final = 8
-_PAGE_SIZE: Final = 1_000
 _COPY_TIME_MAX: Final = 30 * 86_400.0
 """Seconds after a run in which an unknown object may come from a copy of the bucket. Later ones are left by crashes."""
 
@@ -65,7 +64,7 @@ class LateObjectFinder:
 
     async def find_late(self, page: Sequence[ListedObject]) -> set[str]:
         """Record the objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
-        keys = [key for key, _, modified in page if modified > self._since and _may_have_bodies(key)]
+        keys = [key for key, _, modified in page if modified > self._since and may_have_bodies(key)]
         known_keys = await self._store.checks.find_known_keys(keys) if keys else set()
         digests = {key: _make_digest(key) for key in keys if key not in known_keys}
         unseen: set[str] = await self._run_in_thread(self._plan.add_seen_objects, digests)
@@ -86,14 +85,15 @@ async def find_late_object(
     # A database that was set back lacks many objects, and its import is still to come.
     if origin.lost_time is not None or not lists:
         return None
-    until, after = lists[0][2] + _COPY_TIME_MAX, ""
+    until = lists[0][2] + _COPY_TIME_MAX
     plan, thread = RebuildPlan(), FileThreads(clock, 1, "plan")
     try:
         finder = LateObjectFinder(plan, store, thread.run, origin.name)
         with suppress(Corrupt):
             await finder.read_list(objects, origin.name, 0.0)
-        while finder.has_list and (page := await objects.list_keys(prefix="", after=after, limit=_PAGE_SIZE)):
-            after = page[-1][0]
+        if not finder.has_list:
+            return None
+        async for page in iterate_object_pages(objects):
             if late := await finder.find_late([one for one in page if one[2] < until and one[0] not in ignored]):
                 return min(late)
         return None
@@ -102,7 +102,8 @@ async def find_late_object(
         plan.close()
 
 
-def _may_have_bodies(key: str) -> bool:
+def may_have_bodies(key: str) -> bool:
+    """Tell whether an object is a pack or may be a single body."""
     return is_pack_key(key) or not key.startswith((PREFIX, PACK_PREFIX, TEXT_PACK_PREFIX))
 
 

@@ -6,7 +6,7 @@ A body that is older than the catalogue but not mentioned in it was deleted, and
 import math
 import re
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Container, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Container, Mapping, Sequence
 from contextlib import suppress
 from typing import Final, TypeVar
 
@@ -16,7 +16,7 @@ from sora import aio
 from sora.admin.migration.bulk_run import BlockingRunner
 from sora.admin.rebuild import label_reading
 from sora.admin.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
-from sora.admin.rebuild.late_objects import LateObjectFinder
+from sora.admin.rebuild.late_objects import LateObjectFinder, may_have_bodies
 from sora.admin.rebuild.plan import RebuildPlan, StrayBody
 from sora.admin.terminal import TerminalProgress
 from sora.core.errors import Corrupt
@@ -30,13 +30,11 @@ from sora.storage import packs
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.objects import PackStore
+from sora.storage.interfaces.objects import PackStore, iterate_object_pages
 from sora.storage.packs import find_object_name
-from sora.storage.text_packs import TEXT_PACK_PREFIX
 
 T = TypeVar("T")
 
-PAGE_SIZE: Final = 1_000
 REQUESTS_AT_ONCE: Final = 32
 """The number of parallel requests to the object store."""
 _BODY_KEY: Final = re.compile(r"(.+)/[0-9a-f]{2}/([0-9a-f]{64})\.[0-9a-f]+")
@@ -54,7 +52,7 @@ class SurveyFindings:
     """The names of the databases whose catalogue was read."""
     unreadable: list[str] = attrs.Factory(list)
     refusals: list[str] = attrs.Factory(list)
-    """What the catalogue lacks, if that is not accepted. The survey has then ended early."""
+    """The objects that the catalogue lacks. They stop the survey, unless the operator accepts their loss."""
     notices: list[str] = attrs.Factory(list)
     has_unreadable_account: bool = False
     """Whether the record of an account is among the unreadable objects."""
@@ -169,7 +167,7 @@ class ObjectSurvey:
         self._labels = LabelReader(self._plan, self._span, self.findings.source, self._gaps)
         for name in others or databases:
             await self._read_supplements(name, ends.get(name, 0.0))
-        async for page in self._list_pages(""):
+        async for page in iterate_object_pages(self._objects):
             await self._survey_page(page)
         if self._lost_time is None and not others:
             await self._report_missing_catalogue()
@@ -184,7 +182,7 @@ class ObjectSurvey:
 
     async def _list_databases(self) -> None:
         databases, retired = self.findings.databases, self.findings.retired
-        async for page in self._list_pages(catalogue.PREFIX):
+        async for page in iterate_object_pages(self._objects, catalogue.PREFIX):
             retired.update(filter(None, (catalogue.read_retirement_key(listed[0]) for listed in page)))
             for key in filter(None, (catalogue.read_key(listed[0]) for listed in page)):
                 databases[key.database] = databases.get(key.database, False) or key.account is None
@@ -194,9 +192,7 @@ class ObjectSurvey:
 
     async def _survey_page(self, page: Sequence[ListedObject]) -> None:
         """Survey the single bodies and the packs among some objects."""
-        singles = [
-            one for one in page if not one[0].startswith((catalogue.PREFIX, packs.PACK_PREFIX, TEXT_PACK_PREFIX))
-        ]
+        singles = [listed for listed in page if may_have_bodies(listed[0]) and not packs.is_pack_key(listed[0])]
         held = [listed for listed in page if packs.is_pack_key(listed[0])]
         late = await self.late_objects.find_late(page)
         await self._survey_bodies(singles, {}, late)
@@ -205,10 +201,10 @@ class ObjectSurvey:
 
     async def _read_marks(self) -> None:
         """Read which accounts are gone, and when accounts were purged."""
-        async for page in self._list_pages(catalogue.GONE_PREFIX):
+        async for page in iterate_object_pages(self._objects, catalogue.GONE_PREFIX):
             gone = [(key.removeprefix(catalogue.GONE_PREFIX), modified) for key, _, modified in page]
             await self._run_in_thread(self._plan.add_gone, gone)
-        async for page in self._list_pages(catalogue.PURGED_PREFIX):
+        async for page in iterate_object_pages(self._objects, catalogue.PURGED_PREFIX):
             # A copy of the bucket can make a mark look new, and so can the wrong clock of a host.
             skew = label_reading.STORE_SKEW
             purges = [
@@ -282,16 +278,16 @@ class ObjectSurvey:
         await self._survey_bodies(bodies, {body.key: body.label for held in pack_contents for body in held}, late)
 
     async def _read_catalogue(self, database: str, kind: str) -> None:
-        async def read(listed: ListedObject) -> bytes | Corrupt | None:
+        async def read_or_return_error(listed: ListedObject) -> bytes | Corrupt | None:
             try:
                 return await self._objects.get(listed[0])
             except Corrupt as error:
                 return error
 
-        async for page in self._list_pages(f"{catalogue.PREFIX}{database}/{kind}/"):
+        async for page in iterate_object_pages(self._objects, f"{catalogue.PREFIX}{database}/{kind}/"):
             known = [listed for listed in page if catalogue.read_key(listed[0])]
             await self._run_in_thread(self._plan.mark_parts_present, [listed[0] for listed in page])
-            contents = await self._ask_for_each(known, read)
+            contents = await self._ask_for_each(known, read_or_return_error)
             for (text, _, modified), data in zip(known, contents, strict=True):
                 key = catalogue.read_key(text)
                 if key is None or data is None:
@@ -310,7 +306,7 @@ class ObjectSurvey:
 
     async def _read_missing_parts(self) -> None:
         """Read the messages whose bodies an earlier run has lacked."""
-        async for page in self._list_pages(catalogue.MISSING_PREFIX):
+        async for page in iterate_object_pages(self._objects, catalogue.MISSING_PREFIX):
             for (key, _, _), data in zip(page, await self._ask_for_each(page, self._read_object), strict=True):
                 if data is None or (match := _MISSING_KEY.fullmatch(key)) is None:
                     continue
@@ -324,7 +320,7 @@ class ObjectSurvey:
     async def _read_supplements(self, database: str, end: float) -> None:
         """Read all that are newer than the final catalogue, since the record of a single account may be days behind."""
         lost = self._lost_time
-        async for page in self._list_pages(make_supplements_prefix(database)):
+        async for page in iterate_object_pages(self._objects, make_supplements_prefix(database)):
             recent = [listed for listed in page if listed[2] > end]
             for start in range(0, len(recent), REQUESTS_AT_ONCE):
                 some = recent[start : start + REQUESTS_AT_ONCE]
@@ -345,12 +341,6 @@ class ObjectSurvey:
         except Corrupt as error:
             self.findings.unreadable.append(f"{listed[0]}: {error}")
             return None
-
-    async def _list_pages(self, prefix: str) -> AsyncIterator[list[ListedObject]]:
-        after = ""
-        while page := await self._objects.list_keys(prefix=prefix, after=after, limit=PAGE_SIZE):
-            after = page[-1][0]
-            yield page
 
     async def _ask_for_each(
         self, page: Sequence[ListedObject], ask: "Callable[[ListedObject], Awaitable[T]]"

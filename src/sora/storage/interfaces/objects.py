@@ -1,6 +1,6 @@
 """The interface of object stores, which hold bodies and packs by key."""
 
-from collections.abc import Iterable, Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, runtime_checkable
 
 from sora.storage.packs import PackedBody, PackMember
@@ -10,6 +10,7 @@ if TYPE_CHECKING:
 
 LABEL_MAX: Final = 1_400
 """The greatest length of an object's label. S3 stores 2 KB of metadata, and sealing makes a label longer."""
+_PAGE_SIZE: Final = 1_000
 
 
 class ObjectStore(Protocol):
@@ -41,6 +42,17 @@ class ObjectStore(Protocol):
         self, *, prefix: str = "", after: str = "", limit: int = 1000
     ) -> "Deferred[list[tuple[str, int, float]]]":
         """Return (key, stored octets, modification time in seconds since 1970) ascending by key."""
+
+
+async def iterate_object_pages(store: ObjectStore, prefix: str = "") -> AsyncIterator[list[tuple[str, int, float]]]:
+    """Yield all that `list_keys` has below a prefix, page by page."""
+    after = ""
+    while page := await store.list_keys(prefix=prefix, after=after, limit=_PAGE_SIZE):
+        yield page
+        # The folder of a web console has the empty key.
+        if page[-1][0] == after:
+            return
+        after = page[-1][0]
 
 
 @runtime_checkable
