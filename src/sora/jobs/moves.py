@@ -102,6 +102,15 @@ class LostAccountKeeper(BackgroundWorker):
         self._is_urgent = True
         self.wake()
 
+    @classmethod
+    def log_suspension(cls, address: str) -> None:
+        """Tell the operator that a lost account has returned suspended."""
+        cls.log.warn(
+            "{address} is suspended: repeat later changes of how it signs in, then activate it",
+            event="revived-account-suspended",
+            address=address,
+        )
+
     async def step(self) -> bool:
         """Bring back lost accounts, unless another node has looked for them recently."""
         if await self._leases.acquire("lost accounts", "", seconds=self._interval / 2) is None and not self._is_urgent:
@@ -118,11 +127,7 @@ class LostAccountKeeper(BackgroundWorker):
                 cell=cell,
             )
         for address in found.suspended:
-            self.log.warn(
-                "{address} is suspended: repeat later changes of how it signs in, then activate it",
-                event="revived-account-suspended",
-                address=address,
-            )
+            self.log_suspension(address)
         if found.lost:
             self.log.error(
                 "{count} moved accounts are in no cell, such as {address}; the cell {cell} keeps its copy",

@@ -172,6 +172,31 @@ class LostAccountTests(RestoredCellCase):
     async def test_rows_that_a_move_has_left_are_served_instead_of_a_copy_from_an_earlier_backup(self) -> None:
         self.assertEqual(await self.restore_source_and_lose_target(3_600), LostAccounts({ADDRESS: "one"}, {}))
 
+    async def test_copy_with_a_former_password_is_suspended_if_both_cells_are_restored_before_a_comparison(
+        self,
+    ) -> None:
+        await self.fill(1)
+        move = await self.move_away_and_back()
+        await self.two.database.change(RENAME_CATALOGUE, {"moment": time.time()}, mailboxes=())
+        await self.one.accounts.set_password(self.account, HASH)
+        self.restore_copies("two")
+        self.note_restore("two")
+        self.assertEqual(await self.restore_left_rows(move), LostAccounts({}, {}, (ADDRESS,)))
+        self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
+        row = await self.two.accounts.read_account(ADDRESS)
+        self.assertEqual((row.status, row.messages), (AccountStatus.SUSPENDED, 1))
+        self.assertEqual(await self.cells.compare_cells(), [])
+
+    async def test_change_of_a_restored_copy_does_not_let_its_former_password_pass(self) -> None:
+        await self.move_away_and_back()
+        await self.one.accounts.set_password(self.account, HASH)
+        self.restore_copies("two")
+        self.note_restore("two")
+        self.sql("one", "DELETE FROM accounts WHERE id > 0")
+        await OwnCell(self.one.database).report_missing("one", self.cells.directory)
+        await self.two.accounts.add_alias(self.account, "new@two.example")
+        self.assertEqual((await self.cells.recover_accounts()).suspended, (ADDRESS,))
+
     async def test_access_that_was_withdrawn_after_the_move_does_not_return(self) -> None:
         names = ("factor", "kept", "link", "password", "revoked", "rights", "status")
         ids = {name: await self.one.accounts.create(f"{name}@{DOMAIN}", HASH, FIRST) for name in names}

@@ -164,11 +164,11 @@ def sync(invocation: Invocation) -> None:
         found = await storages.recover_accounts()
         for address, cell in found.revived.items():
             print_text(f"{address} was lost after its move; {cell} serves it again, as it was then")
-            if address in found.suspended:
-                print_text(f"{address} is suspended: repeat later changes of how it signs in, then activate it")
+        for address in found.suspended:
+            _print_suspension(address)
         for address, cell in found.lost.items():
             lines.append(f"{address} is in no cell; restore it from a backup of {cell}, which keeps a copy until then")
-        return lines + await storages.compare_cells()
+        return lines + await storages.compare_cells(_print_suspension)
 
     conflicts = _run(invocation, sync_cells)
     for line in conflicts or ["the directory agrees with all cells"]:
@@ -233,3 +233,7 @@ def _format_report(report: CellReport) -> list[object]:
     figures = (report.accounts, report.messages, *sizes, report.connections, report.transactions_per_second)
     state = "open" if report.is_open else "closed"
     return [report.name, report.number, state, *("-" if figure is None else figure for figure in figures)]
+
+
+def _print_suspension(address: str) -> None:
+    print_text(f"{address} is suspended: repeat later changes of how it signs in, then activate it")

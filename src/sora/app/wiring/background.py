@@ -158,7 +158,14 @@ def _make_cell_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     from sora.storage.postgres.cells.comparison import compare_cell
 
     cells, interval = CellMaintenance(services.storage.cells, clock), configuration.cells.sync_interval
-    compare = partial(compare_cell, store.cell.name, store.database, cells.directory, cells.stores.reach_database)
+    compare = partial(
+        compare_cell,
+        store.cell.name,
+        store.database,
+        cells.directory,
+        cells.stores.reach_database,
+        on_suspension=LostAccountKeeper.log_suspension,
+    )
     yield CellAddressKeeper(compare, store.leases, clock=clock, interval=interval)
     keeper = None
     if any(pool.database is not None for pool in configuration.pool):

@@ -1,6 +1,6 @@
 """Creates, compares and repairs the cells of an installation, for commands and background jobs."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from typing import TYPE_CHECKING
 
@@ -11,6 +11,7 @@ from sora.app.wiring.database import check_and_migrate, find_or_start_database
 from sora.app.wiring.storage import CellStores, open_cell_stores, open_database
 from sora.config.model import Configuration
 from sora.core.errors import DatabaseUnavailable, Impossible
+from sora.jobs.moves import LostAccountKeeper
 from sora.storage.interfaces.cells import CELL_NUMBER_MAX, CellRow, LostAccounts, MovePhase, MoveRow
 from sora.storage.postgres.cells.account_revival import revive_lost_accounts
 from sora.storage.postgres.cells.comparison import compare_cell
@@ -40,7 +41,7 @@ class CellMaintenance:
         """The configuration whose pools are the cells."""
         return self.stores.configuration
 
-    async def compare_cells(self) -> list[str]:
+    async def compare_cells(self, on_suspension: Callable[[str], None] = LostAccountKeeper.log_suspension) -> list[str]:
         """Correct the directory from all cells, and return a line for each address that two of them have."""
         databases, reach_database = await self.open_databases(), self.stores.reach_database
         # A cell can take over only what another has reported as missing.
@@ -50,7 +51,9 @@ class CellMaintenance:
             f"{address} is in {name}, but routed to {other}"
             for name, database in databases.items()
             for address, other in (
-                await compare_cell(name, database, self.directory, reach_database, awaits_revival=False)
+                await compare_cell(
+                    name, database, self.directory, reach_database, awaits_revival=False, on_suspension=on_suspension
+                )
             ).items()
         ]
 
@@ -84,9 +87,10 @@ class CellMaintenance:
         if lost:
             found = await revive_lost_accounts(self.directory, databases)
             lost = await self.keep_lost_accounts()
+        suspended = list(found.suspended)
         if restored and not lost:
-            await self.compare_cells()
-        return attrs.evolve(found, lost=lost)
+            await self.compare_cells(suspended.append)
+        return attrs.evolve(found, lost=lost, suspended=tuple(suspended))
 
     async def close(self) -> None:
         """Close the storage of all cells."""

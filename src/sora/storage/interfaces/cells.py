@@ -154,6 +154,8 @@ class AccountConflict:
     """Whether both had the account when the directory was filled, so that it cannot tell which has the copy."""
     is_purged: bool
     """Whether the other cell has deleted the account for good."""
+    needs_suspension: bool = False
+    """Whether the other cell has lost the account, and this copy may have access that has ended since."""
 
 
 @value
@@ -244,10 +246,13 @@ class CellDirectory(Protocol):
     async def claim_account(self, cell: str, permanent_id: PermanentId, address: str) -> None:
         """Give a cell the id of an account that it is about to restore. Raises `AccountExists` if another has it."""
 
-    async def record_accounts(self, cell: str, accounts: Sequence[CellAccount]) -> CellConflicts:
+    async def record_accounts(
+        self, cell: str, accounts: Sequence[CellAccount], *, is_compared: bool = False
+    ) -> CellConflicts:
         """Record accounts of a cell and reserve their addresses, except those that other cells have.
 
-        The cell gets an account that the other cell has lost.
+        The cell gets an account that the other cell has lost. Unless the cell `is_compared`, and thus not just
+        restored, it must first suspend one that has a password or other access that the last report lacks.
         """
 
     async def record_missing(self, cell: str, ids: Collection[PermanentId], *, checked: float) -> None:

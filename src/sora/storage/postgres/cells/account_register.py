@@ -21,12 +21,14 @@ _GIVEN: Final = """
 SELECT * FROM jsonb_to_recordset(%(accounts)s::jsonb)
            AS g (permanent_id uuid, address text, addresses text[], is_deleted boolean, access text[])
 """
-# The last column: whether the directory routes the account's primary address to the asking cell only.
+# The last columns: whether the directory routes the account's primary address to the asking cell only, and whether
+# the account is active there with a way in that its last report lacks.
 _RECORDED_ELSEWHERE: Final = f"""
 SELECT x.permanent_id::text, x.cell, x.is_deleted, x.is_missing,
        x.is_disputed OR NOT (SELECT is_recorded FROM cells WHERE name = %(cell)s),
        EXISTS (SELECT FROM addresses WHERE address = g.address AND cell = %(cell)s)
-       AND NOT EXISTS (SELECT FROM addresses WHERE address = x.address AND cell = x.cell)
+       AND NOT EXISTS (SELECT FROM addresses WHERE address = x.address AND cell = x.cell),
+       'active' = ANY (g.access) AND NOT coalesce(g.access <@ x.access, true)
   FROM ({_GIVEN}) AS g JOIN accounts AS x USING (permanent_id) WHERE x.cell <> %(cell)s
 """  # noqa: S608  the piece is a constant
 _RECORD: Final = f"""
@@ -78,14 +80,14 @@ async def _update_routes(transaction: DatabaseTransaction, ids: Sequence[Permane
 
 
 async def record_accounts(
-    transaction: DatabaseTransaction, cell: str, accounts: Sequence[CellAccount]
+    transaction: DatabaseTransaction, cell: str, accounts: Sequence[CellAccount], *, is_compared: bool
 ) -> CellConflicts:
     """Do as `CellDirectory.record_accounts`, without updating the routes of addresses."""
     by_id = {account.permanent_id: account for account in accounts}
     rows = await transaction.fetch(_RECORDED_ELSEWHERE, {"cell": cell, "accounts": _format_accounts(accounts)})
     conflicts: dict[PermanentId, AccountConflict] = {}
     disputed = []
-    for id, other, is_deleted, is_missing, is_disputed, has_the_address in rows:
+    for id, other, is_deleted, is_missing, is_disputed, has_the_address, has_more_access in rows:
         if is_disputed:
             disputed.append(id)
             is_taken_over = is_missing or (not by_id[id].is_deleted and (is_deleted or has_the_address))
@@ -93,6 +95,8 @@ async def record_accounts(
             is_taken_over = is_missing and not is_deleted
         if not is_taken_over:
             conflicts[id] = AccountConflict(by_id[id], other, is_disputed=is_disputed, is_purged=is_missing)
+        elif has_more_access and not (is_disputed or is_compared):
+            conflicts[id] = AccountConflict(by_id[id], other, is_disputed=False, is_purged=False, needs_suspension=True)
     if disputed:
         await transaction.fetch(_SET_DISPUTED, {"ids": disputed, "is_disputed": True})
     own = [account for account in accounts if account.permanent_id not in conflicts]

@@ -25,14 +25,21 @@ async def compare_cell(
     reach_database: DatabaseOpener,
     *,
     awaits_revival: bool = True,
+    on_suspension: Callable[[str], None] = lambda _: None,
 ) -> dict[str, str]:
     """Correct the directory from a cell. Returns the cell's addresses that still belong to other cells, with these.
 
-    `awaits_revival`: whether other cells may still bring back accounts that this one has lost.
+    `awaits_revival`: whether other cells may still bring back accounts that this one has lost. `on_suspension` gets
+    the address of each restored copy that takes the place of a lost account, and is suspended for its outdated access.
     """
     own_cell = OwnCell(database)
     is_complete = await own_cell.report_missing(name, directory, awaits_revival=awaits_revival)
     conflicts = await own_cell.report_accounts(name, directory)
+    if outdated := [conflict.account for conflict in conflicts.accounts if conflict.needs_suspension]:
+        await own_cell.suspend_accounts([account.permanent_id for account in outdated])
+        for account in outdated:
+            on_suspension(account.address)
+        conflicts = await own_cell.report_accounts(name, directory)
     by_cell: dict[str, list[AccountConflict]] = defaultdict(list)
     for conflict in conflicts.accounts:
         by_cell[conflict.cell].append(conflict)

@@ -289,10 +289,16 @@ class PostgresCellDirectory:
         ):
             raise refusal
 
-    async def record_accounts(self, cell: str, accounts: Sequence[CellAccount]) -> CellConflicts:
+    async def record_accounts(
+        self, cell: str, accounts: Sequence[CellAccount], *, is_compared: bool = False
+    ) -> CellConflicts:
         addresses = [address for account in accounts for address in account.addresses]
         return await self._change_routes(
-            lambda transaction, _: account_register.record_accounts(transaction, cell, accounts), cell, addresses
+            lambda transaction, _: account_register.record_accounts(
+                transaction, cell, accounts, is_compared=is_compared
+            ),
+            cell,
+            addresses,
         )
 
     async def record_missing(self, cell: str, ids: Collection[PermanentId], *, checked: float) -> None:

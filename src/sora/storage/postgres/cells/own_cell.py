@@ -79,6 +79,10 @@ _ACCOUNT_PAGE: Final = f"""
 _SERVED_IDS: Final = f"""
 SELECT permanent_id::text FROM accounts AS x WHERE permanent_id = ANY (%(ids)s::uuid[]) AND {_IS_SERVED}
 """  # noqa: S608  the piece is a constant
+_SUSPEND: Final = f"""
+UPDATE accounts AS x SET status = 'suspended'
+ WHERE permanent_id = ANY (%(ids)s::uuid[]) AND status = 'active' AND {_IS_SERVED}
+"""  # noqa: S608  the piece is a constant
 _HAS_LEFT: Final = """
 SELECT FROM accounts JOIN move_marks ON account_id = id WHERE permanent_id = %(id)s::uuid AND state = 'left'
 """
@@ -263,6 +267,10 @@ class OwnCell:
         """Return those accounts that the cell serves, or keeps as deleted ones."""
         return {row[0] for row in await self._database.fetch(_SERVED_IDS, {"ids": list(ids)})}
 
+    async def suspend_accounts(self, ids: Collection[PermanentId]) -> None:
+        """Suspend those of some accounts that are active."""
+        await self._database.change(_SUSPEND, {"ids": list(ids)}, mailboxes=())
+
     async def has_left_rows(self, account: PermanentId) -> bool:
         """Return whether the cell keeps the rows of an account that has moved away."""
         return bool(await self._database.fetch(_HAS_LEFT, {"id": account}))
@@ -290,8 +298,9 @@ class OwnCell:
     async def report_accounts(self, name: str, directory: CellDirectory) -> CellConflicts:
         """Record all accounts of the cell in the directory, and return what it has recorded for other cells."""
         conflicts, after = CellConflicts({}, []), _BEFORE_ALL_IDS
+        is_compared = await self.is_compared()
         while page := await self._fetch_accounts(_ACCOUNT_PAGE, after=after, limit=PAGE_SIZE):
-            found = await directory.record_accounts(name, page)
+            found = await directory.record_accounts(name, page, is_compared=is_compared)
             conflicts.addresses.update(found.addresses)
             conflicts.accounts.extend(found.accounts)
             after = page[-1].permanent_id
