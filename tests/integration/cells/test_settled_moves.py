@@ -1,6 +1,7 @@
 """The nodes settle moves whose command has died, and restores neither lose nor double a moved account."""
 
 import time
+from collections.abc import Callable
 
 from twisted.internet.task import Clock
 
@@ -147,7 +148,7 @@ class LostAccountTests(RestoredCellCase):
         await self.move("one")
         return str(move)
 
-    async def restore_left_rows(self, move: str) -> LostAccounts:
+    async def restore_left_rows(self, move: str, on_suspension: Callable[[str], None] = lambda _: None) -> LostAccounts:
         """Set `one` back to the time after a move, and recover the accounts."""
         await self.one.database.fetch(
             "UPDATE accounts SET status = 'active', deleted_at = NULL; DELETE FROM leases WHERE holder = ''; "
@@ -156,7 +157,7 @@ class LostAccountTests(RestoredCellCase):
             {"account": self.account, "move": move},
         )
         self.note_restore("one")
-        return await self.cells.recover_accounts()
+        return await self.cells.recover_accounts(on_suspension)
 
     async def test_account_that_was_deleted_after_its_return_is_not_served_from_the_rows_that_it_once_left(
         self,
@@ -181,21 +182,44 @@ class LostAccountTests(RestoredCellCase):
         await self.one.accounts.set_password(self.account, HASH)
         self.restore_copies("two")
         self.note_restore("two")
-        self.assertEqual(await self.restore_left_rows(move), LostAccounts({}, {}, (ADDRESS,)))
+        suspended: list[str] = []
+        self.assertEqual(await self.restore_left_rows(move, suspended.append), LostAccounts({}, {}))
+        self.assertEqual(suspended, [ADDRESS])
         self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
         row = await self.two.accounts.read_account(ADDRESS)
         self.assertEqual((row.status, row.messages), (AccountStatus.SUSPENDED, 1))
         self.assertEqual(await self.cells.compare_cells(), [])
 
-    async def test_change_of_a_restored_copy_does_not_let_its_former_password_pass(self) -> None:
+    async def restore_copy_of_lost_account(self) -> None:
+        """Let `two` have a copy with a former password, and `one` report the account as lost."""
         await self.move_away_and_back()
         await self.one.accounts.set_password(self.account, HASH)
         self.restore_copies("two")
         self.note_restore("two")
         self.sql("one", "DELETE FROM accounts WHERE id > 0")
         await OwnCell(self.one.database).report_missing("one", self.cells.directory)
+
+    async def assert_copy_returns_suspended(self) -> None:
+        suspended: list[str] = []
+        await self.cells.recover_accounts(suspended.append)
+        self.assertEqual(suspended, [ADDRESS])
+        self.assertIs((await self.two.accounts.read_account(ADDRESS)).status, AccountStatus.SUSPENDED)
+        self.assertEqual(await self.cells.directory.find_reservation(ADDRESS), "two")
+
+    async def test_change_of_a_restored_copy_does_not_let_its_former_password_pass(self) -> None:
+        await self.restore_copy_of_lost_account()
         await self.two.accounts.add_alias(self.account, "new@two.example")
-        self.assertEqual((await self.cells.recover_accounts()).suspended, (ADDRESS,))
+        await self.assert_copy_returns_suspended()
+
+    async def test_restored_copy_is_suspended_if_the_directory_does_not_know_its_access(self) -> None:
+        await self.restore_copy_of_lost_account()
+        self.sql("directory", "UPDATE accounts SET access = NULL")
+        await self.assert_copy_returns_suspended()
+
+    async def test_former_password_of_a_copy_that_was_suspended_in_its_backup_is_reported(self) -> None:
+        await self.restore_copy_of_lost_account()
+        self.sql("two", "UPDATE accounts SET status = 'suspended' WHERE id > 0")
+        await self.assert_copy_returns_suspended()
 
     async def test_access_that_was_withdrawn_after_the_move_does_not_return(self) -> None:
         names = ("factor", "kept", "link", "password", "revoked", "rights", "status")

@@ -161,7 +161,7 @@ def sync(invocation: Invocation) -> None:
                 print_text(f"the move of {move.subject} to {move.target} is {outcome} now")
             elif move.is_hanging:
                 lines.append(f"{move.describe_hanging()}: run `sora-admin accounts move` again, with --to or --abort")
-        found = await storages.recover_accounts()
+        found = await storages.recover_accounts(_print_suspension)
         for address, cell in found.revived.items():
             print_text(f"{address} was lost after its move; {cell} serves it again, as it was then")
         for address in found.suspended:

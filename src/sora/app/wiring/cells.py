@@ -77,7 +77,9 @@ class CellMaintenance:
             return None
         return await settle_move(self.directory, self.stores.reach_database, record, timeout=section.move_timeout)
 
-    async def recover_accounts(self) -> LostAccounts:
+    async def recover_accounts(
+        self, on_suspension: Callable[[str], None] = LostAccountKeeper.log_suspension
+    ) -> LostAccounts:
         """End the moves that the directory does not know, bring back lost accounts, and compare restored cells."""
         databases = await self.open_databases()
         await end_unrecorded_moves(self.directory, databases)
@@ -87,10 +89,9 @@ class CellMaintenance:
         if lost:
             found = await revive_lost_accounts(self.directory, databases)
             lost = await self.keep_lost_accounts()
-        suspended = list(found.suspended)
         if restored and not lost:
-            await self.compare_cells(suspended.append)
-        return attrs.evolve(found, lost=lost, suspended=tuple(suspended))
+            await self.compare_cells(on_suspension)
+        return attrs.evolve(found, lost=lost)
 
     async def close(self) -> None:
         """Close the storage of all cells."""

@@ -252,7 +252,7 @@ class CellDirectory(Protocol):
         """Record accounts of a cell and reserve their addresses, except those that other cells have.
 
         The cell gets an account that the other cell has lost. Unless the cell `is_compared`, and thus not just
-        restored, it must first suspend one that has a password or other access that the last report lacks.
+        restored, it gets none with access that the last report lacks: such a conflict `needs_suspension`.
         """
 
     async def record_missing(self, cell: str, ids: Collection[PermanentId], *, checked: float) -> None:

@@ -22,13 +22,13 @@ SELECT * FROM jsonb_to_recordset(%(accounts)s::jsonb)
            AS g (permanent_id uuid, address text, addresses text[], is_deleted boolean, access text[])
 """
 # The last columns: whether the directory routes the account's primary address to the asking cell only, and whether
-# the account is active there with a way in that its last report lacks.
+# a person's account has a way in there that its last report does not confirm.
 _RECORDED_ELSEWHERE: Final = f"""
 SELECT x.permanent_id::text, x.cell, x.is_deleted, x.is_missing,
        x.is_disputed OR NOT (SELECT is_recorded FROM cells WHERE name = %(cell)s),
        EXISTS (SELECT FROM addresses WHERE address = g.address AND cell = %(cell)s)
        AND NOT EXISTS (SELECT FROM addresses WHERE address = x.address AND cell = x.cell),
-       'active' = ANY (g.access) AND NOT coalesce(g.access <@ x.access, true)
+       NOT (g.is_deleted OR starts_with(g.address, '(') OR coalesce(g.access <@ x.access, false))
   FROM ({_GIVEN}) AS g JOIN accounts AS x USING (permanent_id) WHERE x.cell <> %(cell)s
 """  # noqa: S608  the piece is a constant
 _RECORD: Final = f"""

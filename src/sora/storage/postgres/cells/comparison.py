@@ -39,6 +39,7 @@ async def compare_cell(
         await own_cell.suspend_accounts([account.permanent_id for account in outdated])
         for account in outdated:
             on_suspension(account.address)
+        await directory.record_accounts(name, outdated, is_compared=True)
         conflicts = await own_cell.report_accounts(name, directory)
     by_cell: dict[str, list[AccountConflict]] = defaultdict(list)
     for conflict in conflicts.accounts:
