@@ -17,13 +17,14 @@ class MemoryCatalogue:
         self._state = state
         self._origin = CatalogueOrigin(secrets.token_hex(16), state.seconds())
         self._mark = 0.0
+        self._awaited: set[str] = set()
         self._noted: dict[AccountId, tuple[float, str]] = {}
         """For each account the time of the last check, and the state that the catalogue has."""
 
     @returns_fired_deferred
     def identify_database(self) -> CatalogueOrigin:
         arrivals = sum(mailbox.uid_next for mailbox in self._state.mailboxes.values())
-        return attrs.evolve(self._origin, arrivals=arrivals)
+        return attrs.evolve(self._origin, arrivals=arrivals, mark=self._mark)
 
     @returns_fired_deferred
     def advance_mark(self, name: str, found: float) -> float | None:
@@ -31,7 +32,7 @@ class MemoryCatalogue:
             return None
         if found > self._mark:
             lost = LostTime(self._mark, self._state.seconds(), name)
-            self._origin = CatalogueOrigin(secrets.token_hex(16), self._origin.since, lost)
+            self._origin = CatalogueOrigin(secrets.token_hex(16), self._origin.since, lost, needs_review=True)
             self._noted.clear()
             return None
         self._mark = max(self._mark + 1, self._state.seconds())
@@ -39,7 +40,17 @@ class MemoryCatalogue:
 
     @returns_fired_deferred
     def forget_lost_time(self) -> None:
-        self._origin = attrs.evolve(self._origin, lost_time=None)
+        self._origin = attrs.evolve(self._origin, lost_time=None, needs_review=False)
+        self._awaited = set()
+
+    @returns_fired_deferred
+    def finish_review(self, awaited: Collection[str]) -> None:
+        self._origin = attrs.evolve(self._origin, needs_review=False)
+        self._awaited = set(awaited)
+
+    @returns_fired_deferred
+    def list_awaited_addresses(self, *, limit: int) -> list[str]:
+        return sorted(self._awaited - self._state.addresses.keys())[:limit]
 
     @returns_fired_deferred
     def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int, float]]:

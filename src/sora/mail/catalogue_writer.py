@@ -79,12 +79,20 @@ class CatalogueWriter:
         self._origin = origin
         return origin
 
-    async def _advance_mark(self, name: str) -> bool:
+    async def detect_set_back(self) -> None:
+        """Do as `confirm_origin` if the database was set back. Otherwise nothing is written."""
+        origin = await self._store.catalogue.identify_database()
+        if await self._read_mark(origin.name) > origin.mark:
+            await self.confirm_origin()
+
+    async def _read_mark(self, name: str) -> float:
         try:
-            found = float(await self._objects.get(make_mark_key(name)) or 0)
+            return float(await self._objects.get(make_mark_key(name)) or 0)
         except (ValueError, Corrupt):
-            found = 0.0
-        mark = await self._store.catalogue.advance_mark(name, found)
+            return 0.0
+
+    async def _advance_mark(self, name: str) -> bool:
+        mark = await self._store.catalogue.advance_mark(name, await self._read_mark(name))
         if mark is not None:
             await self._objects.put(make_mark_key(name), str(mark).encode())
         return mark is not None

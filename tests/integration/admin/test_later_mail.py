@@ -17,7 +17,6 @@ from sora.admin.backup.later_mail import save_present_mail
 from sora.admin.backup.repository import BackupFailed
 from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_backup
 from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.rebuild import late_objects
 from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate
@@ -28,6 +27,7 @@ from sora.mail import storage_check
 from sora.mail.append import Appender
 from sora.mail.catalogue import GONE_PREFIX
 from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild import late_objects
 from sora.mail.storage_check import StorageCheck
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox

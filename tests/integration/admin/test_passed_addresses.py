@@ -1,21 +1,26 @@
 """After a restore, mail does not reach somebody whose address had passed to another account."""
 
 import attrs
+from twisted.internet import reactor
 from twisted.internet.defer import fail, succeed
 
 from sora.admin.backup import restore as restore_module
 from sora.admin.rebuild import run as rebuild_run
-from sora.admin.rebuild.survey import ObjectSurvey
-from sora.core.errors import Impossible
+from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
+from sora.core.errors import AddressPassesOn, Impossible, ObjectStoreUnavailable
 from sora.core.rights import RightsEdit, parse_rights
+from sora.jobs.address_review import AddressReviewer
+from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.mail.rebuild.survey import ObjectSurvey
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
+from sora.storage.packing import PackingObjectStore
 from sora.storage.seal import SealingKeyMissing
 from tests.integration.admin.test_backup import ANN
 from tests.integration.admin.test_later_mail import LaterMailCase
 from tests.integration.database import server
 
-ABE, GONE, ZOE, NEWCOMER = (f"{name}@example.org" for name in ("abe", "gone", "zoe", "newcomer"))
+ABE, GONE, ZOE, NEWCOMER, NEWER = (f"{name}@example.org" for name in ("abe", "gone", "zoe", "newcomer", "newer"))
 SALES, HELP, UNUSED, LATER, OLD = (f"{name}@example.org" for name in ("sales", "help", "unused", "later", "old"))
 
 
@@ -61,6 +66,7 @@ class PassedAddressTests(LaterMailCase):
         await self.pass_addresses_after_a_backup()
         await self.replace_database(with_later_mail=False)
         await self.assert_given_up(HELP, NEWCOMER, SALES)
+        self.assertFalse((await self.store.catalogue.identify_database()).needs_review)
         await self.store.accounts.confirm_address(self.account, SALES)
         await self.import_objects()
         await self.assert_given_up(HELP, NEWCOMER)
@@ -74,6 +80,46 @@ class PassedAddressTests(LaterMailCase):
         await self.replace_database()
         await self.assert_given_up(HELP, NEWCOMER, SALES)
         self.assertEqual((await self.store.accounts.read_account(ABE)).aliases, (LATER, OLD))
+
+    async def look_up(self, *addresses: str) -> list[str]:
+        """Return for each address who gets its mail, or that it waits."""
+        found = await resolve_recipients(self.store.accounts, addresses)
+        return ["waits" if isinstance(one, AddressPassesOn) else one.recipient.address for one in found]
+
+    async def test_server_holds_mail_after_an_interrupted_restore_until_it_has_reviewed_the_addresses(self) -> None:
+        await self.store.accounts.add_alias(self.account, "*@example.org")
+        await self.pass_addresses_after_a_backup()
+        await self.store.accounts.create(NEWER, "hash", [NewMailbox("INBOX")])
+        self.patch(restore_module, "bring_later_mail", lambda *_: fail(InterruptedError()))
+        with self.assertRaises(InterruptedError):
+            await self.replace_database()
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        reviewer = AddressReviewer(self.store, PackingObjectStore(self.objects), reactor=reactor)
+        outage = self.patch(self.objects, "list_keys", lambda **_: fail(ObjectStoreUnavailable("it is away")))
+        with self.assertRaises(ObjectStoreUnavailable):
+            await reviewer.step()
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+        with self.assertRaises(AddressPassesOn):
+            await self.store.accounts.read_rooms([ANN])
+        outage.restore()
+        await reviewer.step()
+        self.assertEqual(
+            await self.look_up(ANN, SALES, LATER, NEWER, "x@example.org"), [ANN, "waits", ABE, "waits", ANN]
+        )
+        self.assertIsNotNone((await self.store.accounts.read_rooms([NEWER]))[NEWER])
+        self.assertEqual(await self.store.catalogue.list_awaited_addresses(limit=9), [NEWER])
+        await self.import_objects()
+        self.assertEqual(await self.look_up(NEWER), [NEWER])
+
+    async def test_start_detects_a_restore_by_other_tools(self) -> None:
+        await self.write_catalogue()
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        self.assertEqual(await self.look_up(ANN), [ANN])
+        server().execute(self.name, "DELETE FROM keys WHERE name = 'catalogue state'")
+        await self.store.stop()
+        self.store = await self.open_store(self.name)
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        self.assertEqual(await self.look_up(ANN), ["waits"])
 
     async def test_repeated_import_does_not_add_a_later_address_again(self) -> None:
         await self.store.accounts.add_alias(self.account, LATER)

@@ -10,7 +10,6 @@ from twisted.trial.unittest import SkipTest
 
 from sora import aio
 from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
-from sora.admin.rebuild import label_reading, survey
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
@@ -26,6 +25,7 @@ from sora.mail.body_reader import CachedBodyReader
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import MailboxExporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.rebuild import label_reading, survey
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, NewMessage

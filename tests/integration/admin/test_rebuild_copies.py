@@ -7,7 +7,6 @@ from twisted.internet.defer import fail
 from twisted.internet.task import Clock
 
 from sora import aio
-from sora.admin.rebuild import label_reading
 from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue_supplements import SupplementWriter
@@ -15,6 +14,7 @@ from sora.mail.catalogue import PREFIX
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import LostMailbox, MailboxImporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.rebuild import label_reading
 from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore

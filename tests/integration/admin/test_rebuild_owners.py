@@ -7,11 +7,11 @@ from typing import Any
 
 from twisted.internet import reactor
 
-from sora.admin.rebuild import label_reading
 from sora.core.ids import AccountId
 from sora.core.password_marker import make_marker
 from sora.mail import catalogue, catalogue_writer, object_labels
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.mail.rebuild import label_reading
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget

@@ -10,8 +10,12 @@ from twisted.internet.defer import succeed
 from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
+from sora.core.errors import AccountMoved, AddressPassesOn
 from sora.mail.append import Appender
 from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.mail.filing_decision import DeliveryTarget
+from sora.mail.rebuild.address_review import AddressReview
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message
@@ -21,6 +25,9 @@ from tests.integration.cells.test_settled_moves import RestoredCellCase
 
 async def run_at_once(function: Any, *arguments: Any) -> Any:
     return function(*arguments)
+
+
+LATER = "later@example.org"
 
 
 class CellRebuildTests(RestoredCellCase):
@@ -73,6 +80,40 @@ class CellRebuildTests(RestoredCellCase):
 
     async def test_account_of_an_intact_cell_stays_active_if_it_has_got_the_address_of_a_lost_one(self) -> None:
         self.assertEqual(await self.import_newcomer(is_holder_restored=False), (AccountStatus.ACTIVE, ()))
+
+    async def review_addresses(self, cell: str) -> None:
+        storage = await self.cells.open_cell(cell)
+        await AddressReview(storage.store, storage.objects, aio.get_reactor()).review_addresses()
+
+    async def test_address_of_a_later_account_keeps_its_route_and_its_mail_waits_for_the_import(self) -> None:
+        address = "eve@two.example"
+        await self.two.accounts.create(address, HASH, FIRST)
+        await self.write_catalogue("two")
+        self.lose_accounts()
+        await self.set_back("two")
+        await self.review_addresses("two")
+        self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
+        self.assertEqual(await self.cells.compare_cells(), [])
+        self.assertEqual(await self.cells.directory.find_reservation(address), "two")
+        for accounts, error in ((self.one.accounts, AccountMoved), (self.two.accounts, AddressPassesOn)):
+            self.assertIsInstance((await resolve_recipients(accounts, [address]))[0], error)
+        await self.import_objects("two")
+        self.assertIsInstance((await resolve_recipients(self.two.accounts, [address]))[0], DeliveryTarget)
+
+    async def test_copy_in_another_restored_cell_gets_the_later_alias_of_a_lost_account(self) -> None:
+        await self.move("two")
+        await self.move("one")
+        await self.one.accounts.add_alias(self.account, LATER)
+        await self.write_catalogue("one")
+        self.restore_copies("two")
+        self.note_restore("two")
+        self.sql("one", "DELETE FROM accounts WHERE id > 0")
+        await self.set_back("one")
+        await self.review_addresses("one")
+        self.assertEqual(await self.cells.compare_cells(), [])
+        self.assertEqual([await self.cells.directory.find_reservation(one) for one in (ADDRESS, LATER)], ["two", "one"])
+        await self.import_objects("one")
+        self.assertIn(LATER, (await self.two.accounts.read_account(ADDRESS)).aliases)
 
     async def test_rows_that_a_move_has_left_are_not_marked_and_so_do_not_stop_a_restore(self) -> None:
         await self.move("two")

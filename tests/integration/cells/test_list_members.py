@@ -104,6 +104,20 @@ class ListMemberTests(MoveTestCase):
         await self.two.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertIsInstance(await self.send(MAIL + b"more\r\n"), ListWithoutMembers)
 
+    async def test_copy_for_a_given_up_address_of_another_cell_waits_but_not_that_for_its_account(self) -> None:
+        member = await self.find_target()
+        await self.make_list(ForwardTarget(ADDRESS))
+        await self.move("two")
+        await self.two.accounts.mark_given_up(self.account, ADDRESS)
+        await self.send()
+        await self.assert_fails(AccountMoved, self.send_queued("one"))
+        self.assertEqual(await self.count(ADDRESS), 0)
+        await self.one.outbox.delete([mail.id for mail in await self.one.outbox.list_messages()])
+        await self.one.accounts.set_forward(self.list, ForwardRow(targets=(member,), is_list=True))
+        await self.send(MAIL + b"more\r\n")
+        await self.send_queued("one", MAIL + b"more\r\n")
+        self.assertEqual(await self.count(ADDRESS), 1)
+
     async def test_full_member_of_a_group_in_another_cell_gets_its_copy_from_that_cells_queue(self) -> None:
         await self.one.grants.create_group(GROUP)
         group = ForwardTarget(GROUP, await self.one.grants.read_group_id(GROUP))

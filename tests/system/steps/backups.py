@@ -185,6 +185,7 @@ def restore_everything(world: World) -> None:
     if world.installation.has_cells:
         world.try_command("cells sync", cell)
     world.installation.start_nodes(*stopped)
+    _check_that_mail_waits(world, cell, set(backup.people) | set(world.departures))
     if not is_exact and (world.installation.has_cells or world.chance(60) or not world.installation.is_newest):
         time.sleep(world.pick((0, 0, 7)))
         _run_perhaps_twice(world, "import-s3", cell)
@@ -216,6 +217,21 @@ def restore_everything(world: World) -> None:
     _set_missing_passwords(world)
 
 
+def _expect_deferral(world: World, address: str, reason: str) -> None:
+    door, recipient = world.installation.find_door("lmtp"), address.replace("*", "anybody")
+    reply = send_by_lmtp(door, letters.SENDER, recipient, letters.write_letter(world.make_letter()))
+    expect(reply[0] == "4", f"mail does not wait for the operator: {address} {reason}: {reply}")
+
+
+def _check_that_mail_waits(world: World, cell: str, known: set[str]) -> None:
+    """Until its import, a restored cell lacks the later accounts. Their mail neither bounces nor goes to another."""
+    if not (world.installation.has_cells and world.installation.is_newest):
+        return
+    for person in world.model.list_present():
+        if person.cell == cell and person.name not in known:
+            _expect_deferral(world, person.address, "is newer than the backup")
+
+
 def _confirm_given_up_addresses(world: World, before: SystemModel) -> None:
     """Mail waits if its address is back with a person who had passed it on. Here the operator lets them keep it."""
     model = world.model
@@ -226,9 +242,7 @@ def _confirm_given_up_addresses(world: World, before: SystemModel) -> None:
             if person.is_deleted:
                 model.take_address(address)
                 continue
-            door, recipient = world.installation.find_door("lmtp"), address.replace("*", "anybody")
-            reply = send_by_lmtp(door, letters.SENDER, recipient, letters.write_letter(world.make_letter()))
-            expect(reply[0] == "4", f"mail does not wait for the operator: {address} was passed on: {reply}")
+            _expect_deferral(world, address, "was passed on")
             world.call_api("PUT /accounts/{email}/aliases/{alias}", person.cell, email=address, alias=address)
 
 

@@ -171,11 +171,11 @@ def read_history(settings: DatabaseSettings) -> BackupHistory:
     return BackupHistory(*_query(settings, _HISTORY)[0])
 
 
-def is_restore_unfinished(settings: DatabaseSettings, moment: datetime | None = None) -> bool:
-    """Tell whether a restore, of the backup of `moment` or any, broke off after loading. Raises `BackupFailed`."""
-    statement = "SELECT FROM keys WHERE name = %s AND value = coalesce(convert_to(%s, 'UTF8'), value)"
+def is_restore_unfinished(settings: DatabaseSettings, moment: datetime) -> bool:
+    """Tell whether a restore of the backup of `moment` broke off after loading. Raises `BackupFailed`."""
+    statement = "SELECT FROM keys WHERE name = %s AND value = convert_to(%s, 'UTF8')"
     has_keys = _query(settings, "SELECT to_regclass('keys') IS NOT NULL")[0][0]
-    return has_keys and bool(_query(settings, statement, UNFINISHED_KEY, moment and moment.isoformat()))
+    return has_keys and bool(_query(settings, statement, UNFINISHED_KEY, moment.isoformat()))
 
 
 def finish_restore(settings: DatabaseSettings) -> list[str]:

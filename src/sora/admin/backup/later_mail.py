@@ -6,25 +6,22 @@ from contextlib import asynccontextmanager
 from typing import Final
 
 import attrs
+import psycopg2
 
 from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
-from sora.admin.rebuild.given_up_addresses import GivenUpAddressMarker
-from sora.admin.rebuild.later_addresses import add_later_addresses
-from sora.admin.rebuild.plan import RebuildPlan
 from sora.admin.rebuild.run import RebuildOptions, run_rebuild
-from sora.admin.rebuild.survey import ObjectSurvey
-from sora.admin.terminal import TerminalProgress
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate
 from sora.app.wiring.storage import OpenStorage, open_database
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
+from sora.core.errors import ObjectStoreUnavailable, SoraError
 from sora.core.ids import BodyId
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import encode_label
-from sora.storage.disk.file_threads import FileThreads
+from sora.mail.rebuild.address_review import AddressReview
 from sora.storage.postgres.connection.settings import DatabaseSettings
 
 _STAGED_PAGE: Final = 100
@@ -54,6 +51,17 @@ async def open_storage(
         yield OpenStorage(store, configuration, settings, reactor, closers, examined)
     finally:
         await close_all(closers)
+
+
+async def review_replaced_database(storage: CommandStorage, reactor: Reactor, *, needs_all: bool) -> None:
+    """Let a database that was itself set back learn the last addresses, before its records supersede those."""
+    try:
+        await CatalogueWriter(storage.store, storage.objects).detect_set_back()
+        await AddressReview(storage.store, storage.objects, reactor).review_addresses()
+    except (SoraError, psycopg2.Error) as error:
+        # A damaged database must still be saved and replaced.
+        if needs_all and isinstance(error, SoraError) and error.temporary:
+            raise
 
 
 async def save_present_mail(storage: CommandStorage) -> None:
@@ -100,51 +108,12 @@ async def bring_later_mail(
     return LaterMail(total.messages + total.recovered, warnings, total.not_restored)
 
 
-async def leave_later_mail(
-    storage: CommandStorage, configuration: Configuration, reactor: Reactor, step: str
-) -> LaterMail:
-    """Leave the later mail in the object store, and only mark given-up addresses. `step` says what gets the mail."""
-    warnings = await review_addresses(storage, configuration, reactor, adds_later=False)
+async def leave_later_mail(storage: CommandStorage, reactor: Reactor, step: str, *, is_expected: bool) -> LaterMail:
+    """Leave the later mail in the object store, and only review the addresses. `step` says what gets the mail."""
+    review = AddressReview(storage.store, storage.objects, reactor)
+    try:
+        warnings = await review.review_addresses(expects_later_mail=is_expected)
+    except ObjectStoreUnavailable as error:
+        warnings = [f"the catalogue cannot be read, and new mail waits until it can: {error}"]
     fate = f"its objects stay until `sora-admin check --repair --discard-orphans`; {step} brings it in"
     return LaterMail(0, warnings, ["all changes after the backup", f"the mail that arrived since ({fate})"])
-
-
-async def review_addresses(
-    storage: CommandStorage, configuration: Configuration, reactor: Reactor, *, adds_later: bool
-) -> list[str]:
-    """Mark the given-up addresses of a database that lacks its later mail, and return warnings.
-
-    `adds_later`: also give its accounts their later addresses.
-    """
-    store = storage.store
-    origin = await CatalogueWriter(store, storage.objects).read_origin()
-    if origin.lost_time is None:
-        return []
-    plan, thread = RebuildPlan(), FileThreads(reactor, 1, "plan")
-    try:
-        with TerminalProgress("looking at accounts") as progress:
-            obstacles = await ObjectSurvey(
-                plan,
-                storage.objects,
-                store,
-                thread.run,
-                origin=origin,
-                earlier_objects=(),
-                accepts_missing_parts=True,
-                interval=configuration.catalogue.interval,
-                progress=progress,
-            ).survey_accounts()
-        accounts = await thread.run(plan.list_accounts)
-        marker = GivenUpAddressMarker(store.accounts, plan, thread.run, origin.lost_time)
-        warnings = await marker.mark_addresses(accounts)
-        for planned in accounts if adds_later else ():
-            record = await thread.run(plan.find_account, planned.owner)
-            if record is None or record.at <= origin.lost_time.since:
-                continue
-            if (row := await store.accounts.find_account(planned.owner)) is not None:
-                await add_later_addresses(store.accounts, planned, record, row)
-    finally:
-        thread.stop()
-        plan.close()
-    text = "the catalogue cannot be read, so check by hand which addresses had passed to other accounts"
-    return [*warnings, *(f"{text}: {obstacle}" for obstacle in obstacles[:1])]

@@ -35,7 +35,7 @@ from sora.admin.backup.later_mail import (
     bring_later_mail,
     leave_later_mail,
     open_storage,
-    review_addresses,
+    review_replaced_database,
     save_present_mail,
 )
 from sora.admin.backup.repository import BackupFailed, BackupRepository, list_all_objects
@@ -44,7 +44,6 @@ from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.mail_files.reading import examine_all
 from sora.admin.quickstart.unit import ACCOUNT
-from sora.admin.rebuild.late_objects import find_late_object
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers
 from sora.app.wiring.database import find_or_start_database
@@ -58,6 +57,7 @@ from sora.embedded.lock import StateInUse
 from sora.mail.append import DescribedBody
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import count_skipped_numbers
+from sora.mail.rebuild.late_objects import find_late_object
 from sora.storage.disk.root_access import open_folder_safely
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -224,7 +224,6 @@ class RestoreRun:
         warnings = emptiness if facts.accounts else []
         if not is_loaded:
             if facts.accounts:
-                await self._complete_addresses(settings, database, is_cell=bool(advice), adds_later=with_later_mail)
                 warnings += await self._save_replaced_database(settings, needs_all=with_later_mail)
             await load_backup(self._source, database, self._reactor, self._show)
         async with open_storage(configuration, settings, self._reactor) as storage:
@@ -233,7 +232,7 @@ class RestoreRun:
             else:
                 # Only the cell directory knows which accounts have left or come since.
                 step = "`sora-admin import-s3`" + " after `cells sync`" * bool(advice)
-                later = await leave_later_mail(storage, configuration, self._reactor, step)
+                later = await leave_later_mail(storage, self._reactor, step, is_expected=with_later_mail)
         await aio.run_in_thread(self._reactor, pool, disconnect_other_cells, database)
         losses = await report_damages(damages, database, self._reactor)
         warnings += await aio.run_in_thread(self._reactor, pool, finish_restore, database)
@@ -241,29 +240,13 @@ class RestoreRun:
         warnings = [*self._chosen.warnings, *copies, *warnings, *later.warnings, *advice]
         return BackupRestoreResult([*self._chosen.skipped, *losses], warnings, later)
 
-    async def _complete_addresses(
-        self, settings: DatabaseSettings, database: DatabaseSettings, *, is_cell: bool, adds_later: bool
-    ) -> None:
-        """Let the database of an unfinished restore learn the last addresses, before its records supersede those.
-
-        The restore of a cell is finished only by its import.
-        """
-        pool = self._reactor.getThreadPool()
-        try:
-            if is_cell or await aio.run_in_thread(self._reactor, pool, is_restore_unfinished, database):
-                async with open_storage(self._configuration, settings, self._reactor) as storage:
-                    await review_addresses(storage, self._configuration, self._reactor, adds_later=adds_later)
-        except (SoraError, psycopg2.Error) as error:
-            # A damaged database must still be saved and replaced.
-            if adds_later and isinstance(error, SoraError) and error.temporary:
-                raise
-
     async def _save_replaced_database(self, settings: DatabaseSettings, *, needs_all: bool) -> list[str]:
         """Save the mail of the database that is about to be dropped; returns a warning if it is too damaged."""
         try:
             async with open_storage(self._configuration, settings, self._reactor) as storage:
                 if needs_all:
                     await self._check_no_late_objects(storage)
+                await review_replaced_database(storage, self._reactor, needs_all=needs_all)
                 await save_present_mail(storage)
         except BackupFailed:
             raise

@@ -1,4 +1,4 @@
-"""Finds addresses whose mail waits, because a restore has given them back to an account that had given them up."""
+"""Finds addresses whose mail waits after a restore."""
 
 import shlex
 from typing import Final
@@ -18,4 +18,11 @@ async def check_addresses(service: ExaminedService) -> list[DoctorFinding]:
         text = f"{address} takes neither mail nor sign-ins, because its account had given it up before a restore"
         step = f"give it to the account that the restore has named, or keep it where it is with {confirm}"
         findings.append(make_error(text, step))
+    catalogue, import_command = service.storage.store.catalogue, service.format_command("import-s3")
+    if (await catalogue.identify_database()).needs_review:
+        text = "the database was set back, and mail waits until its addresses are compared with the catalogue"
+        findings.append(make_error(text, f"wait for a server with background jobs to do that, or run {import_command}"))
+    for address in await catalogue.list_awaited_addresses(limit=NAMED_ADDRESSES_MAX):
+        text = f"mail for {address} waits, because its account is newer than the restored database"
+        findings.append(make_error(text, f"run {import_command}, or give the address to an account"))
     return findings

@@ -4,11 +4,10 @@ import sys
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, TypeVar
 
 import attrs
 import click
-from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from sora import aio
@@ -30,13 +29,6 @@ THREAD_COUNT: Final = 8
 _TERMINAL_INTERVAL: Final = 1.0
 """Seconds between two updates of the progress on a terminal."""
 _LOG_INTERVAL: Final = 30.0
-
-
-class BlockingRunner(Protocol):
-    """Runs a blocking function in a thread or in another process."""
-
-    def __call__(self, function: Callable[..., T], /, *args: Any) -> "Deferred[T]":
-        """Return the function's result."""
 
 
 @attrs.define

@@ -6,10 +6,8 @@ from typing import Final
 
 from sora.admin.migration.batches import is_fatal
 from sora.admin.migration.bulk_run import AccountReport
-from sora.admin.rebuild.later_addresses import add_later_addresses, list_later_addresses
 from sora.admin.rebuild.mailboxes import PROGRESS_ENTRY, MailboxRebuilder, MessagePlace
 from sora.admin.rebuild.missing_mail import MissingMailFinder
-from sora.admin.rebuild.plan import PlannedAccount
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import AccountExists, Corrupt, NoSuchAccount, SoraError
 from sora.core.ids import PermanentId
@@ -22,6 +20,8 @@ from sora.mail.account_settings import (
     restore_settings,
 )
 from sora.mail.catalogue import HEIR_PREFIX, CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
+from sora.mail.rebuild.later_addresses import add_later_addresses, list_later_addresses
+from sora.mail.rebuild.plan import PlannedAccount
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address
 from sora.storage.interfaces.annotations import AnnotationDepth
 from sora.storage.interfaces.contacts import CardContent

@@ -7,11 +7,11 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.migration.mail_files.reading import examine_all
-from sora.admin.rebuild.plan import PlannedMessage
-from sora.admin.rebuild.survey import find_hash
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import SoraError
 from sora.mail.append import DescribedBody
+from sora.mail.rebuild.plan import PlannedMessage
+from sora.mail.rebuild.survey import find_hash
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.model import NewBody
 from sora.storage.packs import find_slot

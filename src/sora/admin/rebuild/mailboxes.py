@@ -15,8 +15,6 @@ from blake3 import blake3
 from sora.admin.migration.batches import BATCH_SIZE, is_fatal, split_batches
 from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.rebuild.bodies import make_body, read_bodies
-from sora.admin.rebuild.plan import PlannedAccount, PlannedMessage
-from sora.admin.rebuild.survey import find_hash
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import MailboxNameInvalid
 from sora.core.ids import AccountId, MailboxId, PermanentId
@@ -30,6 +28,8 @@ from sora.mail.importing import (
     describe_lost_mailbox,
 )
 from sora.mail.mailbox_rules import find_or_create_mailbox, validate_mailbox_name
+from sora.mail.rebuild.plan import PlannedAccount, PlannedMessage
+from sora.mail.rebuild.survey import find_hash
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.annotations import AnnotationDepth
 from sora.storage.interfaces.mail_store import MailStore

@@ -6,13 +6,13 @@ from collections.abc import Container, Sequence
 import attrs
 
 from sora.admin.rebuild.mailboxes import MailboxRebuilder, MessagePlace, choose_private_name, list_shared_names
-from sora.admin.rebuild.plan import PlannedAccount
 from sora.admin.rebuild.tools import RebuildTools
 from sora.mail.catalogue import CatalogueMailbox
 from sora.mail.importing import (
     MODSEQ_GAP,
     MessageFingerprint,
 )
+from sora.mail.rebuild.plan import PlannedAccount
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.model import MailboxRow
 

@@ -4,13 +4,17 @@ They have moved away, or their source has brought them back after this cell had 
 has the mail that they got here.
 """
 
+from contextlib import suppress
+
 import attrs
 
 from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.rebuild.tools import RebuildTools
 from sora.app.wiring.storage import OpenStorage
+from sora.core.errors import AccountExists
 from sora.core.ids import PermanentId
-from sora.storage.interfaces.accounts import AccountStore
+from sora.mail.rebuild.plan import PlannedAccount
+from sora.storage.interfaces.accounts import AccountStatus, AccountStore
 
 
 class OtherCellFinder:
@@ -38,3 +42,19 @@ class OtherCellFinder:
         storage = await cells.open_cell(location.cell)
         appender = attrs.evolve(self._run, storage=storage).make_appender()
         return attrs.evolve(self._tools, store=storage.store, appender=appender, other_cell=location.cell)
+
+    async def pass_awaited_addresses(self, planned: PlannedAccount, other: RebuildTools) -> None:
+        """Give an account in another cell the addresses that this cell has kept for it. Its copy there is older."""
+        if self._cells is None or self._own is None or not other.other_cell or self._tools.lost_time is None:
+            return
+        row = await other.store.accounts.find_account(planned.owner)
+        if row is None or row.status is AccountStatus.DELETED:
+            return
+        directory = self._cells.router.directory
+        for address in set(planned.last_addresses) - {row.address, *row.aliases}:
+            location = await directory.locate_address(address)
+            is_its_own = location is not None and location.permanent_id == planned.owner
+            if is_its_own and await directory.find_reservation(address) == self._own.name:
+                await directory.release_addresses(self._own.name, [address], checked=0.0)
+                with suppress(AccountExists):
+                    await other.store.accounts.add_alias(row.id, address)

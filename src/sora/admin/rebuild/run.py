@@ -9,12 +9,9 @@ from sora import aio
 from sora.admin import terminal
 from sora.admin.migration.bulk_run import AccountReport, BulkRun
 from sora.admin.rebuild.account import AccountRebuild
-from sora.admin.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.admin.rebuild.mailboxes import MailboxRebuilder
 from sora.admin.rebuild.other_cells import OtherCellFinder
-from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.admin.rebuild.stray_bodies import StrayBodyRestorer
-from sora.admin.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import PermanentId
@@ -22,6 +19,10 @@ from sora.mail import catalogue
 from sora.mail.account_settings import list_missing_members
 from sora.mail.catalogue_supplements import SUPPLEMENTS_PART
 from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild.address_review import finish_review
+from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
+from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
+from sora.mail.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
@@ -33,6 +34,8 @@ LATER_CHANGES: Final = (
     "passwords and rights of later accounts",
 )
 """What a database that was set back does not get back."""
+UNRECORDED_ADDRESSES: Final = "later changes of addresses: repeat them before you let mail in"
+"""Without the catalogue of the lost time, nothing tells that an address had passed to another person."""
 UNCATALOGUED: Final = "mail that was not uploaded yet, and copies of the last minute"
 """Neither labels nor supplements prove this. It is lost unless the catalogue was written after the last change."""
 
@@ -96,7 +99,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
                 earlier_objects=options.earlier_objects,
                 accepts_missing_parts=options.accepts_missing_parts,
                 interval=run.configuration.catalogue.interval,
-                progress=looking,
+                show_progress=looking.show,
             )
             survey_result = await survey.survey_objects()
         if survey_result.refusals:
@@ -124,7 +127,10 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
             has_unreadable_account=survey_result.has_unreadable_account,
         )
         total, unclaimed = await _rebuild_all(run, tools, survey_result, options)
-        if total.complete and not options.only and not options.dry_run:
+        is_whole_run = not options.only and not options.dry_run
+        if is_whole_run and origin.lost_time is not None:
+            await finish_review(storage.store, await alone.run(plan.list_accounts))
+        if total.complete and is_whole_run:
             await _keep_unclaimed(tools, survey_result, unclaimed)
             if survey.late_objects.has_list:
                 await survey.late_objects.write_list(storage.objects)
@@ -138,6 +144,8 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         total.unclaimed, total.complete = len(unclaimed), total.complete and not unclaimed
         if origin.lost_time is not None:
             total.not_restored = list(LATER_CHANGES)
+            if survey_result.source in ("", origin.name):
+                total.not_restored.append(UNRECORDED_ADDRESSES)
         if not survey_result.is_final:
             total.not_restored.append(UNCATALOGUED)
         return total
@@ -262,6 +270,7 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
     """Rebuild an account; returns whether it was completed."""
     try:
         tools = await cells.find_tools(account.owner)
+        await cells.pass_awaited_addresses(account, tools)
         await AccountRebuild(tools, account, report).rebuild_account()
         if (row := tools.accounts[account.owner]) is not None:
             await MailboxRebuilder(tools, account, row, report).retry_missing_messages(folder)

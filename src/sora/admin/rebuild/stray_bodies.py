@@ -8,11 +8,11 @@ from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.mail_files import header_notes
 from sora.admin.rebuild.bodies import make_body, read_bodies
 from sora.admin.rebuild.mailboxes import find_recovery_mailbox
-from sora.admin.rebuild.plan import PlannedMessage, StrayBody
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.catalogue import CatalogueMessage
+from sora.mail.rebuild.plan import PlannedMessage, StrayBody
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import InsertedMessage, NewMessage

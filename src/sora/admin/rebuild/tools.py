@@ -2,10 +2,11 @@
 
 import attrs
 
-from sora.admin.migration.bulk_run import BlockingRunner, RunProgress
-from sora.admin.rebuild.plan import RebuildPlan
+from sora.admin.migration.bulk_run import RunProgress
 from sora.core.ids import PermanentId
 from sora.mail.append import Appender
+from sora.mail.rebuild.plan import RebuildPlan
+from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.catalogue import LostTime
 from sora.storage.interfaces.mail_store import MailStore

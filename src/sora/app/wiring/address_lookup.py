@@ -3,11 +3,12 @@
 1. `DatabaseLookup` reads the rows of this database, and caches recipients.
 2. `CellLookup`, with `[cells]`, lets the cell directory decide which of these rows count.
 3. `UserDirectoryLookup`, with `[directory]`, gives a person without an account one.
+4. `UnreviewedLookup`, in a server that starts after a restore, lets all mail wait. `open_storage` adds it.
 
 The account store passes every such question to this stack, so no caller can leave a layer out. `ServerServices` adds:
 
-4. `LoginAccountCache` remembers the answers for sign-ins.
-5. `AllCellsLookup` and `AllCellsSignIns`, for Postfix and proxies that verify passwords, ask the address's cell.
+5. `LoginAccountCache` remembers the answers for sign-ins.
+6. `AllCellsLookup` and `AllCellsSignIns`, for Postfix and proxies that verify passwords, ask the address's cell.
 
 An installation imports only the layers that it uses.
 """

@@ -12,6 +12,7 @@ from sora.app.wiring.relaying import make_relay_jobs
 from sora.app.wiring.server_services import ServerServices
 from sora.app.wiring.web_push import make_web_push_job
 from sora.config.model import Configuration
+from sora.jobs.address_review import AddressReviewer
 from sora.jobs.attachments import AttachmentExtractor
 from sora.jobs.catalogue import CatalogueKeeper
 from sora.jobs.catalogue_supplements import SupplementWriter
@@ -91,6 +92,7 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     yield from _make_upload_jobs(services, texts)
     yield from _make_cleanup_jobs(services)
     yield from _make_account_jobs(services)
+    yield AddressReviewer(services.store, services.storage.objects, reactor=services.reactor)
     yield from _make_cell_jobs(services)
     yield from _make_search_jobs(services, bodies, texts)
     yield from _make_description_jobs(services)

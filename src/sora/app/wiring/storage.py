@@ -24,6 +24,7 @@ from sora.app.wiring.database import (
 )
 from sora.app.wiring.objects import make_key_ring, mark_state, open_bucket, open_objects
 from sora.app.wiring.state_directory import require_state
+from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
 from sora.core.ids import MailboxId
@@ -234,6 +235,8 @@ async def open_storage(
         storage.has_packs = configuration.storage.packs is not False and await store.is_delta_required(PACKS_DELTA)
         # This opens the object store and the caches, so that a mistake in their settings ends the start.
         store.policy.texts.source = storage.texts
+        if configuration.uses_mail_storage():
+            await hold_mail_until_review(store, storage.objects if configuration.catalogue.enabled else None, reactor)
         if is_cell_node:
             from sora.app.wiring.node_presence import NodePresence, describe_node
 

@@ -201,7 +201,7 @@ class ListExpansion:
             if member in found.path:
                 found.obstacle = _LOOP_TEXT
             else:
-                found.elsewhere.append(ForwardTarget(target.address, member))
+                found.elsewhere.append(ForwardTarget.for_holder(target.address, member))
         else:
             found.outside.append(target.address)
 

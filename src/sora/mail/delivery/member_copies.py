@@ -10,10 +10,11 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.address import parse_recipient
-from sora.core.errors import AccountMoved, ListWithoutMembers, Rejected
+from sora.core.errors import AccountMoved, AddressPassesOn, ListWithoutMembers, Rejected
 from sora.mail.delivery.deliver import Deliverer
+from sora.mail.delivery.forwards import find_holders
 from sora.mail.delivery.list_delivery import CopyMode
-from sora.storage.interfaces.accounts import AccountStore
+from sora.storage.interfaces.accounts import AccountStore, RecipientRow, describe_undecided_address
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.hand_overs import HandOver, HandOverAnswer, MemberCells
 
@@ -55,6 +56,7 @@ class MemberCourier:
             by_cell = await self._sort_by_cell(cells, copy.targets, copy.served_cell)
             if len(copy.targets) > 1 or copy.targets[0].is_group or cells.own not in by_cell:
                 return any(answer.is_taken for answer in await self._hand_over(cells, copy, by_cell, content))
+        await self._check_holders(copy.targets)
         try:
             return await self._deliverer.deliver_copy(copy, content, mode=CopyMode.QUEUED)
         except (Rejected, ListWithoutMembers):
@@ -118,6 +120,7 @@ class MemberCourier:
     async def accept_hand_over(self, hand_over: HandOver) -> HandOverAnswer:
         """Deliver a hand-over to this cell's members, or queue it for them. Raises temporary errors."""
         copy, verified = hand_over.copy, []
+        await self._check_holders(copy.targets)
         targets = [target for target in copy.targets if target.is_group]
         accounts = [target for target in copy.targets if not target.is_group]
         for given, found in zip(accounts, await self._accounts.expand_targets(accounts), strict=True):
@@ -131,6 +134,13 @@ class MemberCourier:
             attrs.evolve(copy, targets=tuple(targets)), hand_over.content, mode=CopyMode.HANDED_OVER
         )
         return HandOverAnswer(is_taken, tuple(verified))
+
+    async def _check_holders(self, targets: Sequence[ForwardTarget]) -> None:
+        """Raise `AddressPassesOn` if a copy is meant for whoever has a given-up address. Only its cell knows that."""
+        for address in [target.address for target in targets if target.is_for_holder]:
+            (holder,) = await find_holders(self._accounts, [address])
+            if isinstance(holder, RecipientRow) and holder.is_given_up:
+                raise AddressPassesOn(describe_undecided_address(address))
 
     def _report_unverified(self, target: ForwardTarget) -> None:
         self.log.warn(

@@ -297,7 +297,7 @@ async def check_primary_address(caller: AdministrationCaller, row: AccountRow, a
 
 
 def refuse_given_up_address(row: AccountRow, address: str) -> None:
-    """Raise `Impossible` if an account is named by a given-up address: a password may be meant for its last holder."""
+    """Raise `Impossible` if an account is named by a given-up address: access may be meant for its last holder."""
     if address in row.given_up_addresses:
         raise Impossible(describe_undecided_address(address))
 

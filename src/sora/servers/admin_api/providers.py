@@ -2,6 +2,7 @@
 
 import attrs
 
+from sora.servers.admin_api.accounts import refuse_given_up_address
 from sora.servers.admin_api.caller import DOMAIN, AdministrationCaller, OneAccount
 from sora.servers.admin_api.quotas import OneDomain
 from sora.servers.http.operation import OperationList, RequiredMembers, body
@@ -36,6 +37,7 @@ class ReleasedLinks:
 async def release_account_links(caller: AdministrationCaller, command: OneAccount) -> ReleasedLinks:
     """Release the links with OpenID providers, and end the sign-ins. The next token links the account again."""
     account = await caller.find_account(command.email, personal=True)
+    refuse_given_up_address(account, command.email)
     return ReleasedLinks(await caller.services.store.single_sign_on.release_links(account=account.id))
 
 

@@ -1,7 +1,7 @@
 """A limited pool of threads for file operations, started when it is first used."""
 
 from collections.abc import Callable
-from typing import ParamSpec, TypeVar
+from typing import Any, ParamSpec, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.python.threadpool import ThreadPool
@@ -12,6 +12,13 @@ from sora.storage.disk.root_access import FileOwner, act_as
 
 T = TypeVar("T")
 P = ParamSpec("P")
+
+
+class BlockingRunner(Protocol):
+    """Runs a blocking function in a thread or in another process."""
+
+    def __call__(self, function: Callable[..., T], /, *args: Any) -> "Deferred[T]":
+        """Return the function's result."""
 
 
 class FileThreads:

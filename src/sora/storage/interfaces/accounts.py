@@ -118,7 +118,10 @@ class RecipientRow:
     """The account's forward, with the members of groups and the present addresses of renamed accounts."""
     permanent_id: PermanentId = NO_PERMANENT_ID
     is_given_up: bool = False
-    """Whether the address is among `AccountRow.given_up_addresses`. Its mail must wait."""
+    """Whether its mail must wait: the address is among `AccountRow.given_up_addresses`, or its account is awaited.
+
+    In the second case, the row stands for no account.
+    """
 
 
 def describe_given_up_address(address: str, last_holder: str | None = None) -> str:

@@ -76,6 +76,10 @@ class CatalogueOrigin:
     """Set until the mail of that time is brought in."""
     arrivals: int = attrs.field(default=0, eq=False)
     """A number that changes when mail arrives."""
+    mark: float = attrs.field(default=0.0, eq=False)
+    """The latest mark that the database knows."""
+    needs_review: bool = attrs.field(default=False, eq=False)
+    """Whether it was set back, and its addresses have not been compared with those of the lost time."""
 
 
 @attrs.frozen
@@ -105,7 +109,13 @@ class CatalogueStore(Protocol):
         """
 
     def forget_lost_time(self) -> "Deferred[None]":
-        """Record that the mail of the lost time is here."""
+        """Record that the mail of the lost time is here. No address is awaited any longer."""
+
+    def finish_review(self, awaited: Collection[str]) -> "Deferred[None]":
+        """End `CatalogueOrigin.needs_review`. Mail for an `awaited` address waits while no account has it."""
+
+    def list_awaited_addresses(self, *, limit: int) -> "Deferred[list[str]]":
+        """Return the first of the awaited addresses that no account has."""
 
     def list_deleted_messages(self, account: AccountId) -> "Deferred[list[tuple[bytes, int, float]]]":
         """Return the deleted messages that an account still keeps, in the order of their deletion.

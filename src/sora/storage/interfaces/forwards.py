@@ -1,12 +1,14 @@
 """Forwards: where the mail of an account goes on to. A list is an account that exists only for its forward."""
 
 import json
-from typing import Any
+from typing import Any, Final
 
 import attrs
 
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.grants import GROUP_PREFIX
+
+_NO_NUMBER: Final = AccountId(0)
 
 
 @attrs.frozen
@@ -22,6 +24,16 @@ class ForwardTarget:
     """Set by the store: the member's row, if it is in this database and not deleted."""
     is_deleted: bool = attrs.field(default=False, eq=False)
     """Set by the store: whether this database has the member as a deleted account."""
+
+    @classmethod
+    def for_holder(cls, address: str, holder: PermanentId) -> "ForwardTarget":
+        """Return the target of a queued copy that is meant for whoever has an address. Earlier programs read the id."""
+        return cls(address, holder, _NO_NUMBER)
+
+    @property
+    def is_for_holder(self) -> bool:
+        """Whether the target comes from `for_holder`."""
+        return self.unverified_account == _NO_NUMBER
 
     @property
     def is_group(self) -> bool:

@@ -212,8 +212,18 @@ class MailTests(DoctorTestCase):
         self.assertIn(f"{address} takes neither mail nor sign-ins", finding.text)
         update = ("accounts", "update", "-c", str(self.config), "--email", address)
         self.assertIn("must decide who has", self.admin(*update, "--password", "lantern-1717").stderr)
+        add = ("credentials", "add", "-c", str(self.config), address, "--name", "phone")
+        self.assertIn("must decide who has", self.admin(*add).stderr)
         self.run_ok(*update, "--add-alias", address, "--password", "lantern-1717")
         self.assertEqual(self.examine("addresses"), [])
+
+    def test_doctor_reports_that_mail_waits_for_a_review_and_then_for_a_later_account(self) -> None:
+        catalogue = self.storage.store.catalogue
+        catalogue.advance_mark(self.successResultOf(catalogue.identify_database()).name, 1.0)
+        self.assertIn("the database was set back", self.examine("addresses")[0].text)
+        catalogue.finish_review(["later@example.org", "postmaster@example.org"])
+        (finding,) = self.examine("addresses")
+        self.assertIn("mail for later@example.org waits", finding.text)
 
     def test_doctor_sends_no_test_mail_to_a_forward_and_names_lists_that_reach_nobody(self) -> None:
         config = ("-c", str(self.config))

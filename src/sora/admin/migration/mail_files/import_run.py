@@ -7,7 +7,7 @@ from typing import Final
 import attrs
 
 from sora.admin.migration.batches import is_fatal, raise_over_quota
-from sora.admin.migration.bulk_run import AccountReport, BlockingRunner, BulkRun
+from sora.admin.migration.bulk_run import AccountReport, BulkRun
 from sora.admin.migration.mail_files.files import open_root
 from sora.admin.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart, examine_all
 from sora.admin.migration.mail_files.sources import ImportSources
@@ -15,6 +15,7 @@ from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.address_directory import provide_account
 from sora.mail.importing import ForeignMessage, MailboxImporter, MessageFingerprint, StorableMessage
+from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.model import InsertedMessage, MailboxRow
 
 PROCESSES_FROM_OCTETS: Final = 33_554_432

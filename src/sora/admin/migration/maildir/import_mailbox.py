@@ -15,7 +15,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.admin.migration.batches import raise_over_quota, split_batches
-from sora.admin.migration.bulk_run import AccountReport, BlockingRunner, BulkRun
+from sora.admin.migration.bulk_run import AccountReport, BulkRun
 from sora.admin.migration.maildir import file_names, unique_ids
 from sora.admin.migration.maildir.flag_changes import find_flag_changes
 from sora.admin.migration.maildir.folders import MESSAGE_FOLDERS, MaildirFolder
@@ -47,6 +47,7 @@ from sora.mail.importing import (
     MessageFingerprint,
     StorableMessage,
 )
+from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.model import InsertedMessage, MailboxRow, NewBody
 
 PROCESSES_FROM_MESSAGES: Final = 1_000

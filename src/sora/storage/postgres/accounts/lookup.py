@@ -106,6 +106,10 @@ SELECT a.address, x.id, p.address, x.status, b.id, s.name, s.hash, v.subject, v.
   LEFT JOIN scripts AS s ON s.account_id = x.id AND s.active
   LEFT JOIN vacations AS v ON v.account_id = x.id AND v.enabled AND (v.ends_at IS NULL OR v.ends_at > now())
  WHERE a.address {named} AND x.status <> 'deleted'
+ UNION ALL
+SELECT address, 0, address, 'active', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '', true, NULL::boolean
+  FROM awaited_addresses AS w
+ WHERE w.address {named} AND NOT EXISTS (SELECT FROM addresses WHERE address = w.address)
 """)
 ACCOUNT_ROWS: Final = """
 SELECT x.id, p.address,
@@ -237,7 +241,7 @@ class DatabaseLookup:
                 permanent_id=row[13],
                 is_given_up=row[14],
             )
-            if not is_absent and recipient.forward is None:
+            if account and not is_absent and recipient.forward is None:
                 # An automatic reply begins and ends without a notification, and so does a member of a forward.
                 self._cached_recipients.store(row[0], ((get_account_feed_id(account), 0),), before[row[0]], recipient)
         return [{address: recipients[address] for address in addresses if address in recipients} for addresses in asked]

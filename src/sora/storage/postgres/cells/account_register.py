@@ -55,6 +55,9 @@ WITH named AS (
 )
 SELECT address, cell FROM addresses WHERE address IN (SELECT address FROM named) AND cell <> %(cell)s
 """  # noqa: S608  the piece is a constant
+_RELEASE_AWAITED: Final = """
+DELETE FROM addresses WHERE address = ANY (%(addresses)s::text[]) AND cell = %(other)s AND permanent_id = %(id)s::uuid
+"""
 _SET_DISPUTED: Final = "UPDATE accounts SET is_disputed = %(is_disputed)s WHERE permanent_id = ANY (%(ids)s::uuid[])"
 _UPDATE_ROUTES: Final = """
 INSERT INTO routes AS r (name, cell)
@@ -99,6 +102,11 @@ async def record_accounts(
             conflicts[id] = AccountConflict(by_id[id], other, is_disputed=is_disputed, is_purged=is_missing)
         elif is_outdated and not (is_disputed or is_compared):
             conflicts[id] = AccountConflict(by_id[id], other, is_disputed=False, is_purged=False, needs_suspension=True)
+        elif is_missing:
+            # The cell that has lost the account may still await it.
+            await transaction.fetch(
+                _RELEASE_AWAITED, {"addresses": list(by_id[id].addresses), "other": other, "id": id}
+            )
     if disputed:
         await transaction.fetch(_SET_DISPUTED, {"ids": disputed, "is_disputed": True})
     own = [account for account in accounts if account.permanent_id not in conflicts]

@@ -103,6 +103,10 @@ _ABSENT_ADDRESSES: Final = f"""
 SELECT n FROM unnest(%(addresses)s::text[]) AS n
  WHERE NOT EXISTS (SELECT FROM addresses AS a WHERE a.address = n AND {_COUNTS.format("a.account_id")})
 """  # noqa: S608  the piece is a constant
+# An awaited address keeps its route, so that no catch-all of another cell gets its mail.
+_UNUSED_ADDRESSES: Final = f"""
+{_ABSENT_ADDRESSES} AND NOT EXISTS (SELECT FROM awaited_addresses WHERE address = n)
+"""
 _ABSENT_ACCOUNTS: Final = f"""
 SELECT n::text FROM unnest(%(ids)s::uuid[]) AS n
  WHERE NOT EXISTS (SELECT FROM accounts AS x WHERE x.permanent_id = n AND {_COUNTS.format("x.id")})
@@ -294,7 +298,7 @@ class OwnCell:
         page = [""]
         while page := await directory.list_addresses(name, after=page[-1], limit=PAGE_SIZE):
             began = time.monotonic()
-            if absent := await self.list_absent(page):
+            if absent := [row[0] for row in await self._database.fetch(_UNUSED_ADDRESSES, {"addresses": page})]:
                 await directory.release_addresses(name, absent, checked=time.monotonic() - began)
         return True
 

@@ -34,7 +34,7 @@ INSERT INTO keys (name, value) SELECT 'catalogue state', convert_to(({new})::tex
 _RENAMED: Final = """
 jsonb_build_object(
     'name', encode(uuid_send(gen_random_uuid()), 'hex'), 'former', state -> 'name', 'until', extract(epoch FROM now()),
-    'moment', coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0),
+    'needs_review', true, 'moment', coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0),
     'since', least((state ->> 'since')::float8, coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0)))
 """
 RENAME_CATALOGUE: Final = _CHANGE_STATE.format(new=_RENAMED, state=_STATE)
@@ -46,6 +46,16 @@ _SET_MARK: Final = _CHANGE_STATE.format(
     new=f"{_KEPT_STATE} || jsonb_build_object('mark', %(mark)s::float8)", state=_STATE
 )
 _FORGET_LOST_TIME: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'since' - 'until'", state=_STATE)
+_FINISH_REVIEW: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'needs_review'", state=_STATE)
+_FORGET_AWAITED: Final = "DELETE FROM awaited_addresses"
+# An import may have ended during the review.
+_AWAIT: Final = f"""
+INSERT INTO awaited_addresses SELECT DISTINCT unnest(%(addresses)s::text[]) WHERE ({_STATE}) ? 'since'
+"""
+_AWAITED: Final = SqlStatement("""
+SELECT address FROM awaited_addresses AS w WHERE NOT EXISTS (SELECT FROM addresses WHERE address = w.address)
+ ORDER BY address LIMIT %(limit)s
+""")
 _LOCK_STATE: Final = "SELECT FROM keys WHERE name = 'catalogue' FOR UPDATE"
 _READ_MARK: Final = f"""
 SELECT state ->> 'name', coalesce((state ->> 'mark')::float8, 0), extract(epoch FROM now())::float8
@@ -53,7 +63,8 @@ SELECT state ->> 'name', coalesce((state ->> 'mark')::float8, 0), extract(epoch 
 """  # noqa: S608  the piece is a constant
 _ORIGIN: Final = SqlStatement(f"""
 SELECT state ->> 'name', (SELECT extract(epoch FROM min(applied_at)) FROM schema_version),
-       (SELECT last_value + is_called::integer FROM email_ids),
+       (SELECT last_value + is_called::integer FROM email_ids), coalesce((state ->> 'mark')::float8, 0),
+       state ?& ARRAY['since', 'needs_review'],
        (state ->> 'since')::float8, (state ->> 'until')::float8, state ->> 'former'
   FROM (SELECT {_STATE}) AS present (state)
 """)  # noqa: S608  the piece is a constant
@@ -128,8 +139,9 @@ class PostgresCatalogue(SqlStore):
 
     @returns_deferred
     async def identify_database(self) -> CatalogueOrigin:
-        name, since, arrivals, *lost = (await self._database.fetch(_ORIGIN))[0]
-        return CatalogueOrigin(name, float(since), None if lost[0] is None else LostTime(*lost), arrivals)
+        name, since, arrivals, mark, needs_review, *lost = (await self._database.fetch(_ORIGIN))[0]
+        lost_time = None if lost[0] is None else LostTime(*lost)
+        return CatalogueOrigin(name, float(since), lost_time, arrivals, mark, needs_review)
 
     @returns_deferred
     async def advance_mark(self, name: str, found: float) -> float | None:
@@ -154,8 +166,23 @@ class PostgresCatalogue(SqlStore):
         async def forget(transaction: DatabaseTransaction) -> None:
             await transaction.fetch(_LOCK_STATE)
             await transaction.fetch(_FORGET_LOST_TIME)
+            await transaction.fetch(_FORGET_AWAITED)
 
         await self._database.transact(forget)
+
+    @returns_deferred
+    async def finish_review(self, awaited: Collection[str]) -> None:
+        async def finish(transaction: DatabaseTransaction) -> None:
+            await transaction.fetch(_LOCK_STATE)
+            await transaction.fetch(_FINISH_REVIEW)
+            await transaction.fetch(_FORGET_AWAITED)
+            await transaction.fetch(_AWAIT, {"addresses": list(awaited)})
+
+        await self._database.transact(finish)
+
+    @returns_deferred
+    async def list_awaited_addresses(self, *, limit: int) -> list[str]:
+        return [address for (address,) in await self._database.fetch(_AWAITED, {"limit": limit})]
 
     @returns_deferred
     async def list_deleted_messages(self, account: AccountId) -> list[tuple[bytes, int, float]]:

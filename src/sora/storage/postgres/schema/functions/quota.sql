@@ -78,7 +78,7 @@ LANGUAGE plpgsql STABLE SET plan_cache_mode = force_generic_plan AS $$
 #variable_conflict use_column
 BEGIN
     RETURN QUERY
-    SELECT n.address, a.account_id IS NOT NULL,
+    SELECT n.address, a.account_id IS NOT NULL OR w.address IS NOT NULL,
            s.account_id IS NOT NULL OR EXISTS (SELECT FROM forwards AS f WHERE f.account_id = a.account_id),
            least(o.storage_max - u.storage, d.storage_max - d.storage),
            least(o.messages_max - u.messages, d.messages_max - d.messages)
@@ -87,13 +87,15 @@ BEGIN
                  JOIN accounts AS x ON x.id = a.account_id AND x.status <> 'deleted'
                  JOIN mailboxes AS b ON b.account_id = x.id AND b.name = 'INBOX'
                  JOIN addresses AS p ON p.account_id = x.id AND p.is_primary) ON a.address = n.address
+      LEFT JOIN awaited_addresses AS w
+             ON w.address = n.address AND NOT EXISTS (SELECT FROM addresses AS h WHERE h.address = n.address)
       LEFT JOIN find_quota_limits(ARRAY[a.account_id], storage_default, messages_default, NULL) AS o ON true
       LEFT JOIN domain_quotas AS d ON d.domain = split_part(p.address, '@', 2)
       LEFT JOIN scripts AS s ON s.account_id = a.account_id AND s.active
      CROSS JOIN LATERAL (
            SELECT coalesce(sum(m.size), 0)::bigint AS storage, coalesce(sum(m.messages), 0)::bigint AS messages
              FROM mailboxes AS m WHERE m.account_id = a.account_id) AS u
-     WHERE a.account_id IS NOT NULL OR domain_is_served(split_part(n.address, '@', 2));
+     WHERE a.account_id IS NOT NULL OR w.address IS NOT NULL OR domain_is_served(split_part(n.address, '@', 2));
 END $$;
 COMMENT ON FUNCTION read_quota_rooms IS
     'Return how much the accounts of addresses may still receive (NULL: no limit of that kind). An unknown address has '

@@ -5,11 +5,11 @@ from datetime import UTC, datetime
 
 import attrs
 
-from sora.admin.migration.bulk_run import BlockingRunner
-from sora.admin.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.core.errors import AccountElsewhere, ConfigurationInvalid, NoSuchAccount
 from sora.core.ids import PermanentId
 from sora.mail.catalogue import CatalogueRecord
+from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
+from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, AccountStore, describe_given_up_address
 from sora.storage.interfaces.catalogue import LostTime
 

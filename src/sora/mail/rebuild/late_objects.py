@@ -11,14 +11,13 @@ from typing import Final
 
 from blake3 import blake3
 
-from sora.admin.migration.bulk_run import BlockingRunner
-from sora.admin.rebuild.label_reading import ListedObject
-from sora.admin.rebuild.plan import RebuildPlan
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
 from sora.mail.catalogue import PREFIX, SEEN_KEY
 from sora.mail.catalogue_writer import CatalogueWriter
-from sora.storage.disk.file_threads import FileThreads
+from sora.mail.rebuild.label_reading import ListedObject
+from sora.mail.rebuild.plan import RebuildPlan
+from sora.storage.disk.file_threads import BlockingRunner, FileThreads
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 from sora.storage.packs import PACK_PREFIX, is_pack_key

@@ -10,10 +10,10 @@ from typing import Final
 
 import attrs
 
-from sora.admin.rebuild.plan import RebuildPlan, StrayBody, derive_owner
 from sora.core.ids import PermanentId
 from sora.mail.catalogue import CatalogueMailbox, CatalogueMessage, CatalogueRecord, derive_uid_validity
 from sora.mail.object_labels import LabelledOwner
+from sora.mail.rebuild.plan import RebuildPlan, StrayBody, derive_owner
 from sora.storage.interfaces.catalogue import CatalogueLocation, CatalogueSupplement
 from sora.storage.packs import find_content_name
 

@@ -2,9 +2,9 @@
 
 from contextlib import suppress
 
-from sora.admin.rebuild.plan import PlannedAccount
 from sora.core.errors import AccountExists
 from sora.mail.catalogue import CatalogueRecord
+from sora.mail.rebuild.plan import PlannedAccount
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, AccountStore
 
 

@@ -13,20 +13,19 @@ from typing import Final, TypeVar
 import attrs
 
 from sora import aio
-from sora.admin.migration.bulk_run import BlockingRunner
-from sora.admin.rebuild import label_reading
-from sora.admin.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
-from sora.admin.rebuild.late_objects import LateObjectFinder, may_have_bodies
-from sora.admin.rebuild.plan import RebuildPlan, StrayBody
-from sora.admin.terminal import TerminalProgress
-from sora.core.errors import Corrupt, ObjectStoreUnavailable
+from sora.core.errors import Corrupt
 from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
 from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
 from sora.mail.object_labels import LabelledOwner, decode_label
+from sora.mail.rebuild import label_reading
+from sora.mail.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
+from sora.mail.rebuild.late_objects import LateObjectFinder, may_have_bodies
+from sora.mail.rebuild.plan import RebuildPlan, StrayBody
 from sora.mail.uploaded_blobs import UPLOAD_LABEL
 from sora.storage import packs
+from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
@@ -93,10 +92,10 @@ class ObjectSurvey:
         thread: BlockingRunner,
         *,
         origin: CatalogueOrigin,
-        earlier_objects: Container[str],
-        accepts_missing_parts: bool,
-        interval: float,
-        progress: TerminalProgress,
+        earlier_objects: Container[str] = (),
+        accepts_missing_parts: bool = False,
+        interval: float = 0.0,
+        show_progress: Callable[[int], None] = lambda _: None,
     ) -> None:
         """`origin` is the present database, `interval` the catalogue's update interval in seconds.
 
@@ -120,23 +119,20 @@ class ObjectSurvey:
         self._store = store
         self._run_in_thread = thread
         self._interval = interval
-        self._progress = progress
+        self._show_progress = show_progress
         self._span = CatalogueSpan(float("inf"), 0.0, is_complete=False)
         self._labels = LabelReader(plan, self._span, "")
         self.late_objects = LateObjectFinder(plan, store, thread, origin.name)
         self.findings = SurveyFindings()
 
-    async def survey_accounts(self) -> list[str]:
-        """Read only the records of accounts in the catalogues of earlier databases; returns why some are unread."""
-        try:
-            await self._list_databases()
-            await self._read_marks()
-            for name in self.findings.databases:
-                if name != self._database:
-                    await self._read_catalogue(name, "accounts")
-        except ObjectStoreUnavailable as error:
-            return [str(error)]
-        return self.findings.unreadable
+    async def survey_accounts(self) -> SurveyFindings:
+        """Read only the records of accounts in the catalogues of earlier databases. Raises as `survey_objects`."""
+        await self._list_databases()
+        await self._read_marks()
+        for name in self.findings.databases:
+            if name != self._database:
+                await self._read_catalogue(name, "accounts")
+        return self.findings
 
     async def survey_objects(self) -> SurveyFindings:
         """Read the whole object store. Raises `ObjectStoreUnavailable`."""
@@ -451,7 +447,7 @@ class ObjectSurvey:
         `labels_by_key` has labels that are already known. The `late` bodies have arrived after a rebuild.
         """
         self.findings.objects += len(page)
-        self._progress.show(self.findings.objects)
+        self._show_progress(self.findings.objects)
         matched = await self._run_in_thread(self._plan.match_objects, page)
         bodies_to_read = await self._choose_labels(page, matched, late)
         labels = await self._ask_for_each(bodies_to_read, lambda listed: self._read_label(listed[0], labels_by_key))

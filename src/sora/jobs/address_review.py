@@ -1,0 +1,34 @@
+"""Reviews the addresses of a database that was set back, if no command has done that."""
+
+from typing import Final
+
+from twisted.logger import Logger
+
+from sora.aio import Reactor
+from sora.jobs.worker import BackgroundWorker
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.objects import PackStore
+
+log = Logger()
+
+_INTERVAL: Final = 60.0
+
+
+class AddressReviewer(BackgroundWorker):
+    """Runs an `AddressReview` when one is needed, and logs its warnings."""
+
+    def __init__(self, store: MailStore, objects: PackStore, *, reactor: Reactor) -> None:
+        super().__init__("address_review", clock=reactor, interval=_INTERVAL)
+        self._store = store
+        self._objects = objects
+        self._reactor = reactor
+
+    async def step(self) -> bool:
+        """Run the review if it is needed."""
+        if (await self._store.catalogue.identify_database()).needs_review:
+            # Few servers ever need these modules.
+            from sora.mail.rebuild.address_review import AddressReview
+
+            for warning in await AddressReview(self._store, self._objects, self._reactor).review_addresses():
+                log.warn("after a restore: {finding}", event="address-reviewed", finding=warning)
+        return False

@@ -1,0 +1,73 @@
+"""Compares the addresses of a database that was set back with the last ones in the catalogue.
+
+Until that is done, mail could reach a former holder or a catch-all account. So a server that starts earlier holds it.
+"""
+
+from collections.abc import Sequence
+
+import attrs
+
+from sora.aio import Reactor
+from sora.core.errors import ObjectStoreUnavailable
+from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
+from sora.mail.rebuild.later_addresses import add_later_addresses
+from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
+from sora.mail.rebuild.survey import ObjectSurvey
+from sora.storage.disk.file_threads import BlockingRunner, FileThreads
+from sora.storage.interfaces.catalogue import LostTime
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.objects import PackStore
+
+
+@attrs.frozen
+class AddressReview:
+    """The review of one database."""
+
+    store: MailStore
+    objects: PackStore
+    reactor: Reactor
+
+    async def review_addresses(self, *, expects_later_mail: bool = True) -> list[str]:
+        """Mark the given-up addresses, unless that is done, and return warnings. Raises the errors of the stores.
+
+        `expects_later_mail`: also give accounts their later addresses, and let the mail of later accounts wait.
+        Otherwise the review also ends if the object store cannot be read.
+        """
+        origin = await self.store.catalogue.identify_database()
+        if origin.lost_time is None or not origin.needs_review:
+            return []
+        plan, thread = RebuildPlan(), FileThreads(self.reactor, 1, "plan")
+        try:
+            survey = ObjectSurvey(plan, self.objects, self.store, thread.run, origin=origin)
+            try:
+                obstacles = (await survey.survey_accounts()).unreadable
+            except ObjectStoreUnavailable as error:
+                if expects_later_mail:
+                    raise
+                obstacles = [str(error)]
+            accounts = await thread.run(plan.list_accounts)
+            marker = GivenUpAddressMarker(self.store.accounts, plan, thread.run, origin.lost_time)
+            warnings = await marker.mark_addresses(accounts)
+            for planned in accounts if expects_later_mail else ():
+                await self._add_later_addresses(planned, plan, thread.run, origin.lost_time)
+        finally:
+            thread.stop()
+            plan.close()
+        await finish_review(self.store, accounts if expects_later_mail else ())
+        text = "the catalogue cannot be read, so check by hand which addresses had passed to other accounts"
+        return [*warnings, *(f"{text}: {obstacle}" for obstacle in obstacles[:1])]
+
+    async def _add_later_addresses(
+        self, planned: PlannedAccount, plan: RebuildPlan, run_in_thread: BlockingRunner, lost: LostTime
+    ) -> None:
+        record = await run_in_thread(plan.find_account, planned.owner)
+        if record is None or record.at <= lost.since:
+            return
+        if (row := await self.store.accounts.find_account(planned.owner)) is not None:
+            await add_later_addresses(self.store.accounts, planned, record, row)
+
+
+async def finish_review(store: MailStore, accounts: Sequence[PlannedAccount]) -> None:
+    """Let mail in again, except that for those of the planned accounts which the database still lacks."""
+    absent = [planned for planned in accounts if await store.accounts.find_account(planned.owner) is None]
+    await store.catalogue.finish_review([address for planned in absent for address in planned.last_addresses])
