@@ -22,6 +22,8 @@ _ACCOUNTS_PAGE: Final = 20
 """Accounts that are claimed together. If the process dies, they are written in the next interval."""
 _LAST_MARK_TIME_MAX: Final = 1.0
 """Seconds for which a stopping server waits for the stores."""
+_URGENT_AGE: Final = 1e9
+"""Seconds. Only new accounts, and those that a change has made due at once, are unexamined for so long."""
 _SHARE: Final = 0.25
 """The part of its time that the job works, to keep the load low."""
 
@@ -72,15 +74,25 @@ class CatalogueKeeper(BackgroundWorker):
         return False
 
     def stopService(self) -> "Deferred[None]":
-        """Renew the mark if mail has arrived, because a server is stopped before its database is set back."""
+        """Renew the mark, and write changed addresses, because a server is stopped before its database is set back."""
         return aio.start(self._leave_last_mark(super().stopService()))
 
     async def _leave_last_mark(self, stopped: "Deferred[None]") -> None:
         await stopped
         if self._has_rested:
-            marking = aio.start(self._cataloguer.confirm_origin(will_write=False))
+            marking = aio.start(self._write_last_changes())
             with suppress(SoraError):
                 await aio.timeout(marking, _LAST_MARK_TIME_MAX, self._clock, lambda: Busy("the mark takes too long"))
+
+    async def _write_last_changes(self) -> None:
+        await self._cataloguer.confirm_origin(will_write=False)
+        while accounts := await self._catalogue.claim_accounts(age=_URGENT_AGE, limit=1):
+            (account,) = accounts
+            if account.is_changed or account.address is None:
+                # It stays due if the time runs out.
+                await self._catalogue.record_written_state(account.account, "")
+                await self._cataloguer.confirm_origin()
+                await self._write_account(account)
 
     async def _confirm_origin(self, *, will_write: bool) -> None:
         origin = await self._cataloguer.confirm_origin(will_write=will_write)

@@ -8,8 +8,10 @@ from sora.admin.backup import restore as restore_module
 from sora.admin.rebuild import run as rebuild_run
 from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.core.errors import AddressPassesOn, Impossible, ObjectStoreUnavailable
+from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.address_review import AddressReviewer
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.rebuild.survey import ObjectSurvey
 from sora.storage.interfaces.accounts import AccountStatus
@@ -120,6 +122,36 @@ class PassedAddressTests(LaterMailCase):
         self.store = await self.open_store(self.name)
         await hold_mail_until_review(self.store, self.objects, reactor)
         self.assertEqual(await self.look_up(ANN), ["waits"])
+
+    async def test_restore_by_other_tools_is_detected_when_the_object_store_is_back(self) -> None:
+        await self.store.accounts.add_alias(self.account, LATER)
+        await self.write_catalogue()
+        server().execute(self.name, "DELETE FROM keys WHERE name = 'catalogue state'")
+        await self.store.accounts.remove_alias(self.account, LATER)
+        outage = self.patch(self.objects, "get", lambda *_: fail(ObjectStoreUnavailable("it is away")))
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        self.assertEqual(await self.look_up(ANN), [ANN])
+        outage.restore()
+        await CatalogueWriter(self.store, self.objects).detect_set_back()
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+        await AddressReviewer(self.store, PackingObjectStore(self.objects), reactor=reactor).step()
+        self.assertEqual(await self.look_up(ANN, LATER), [ANN, ANN])
+
+    async def test_incomplete_import_ends_the_review(self) -> None:
+        await self.write_catalogue()
+        server().execute(self.name, "DELETE FROM keys WHERE name = 'catalogue state'")
+        self.patch(rebuild_run, "_rebuild_account", lambda *_: succeed(False))
+        self.assertFalse((await self.import_objects()).complete)
+        self.assertFalse((await self.store.catalogue.identify_database()).needs_review)
+
+    async def test_later_person_who_signs_in_before_the_import_keeps_one_account(self) -> None:
+        marker = make_marker("person-7", UNKNOWN_STAMP)
+        account = await self.store.accounts.create(NEWER, marker, [NewMailbox("INBOX")])
+        await self.append("welcome", account=account)
+        await self.replace_database(with_later_mail=False)
+        await self.store.accounts.create(NEWER, marker, [NewMailbox("INBOX")])
+        self.assertEqual((await self.import_objects()).problems, [])
+        self.assertEqual(self.list_contents(), ["ann inbox old", "newer inbox welcome"])
 
     async def test_repeated_import_does_not_add_a_later_address_again(self) -> None:
         await self.store.accounts.add_alias(self.account, LATER)

@@ -88,19 +88,25 @@ class CellRebuildTests(RestoredCellCase):
     async def test_address_of_a_later_account_keeps_its_route_and_its_mail_waits_for_the_import(self) -> None:
         address = "eve@two.example"
         await self.two.accounts.create(address, HASH, FIRST)
+        await CatalogueWriter(self.two, (await self.cells.open_cell("two")).objects).confirm_origin()
         await self.write_catalogue("two")
         self.lose_accounts()
-        await self.set_back("two")
-        await self.review_addresses("two")
+        # Other tools have restored the cell, so only the mark in its object store shows that.
+        self.sql("two", "DELETE FROM keys WHERE name = 'catalogue state'")
+        self.addCleanup(self.sql, "two", "DELETE FROM keys WHERE name = 'catalogue state'")
         self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
-        self.assertEqual(await self.cells.compare_cells(), [])
-        self.assertEqual(await self.cells.directory.find_reservation(address), "two")
+        for _ in range(2):
+            self.assertEqual(await self.cells.compare_cells(), [])
+            self.assertEqual(await self.cells.directory.find_reservation(address), "two")
+            await self.review_addresses("two")
         for accounts, error in ((self.one.accounts, AccountMoved), (self.two.accounts, AddressPassesOn)):
             self.assertIsInstance((await resolve_recipients(accounts, [address]))[0], error)
         await self.import_objects("two")
         self.assertIsInstance((await resolve_recipients(self.two.accounts, [address]))[0], DeliveryTarget)
+        self.assertEqual(self.sql("two", "TABLE awaited_addresses"), [])
 
-    async def test_copy_in_another_restored_cell_gets_the_later_alias_of_a_lost_account(self) -> None:
+    async def restore_both_cells_after_a_later_alias(self) -> None:
+        """Let `one` lose an account that had the alias, while `two` has an older copy of it."""
         await self.move("two")
         await self.move("one")
         await self.one.accounts.add_alias(self.account, LATER)
@@ -108,8 +114,20 @@ class CellRebuildTests(RestoredCellCase):
         self.restore_copies("two")
         self.note_restore("two")
         self.sql("one", "DELETE FROM accounts WHERE id > 0")
-        await self.set_back("one")
+        await self.set_back("one", is_reviewed=False)
         await self.review_addresses("one")
+
+    async def test_former_holder_in_another_restored_cell_has_given_up_the_later_alias_of_a_lost_account(self) -> None:
+        holder = await self.two.accounts.create("eve@two.example", HASH, FIRST)
+        await self.restore_both_cells_after_a_later_alias()
+        columns = "address, account_id, is_primary, given_at"
+        self.sql("two", f"INSERT INTO addresses ({columns}) VALUES ('{LATER}', {holder}, false, NULL)")  # noqa: S608
+        await self.cells.compare_cells()
+        self.assertIn(f"{LATER} had passed to {ADDRESS}", str((await self.import_objects("one")).problems))
+        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [LATER])
+
+    async def test_copy_in_another_restored_cell_gets_the_later_alias_of_a_lost_account(self) -> None:
+        await self.restore_both_cells_after_a_later_alias()
         self.assertEqual(await self.cells.compare_cells(), [])
         self.assertEqual([await self.cells.directory.find_reservation(one) for one in (ADDRESS, LATER)], ["two", "one"])
         await self.import_objects("one")

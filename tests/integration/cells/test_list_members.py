@@ -8,7 +8,7 @@ from twisted.internet.task import Clock
 from sora.admin.move.placement import place_domain
 from sora.app.wiring.forwards import make_member_cells
 from sora.app.wiring.services import ParsingInThreads, ProcessServices
-from sora.core.errors import AccountMoved, ListWithoutMembers, OverQuota
+from sora.core.errors import AccountMoved, AddressPassesOn, ListWithoutMembers, OverQuota
 from sora.core.quota import QuotaLimits
 from sora.jobs.hand_overs import HandOverReceiver
 from sora.mail.address_directory import find_own_addresses
@@ -104,19 +104,34 @@ class ListMemberTests(MoveTestCase):
         await self.two.accounts.set_status(self.account, AccountStatus.DELETED)
         self.assertIsInstance(await self.send(MAIL + b"more\r\n"), ListWithoutMembers)
 
-    async def test_copy_for_a_given_up_address_of_another_cell_waits_but_not_that_for_its_account(self) -> None:
-        member = await self.find_target()
-        await self.make_list(ForwardTarget(ADDRESS))
+    async def try_queued(self) -> None:
+        """Try each queued copy of `one` twice, and let the other cell try again in between."""
+        for mail in [*await self.one.outbox.list_messages()] * 2:
+            assert mail.member_copy is not None
+            with contextlib.suppress(AccountMoved, AddressPassesOn):
+                await self.couriers["one"].send_copy(mail.member_copy, MAIL)
+            await self.answer_offers()
+
+    async def test_copy_for_a_given_up_address_of_another_cell_waits_alone_and_follows_the_address(self) -> None:
+        heir, member = NEW, "carl@two.example"
         await self.move("two")
-        await self.two.accounts.mark_given_up(self.account, ADDRESS)
+        await self.two.accounts.create(member, HASH, FIRST)
+        await self.two.accounts.add_alias(self.account, "sales@two.example")
+        await self.two.accounts.mark_given_up(self.account, "sales@two.example")
+        await self.make_list(ForwardTarget("sales@two.example"), await self.find_target(member))
         await self.send()
-        await self.assert_fails(AccountMoved, self.send_queued("one"))
-        self.assertEqual(await self.count(ADDRESS), 0)
-        await self.one.outbox.delete([mail.id for mail in await self.one.outbox.list_messages()])
-        await self.one.accounts.set_forward(self.list, ForwardRow(targets=(member,), is_list=True))
-        await self.send(MAIL + b"more\r\n")
-        await self.send_queued("one", MAIL + b"more\r\n")
-        self.assertEqual(await self.count(ADDRESS), 1)
+        await self.try_queued()
+        self.assertEqual([await self.count(address) for address in (ADDRESS, member)], [0, 1])
+        await self.two.accounts.remove_alias(self.account, "sales@two.example")
+        self.sql("directory", "DELETE FROM hand_overs")
+        await self.try_queued()
+        account = await self.one.accounts.create(heir, HASH, FIRST, aliases=["sales@two.example"])
+        await self.one.accounts.mark_given_up(account, "sales@two.example")
+        await self.try_queued()
+        self.assertEqual(await self.count(heir), 0)
+        await self.one.accounts.confirm_address(account, "sales@two.example")
+        await self.try_queued()
+        self.assertEqual([await self.count(address) for address in (ADDRESS, member, heir)], [0, 1, 1])
 
     async def test_full_member_of_a_group_in_another_cell_gets_its_copy_from_that_cells_queue(self) -> None:
         await self.one.grants.create_group(GROUP)

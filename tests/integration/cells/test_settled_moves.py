@@ -34,9 +34,12 @@ class RestoredCellCase(LookupCase):
         """Write the row again in another transaction, as loading a dump does."""
         self.sql(cell, "UPDATE cell_comparison SET is_compared = is_compared")
 
-    async def set_back(self, cell: str, moment: float = 1.0) -> None:
+    async def set_back(self, cell: str, moment: float = 1.0, *, is_reviewed: bool = True) -> None:
         self.addCleanup(self.sql, cell, "DELETE FROM keys WHERE name = 'catalogue state'")
-        await (await self.cells.open_cell(cell)).store.database.change(RENAME_CATALOGUE, {"moment": moment})
+        store = (await self.cells.open_cell(cell)).store
+        await store.database.change(RENAME_CATALOGUE, {"moment": moment})
+        if is_reviewed:
+            await store.catalogue.finish_review([])
 
     def lose_accounts(self) -> None:
         self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0; DELETE FROM leases WHERE holder = ''")

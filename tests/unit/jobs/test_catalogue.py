@@ -91,6 +91,12 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         entries = decode_part(self.objects.objects[f"{there}0"][0])
         self.assertEqual([one.uid for one in entries], [1, 2, 3])
 
+    def test_stopping_job_writes_the_accounts_that_are_due_at_once(self) -> None:
+        self.keeper.startService()
+        self.assertEqual(self.objects.objects, {})
+        self.successResultOf(self.keeper.stopService())
+        self.assertIn(catalogue.make_account_key(self.name, self.account), self.objects.objects)
+
     def test_account_that_cannot_be_written_is_shown_and_does_not_stop_the_next(self) -> None:
         other = self.successResultOf(self.store.accounts.create("bob@example.org", None, (NewMailbox("INBOX"),)))
         bad, put = catalogue.make_account_key(self.name, self.account), self.objects.put
@@ -131,6 +137,7 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         )
 
     def test_stopping_job_renews_the_mark_only_if_mail_has_arrived(self) -> None:
+        self.store.catalogue.claim_accounts(age=AGE, limit=1)
         for has_mail in (False, True):
             self.keeper.startService()
             self.clock.advance(0)

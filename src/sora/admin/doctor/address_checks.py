@@ -20,9 +20,12 @@ async def check_addresses(service: ExaminedService) -> list[DoctorFinding]:
         findings.append(make_error(text, step))
     catalogue, import_command = service.storage.store.catalogue, service.format_command("import-s3")
     if (await catalogue.identify_database()).needs_review:
-        text = "the database was set back, and mail waits until its addresses are compared with the catalogue"
+        text = "the database was set back, and its addresses have not been compared with the catalogue yet"
         findings.append(make_error(text, f"wait for a server with background jobs to do that, or run {import_command}"))
     for address in await catalogue.list_awaited_addresses(limit=NAMED_ADDRESSES_MAX):
+        location = await service.storage.store.accounts.locate_address(address)
+        if location is not None and location.cell and not location.is_lost:
+            continue
         text = f"mail for {address} waits, because its account is newer than the restored database"
         findings.append(make_error(text, f"run {import_command}, or give the address to an account"))
     return findings

@@ -203,11 +203,11 @@ class AccountRebuild:
             return None
         if record is not None and not record.permanent_id and await self._has_former_mailbox(row, record):
             return row
-        # The operator may create accounts in advance, for their passwords.
+        # The operator may create accounts in advance, for their passwords. So may a sign-in of their person.
         is_made_in_advance = (
             planned.has_address
             and not tools.is_own_source
-            and tools.lost_time is None
+            and (tools.lost_time is None or (record is not None and await self._is_same_person(row, record.settings)))
             and (row.address, row.status is AccountStatus.DELETED) == (planned.address, False)
             and row.created_at.timestamp() > max(planned.at, tools.began)
             and await tools.run_in_plan_thread(tools.plan.find_account, row.permanent_id) is None
@@ -217,6 +217,12 @@ class AccountRebuild:
         await tools.objects.put(HEIR_PREFIX + planned.owner, row.permanent_id.encode())
         self._report.remarks.append("an account with its address was created after the loss, and gets its mail")
         return row
+
+    async def _is_same_person(self, row: AccountRow, former: AccountSettings) -> bool:
+        """Tell whether the user directory or a provider knows an account as the former one's person."""
+        present = await read_settings(self._tools.store, row)
+        has_same_id = bool(present.person_id) and present.person_id == former.person_id
+        return has_same_id or any(link in former.provider_links for link in present.provider_links)
 
     async def _is_other_person(self, row: AccountRow, former: AccountSettings) -> bool:
         """Tell whether the user directory or a provider knows an account as somebody else than the former one."""

@@ -13,6 +13,7 @@ from sora.admin.rebuild.tools import RebuildTools
 from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import AccountExists
 from sora.core.ids import PermanentId
+from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.mail.rebuild.plan import PlannedAccount
 from sora.storage.interfaces.accounts import AccountStatus, AccountStore
 
@@ -43,18 +44,26 @@ class OtherCellFinder:
         appender = attrs.evolve(self._run, storage=storage).make_appender()
         return attrs.evolve(self._tools, store=storage.store, appender=appender, other_cell=location.cell)
 
-    async def pass_awaited_addresses(self, planned: PlannedAccount, other: RebuildTools) -> None:
-        """Give an account in another cell the addresses that this cell has kept for it. Its copy there is older."""
-        if self._cells is None or self._own is None or not other.other_cell or self._tools.lost_time is None:
-            return
-        row = await other.store.accounts.find_account(planned.owner)
+    async def pass_awaited_addresses(self, planned: PlannedAccount, other: RebuildTools) -> list[str]:
+        """Give an account in another cell the addresses that this cell has kept for it. Its copy there is older.
+
+        Returns what the operator must know of former holders in that cell.
+        """
+        if self._cells is None or self._own is None or not other.other_cell or other.lost_time is None:
+            return []
+        accounts, directory = other.store.accounts, self._cells.router.directory
+        row = await accounts.find_account(planned.owner)
         if row is None or row.status is AccountStatus.DELETED:
-            return
-        directory = self._cells.router.directory
-        for address in set(planned.last_addresses) - {row.address, *row.aliases}:
+            return []
+        marker, notices = GivenUpAddressMarker(accounts, other.plan, other.run_in_plan_thread, other.lost_time), []
+        for address in sorted(set(planned.last_addresses) - {row.address, *row.aliases}):
             location = await directory.locate_address(address)
-            is_its_own = location is not None and location.permanent_id == planned.owner
-            if is_its_own and await directory.find_reservation(address) == self._own.name:
+            if location is None or location.permanent_id != planned.owner:
+                continue
+            if await directory.find_reservation(address) == self._own.name:
+                notices += await marker.mark_holder(planned, address)
                 await directory.release_addresses(self._own.name, [address], checked=0.0)
+                # A former holder keeps it until the operator decides.
                 with suppress(AccountExists):
-                    await other.store.accounts.add_alias(row.id, address)
+                    await accounts.add_alias(row.id, address)
+        return notices

@@ -270,7 +270,8 @@ async def _rebuild_account(cells: OtherCellFinder, account: PlannedAccount, repo
     """Rebuild an account; returns whether it was completed."""
     try:
         tools = await cells.find_tools(account.owner)
-        await cells.pass_awaited_addresses(account, tools)
+        for notice in await cells.pass_awaited_addresses(account, tools):
+            report.add_problem(report.account, notice)
         await AccountRebuild(tools, account, report).rebuild_account()
         if (row := tools.accounts[account.owner]) is not None:
             await MailboxRebuilder(tools, account, row, report).retry_missing_messages(folder)

@@ -1,7 +1,7 @@
 """Creates, compares and repairs the cells of an installation, for commands and background jobs."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 import attrs
@@ -10,8 +10,9 @@ from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
 from sora.app.wiring.storage import CellStores, open_cell_stores, open_database
 from sora.config.model import Configuration
-from sora.core.errors import DatabaseUnavailable, Impossible
+from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, Impossible
 from sora.jobs.moves import LostAccountKeeper
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.cells import CELL_NUMBER_MAX, CellRow, LostAccounts, MovePhase, MoveRow, OutdatedAccount
 from sora.storage.postgres.cells.account_revival import revive_lost_accounts
 from sora.storage.postgres.cells.comparison import compare_cell
@@ -48,6 +49,7 @@ class CellMaintenance:
         databases, reach_database = await self.open_databases(), self.stores.reach_database
         # A cell can take over only what another has reported as missing.
         for name, database in databases.items():
+            await self._detect_set_back(name)
             await OwnCell(database).report_missing(name, self.directory)
         return [
             f"{address} is in {name}, but routed to {other}: if both have it, take it from one of the accounts"
@@ -58,6 +60,13 @@ class CellMaintenance:
                 )
             ).items()
         ]
+
+    async def _detect_set_back(self, name: str) -> None:
+        """Let a cell that other tools may have restored learn that, if this host can read its object store."""
+        storage = await self.reach_cell(name)
+        if not await OwnCell(storage.store.database).is_compared():
+            with suppress(ConfigurationInvalid):
+                await CatalogueWriter(storage.store, storage.objects).detect_set_back()
 
     async def open_databases(self) -> dict[str, DatabaseClient]:
         """Return the database of each cell. Raises as `reach_cell`."""

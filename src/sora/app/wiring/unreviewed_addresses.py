@@ -6,7 +6,7 @@ from typing import Final
 
 from sora import aio
 from sora.aio import Reactor, returns_deferred
-from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
+from sora.core.errors import AddressPassesOn, Busy, SoraError
 from sora.core.quota import QuotaRoom
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.accounts import AddressLookup, RecipientRow
@@ -20,34 +20,60 @@ _MARK_TIME_MAX: Final = 3.0
 
 
 class UnreviewedLookup(LookupWrapper):
-    """An `AddressLookup` that raises `AddressPassesOn` for all recipients until the review is done."""
+    """An `AddressLookup` that raises `AddressPassesOn` for all recipients while the database needs a review."""
 
-    def __init__(self, lookup: AddressLookup, catalogue: CatalogueStore) -> None:
+    def __init__(self, lookup: AddressLookup, catalogue: CatalogueStore, writer: CatalogueWriter) -> None:
         super().__init__(lookup)
         self._catalogue = catalogue
-        self._is_reviewed = False
+        self._writer = writer
+        self._is_reading_mark = self._has_read_mark = False
+        self.is_settled = False
+        """Whether the mark was read, and no review is due. No check is needed from then on."""
 
-    async def _check_review(self) -> None:
-        if not self._is_reviewed and (await self._catalogue.identify_database()).needs_review:
+    async def read_mark(self) -> None:
+        """Let the database learn from the object store whether other tools have set it back."""
+        self._is_reading_mark = True
+        try:
+            with suppress(SoraError):
+                await self._writer.detect_set_back()
+                self._has_read_mark = True
+        finally:
+            self._is_reading_mark = False
+
+    async def check_review(self) -> None:
+        """Raise `AddressPassesOn` if a review is due."""
+        if self.is_settled:
+            return
+        has_read_mark = self._has_read_mark
+        if (await self._catalogue.identify_database()).needs_review:
             raise AddressPassesOn("the database was restored, and its addresses are being checked")
-        self._is_reviewed = True
+        self.is_settled = has_read_mark
+
+    async def _admit_mail(self) -> None:
+        if not (self._has_read_mark or self._is_reading_mark):
+            aio.start(self.read_mark())
+        await self.check_review()
+
+    def find_cached_recipient(self, address: str) -> RecipientRow | None:
+        return self.lookup.find_cached_recipient(address) if self.is_settled else None
 
     @returns_deferred
     async def find_recipients(self, addresses: Sequence[str]) -> dict[str, RecipientRow]:
-        await self._check_review()
+        await self._admit_mail()
         return await self.lookup.find_recipients(addresses)
 
     @returns_deferred
     async def read_rooms(self, addresses: Sequence[str]) -> dict[str, QuotaRoom | None]:
-        await self._check_review()
+        await self._admit_mail()
         return await self.lookup.read_rooms(addresses)
 
 
-async def hold_mail_until_review(store: PostgresStore, objects: ObjectStore | None, reactor: Reactor) -> None:
-    """Stack an `UnreviewedLookup` if it is needed. With `objects`, also detect a restore by other tools."""
-    if objects is not None:
-        detection = aio.start(CatalogueWriter(store, objects).detect_set_back())
-        with suppress(ObjectStoreUnavailable):
-            await aio.timeout(detection, _MARK_TIME_MAX, reactor, lambda: ObjectStoreUnavailable("it does not answer"))
-    if (await store.catalogue.identify_database()).needs_review:
-        store.accounts.lookup = UnreviewedLookup(store.accounts.lookup, store.catalogue)
+async def hold_mail_until_review(store: PostgresStore, objects: ObjectStore, reactor: Reactor) -> None:
+    """Stack an `UnreviewedLookup`, unless the database is known to need no review."""
+    lookup = UnreviewedLookup(store.accounts.lookup, store.catalogue, CatalogueWriter(store, objects))
+    with suppress(Busy):
+        await aio.timeout(aio.start(lookup.read_mark()), _MARK_TIME_MAX, reactor, lambda: Busy("the mark is slow"))
+    with suppress(AddressPassesOn):
+        await lookup.check_review()
+    if not lookup.is_settled:
+        store.accounts.lookup = lookup

@@ -57,6 +57,15 @@ async def find_holders(
     return [AccountMoved("another cell has the address") if row and row.is_elsewhere else row for row in holders]
 
 
+async def locate_holder(accounts: "AccountStore", address: str) -> PermanentId | None:
+    """Return the account of any cell that receives the mail for an address. Raises the store's errors."""
+    for name in parse_recipient(address).account_candidates:
+        location = await accounts.locate_address(name)
+        if location is not None and not location.is_deleted:
+            return location.permanent_id
+    return None
+
+
 async def update_addresses(accounts: "AccountStore", forward: ForwardRow) -> tuple[ForwardRow, set[PermanentId]]:
     """Return a forward with the present addresses of its members in other cells, and the ids of deleted members.
 

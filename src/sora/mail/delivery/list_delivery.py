@@ -299,8 +299,11 @@ class ListDelivery:
         # Without these copies, it is unknown whether anybody gets the message.
         has_reader = any(not isinstance(self._outcomes[one.recipient.account], SoraError) for one in found.here)
         copies = [attrs.evolve(common, targets=(target,), is_only_copy=not has_reader) for target in waiting]
-        if found.elsewhere:
-            copies.append(attrs.evolve(common, targets=tuple(found.elsewhere), is_only_copy=is_only_copy))
+        # A copy for whoever has an address may have to wait, which must not hold up the members.
+        holders = [target for target in found.elsewhere if target.is_for_holder]
+        copies += [attrs.evolve(common, targets=(target,), is_only_copy=is_only_copy) for target in holders]
+        if members := tuple(target for target in found.elsewhere if not target.is_for_holder):
+            copies.append(attrs.evolve(common, targets=members, is_only_copy=is_only_copy and not holders))
         is_personal = forward is not None and not forward.forward.is_list
         fallback = ForwardTarget(owner.address, owner.permanent_id) if owner and is_personal else None
         return [

@@ -12,7 +12,7 @@ import attrs
 from sora.core.address import DETAIL_SEPARATOR, parse_recipient
 from sora.core.errors import AccountMoved, AddressPassesOn, SoraError, Temporary
 from sora.core.ids import AccountId, PermanentId
-from sora.mail.delivery.forwards import TARGETS_AT_ONCE, ForwardRules, find_holders
+from sora.mail.delivery.forwards import TARGETS_AT_ONCE, ForwardRules, find_holders, locate_holder
 from sora.mail.delivery.message_delivery import MessageDelivery
 from sora.mail.filing_decision import DeliveryTarget, FilingDecision
 from sora.mail.filtering.redirects import RedirectRules
@@ -210,11 +210,7 @@ class ListExpansion:
         cells, parsed = self._services.cells, parse_recipient(address)
         if cells is None or await cells.find_route(str(parsed)) is None:
             return None
-        for name in parsed.account_candidates:
-            location = await self._services.accounts.locate_address(name)
-            if location is not None and not location.is_deleted:
-                return location.permanent_id
-        return None
+        return await locate_holder(self._services.accounts, address)
 
 
 def _make_member_target(address: str, member: RecipientRow, original_recipient: str) -> DeliveryTarget:

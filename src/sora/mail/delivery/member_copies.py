@@ -1,6 +1,7 @@
 """Brings the queued copies of forwards to their members: in this cell directly, in other cells by a hand-over.
 
-A member is found by its permanent id at each attempt, so its copy follows a rename or a move.
+A member is found by its permanent id at each attempt, so its copy follows a rename or a move. The copy for a
+target without an id follows its address instead.
 """
 
 from collections.abc import Collection, Sequence
@@ -12,9 +13,9 @@ from twisted.logger import Logger
 from sora.core.address import parse_recipient
 from sora.core.errors import AccountMoved, AddressPassesOn, ListWithoutMembers, Rejected
 from sora.mail.delivery.deliver import Deliverer
-from sora.mail.delivery.forwards import find_holders
+from sora.mail.delivery.forwards import find_holders, locate_holder
 from sora.mail.delivery.list_delivery import CopyMode
-from sora.storage.interfaces.accounts import AccountStore, RecipientRow, describe_undecided_address
+from sora.storage.interfaces.accounts import AccountStore, RecipientRow
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.hand_overs import HandOver, HandOverAnswer, MemberCells
 
@@ -52,6 +53,10 @@ class MemberCourier:
     async def _send_to_members(self, copy: MemberCopy, content: bytes) -> bool:
         """Return whether any member takes the message."""
         cells = self._cells
+        if (first := copy.targets[0]).is_for_holder:
+            # Such a copy has no other target, and follows the address.
+            holder = await locate_holder(self._accounts, first.address)
+            copy = attrs.evolve(copy, targets=(attrs.evolve(first, permanent_id=holder or first.permanent_id),))
         if cells is not None:
             by_cell = await self._sort_by_cell(cells, copy.targets, copy.served_cell)
             if len(copy.targets) > 1 or copy.targets[0].is_group or cells.own not in by_cell:
@@ -136,11 +141,11 @@ class MemberCourier:
         return HandOverAnswer(is_taken, tuple(verified))
 
     async def _check_holders(self, targets: Sequence[ForwardTarget]) -> None:
-        """Raise `AddressPassesOn` if a copy is meant for whoever has a given-up address. Only its cell knows that."""
-        for address in [target.address for target in targets if target.is_for_holder]:
-            (holder,) = await find_holders(self._accounts, [address])
-            if isinstance(holder, RecipientRow) and holder.is_given_up:
-                raise AddressPassesOn(describe_undecided_address(address))
+        """Raise `AddressPassesOn` if a copy is for an address that its account has given up, or no longer has."""
+        for target in [one for one in targets if one.is_for_holder]:
+            (holder,) = await find_holders(self._accounts, [target.address])
+            if not isinstance(holder, RecipientRow) or holder.is_given_up or holder.permanent_id != target.permanent_id:
+                raise AddressPassesOn(f"{target.address} is passing to another account")
 
     def _report_unverified(self, target: ForwardTarget) -> None:
         self.log.warn(

@@ -1,6 +1,7 @@
 """Finds the accounts to which the addresses of an envelope belong."""
 
 from collections.abc import Sequence
+from typing import Final
 
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
@@ -20,6 +21,8 @@ from sora.mail.filing_decision import (
 from sora.storage.interfaces.accounts import AddressLookup, RecipientRow, describe_undecided_address
 
 log = Logger()
+
+_AWAITED_TEXT: Final = "after a restore, the account of this address is not back yet"
 
 
 async def resolve_recipients(accounts: AddressLookup, written: Sequence[str]) -> list[DeliveryTarget | SoraError]:
@@ -69,6 +72,7 @@ def _match_recipient(
             if found[name].is_elsewhere:
                 return AccountMoved("another server may have this recipient, try again later")
             if found[name].is_given_up:
-                return AddressPassesOn(describe_undecided_address(name))
+                is_awaited = not found[name].account
+                return AddressPassesOn(_AWAITED_TEXT if is_awaited else describe_undecided_address(name))
             return DeliveryTarget(written, parsed.full_address, parsed.detail, found[name])
     return NoSuchAccount("no such user here")

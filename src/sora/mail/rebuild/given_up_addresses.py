@@ -39,7 +39,7 @@ class GivenUpAddressMarker:
             given_up = () if record is None else record.settings.given_up_addresses
             for address in planned.last_addresses:
                 try:
-                    notices += await self._mark_holder(planned, address, is_undecided=address in given_up)
+                    notices += await self.mark_holder(planned, address, is_undecided=address in given_up)
                 except ConfigurationInvalid as error:
                     notices.append(f"{address} was last {planned.address}'s, but another cell has it now: {error}")
             notices += await self._repeat_marks(planned, given_up)
@@ -54,7 +54,8 @@ class GivenUpAddressMarker:
             if row is not None and await _mark_address(self.accounts, row, address, planned)
         ]
 
-    async def _mark_holder(self, planned: PlannedAccount, address: str, *, is_undecided: bool) -> list[str]:
+    async def mark_holder(self, planned: PlannedAccount, address: str, *, is_undecided: bool = False) -> list[str]:
+        """Do as `mark_addresses` for one address. `is_undecided`: the planned account had it only as a given-up one."""
         accounts, holder = await self._find_holder(address)
         if holder is None or holder.permanent_id == planned.owner:
             return []

@@ -20,6 +20,7 @@ from sora.storage.postgres.connection.failures import translate_error
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import format_integers
+from sora.storage.postgres.mail.catalogue import READ_NEEDS_REVIEW
 from sora.storage.postgres.rows import clean_text
 
 PAGE_SIZE: Final = 500
@@ -286,6 +287,7 @@ class OwnCell:
         """Tell the directory which accounts and addresses the cell no longer has, and return True.
 
         `awaits_revival`: keep the addresses and return False if a restore has lost accounts that had moved here.
+        That is always done until a restored cell has reviewed its addresses, and so knows which it awaits.
         """
         after = _BEFORE_ALL_IDS
         while ids := await directory.list_account_ids(name, after=after, limit=PAGE_SIZE):
@@ -293,6 +295,8 @@ class OwnCell:
             if missing := [row[0] for row in await self._database.fetch(_ABSENT_ACCOUNTS, {"ids": ids})]:
                 await directory.record_missing(name, missing, checked=time.monotonic() - began)
             after = ids[-1]
+        if (await self._database.fetch(READ_NEEDS_REVIEW))[0][0]:
+            return False
         if awaits_revival and not await self.is_compared() and await directory.has_lost_arrivals(name):
             return False
         page = [""]

@@ -41,6 +41,9 @@ RENAME_CATALOGUE: Final = _CHANGE_STATE.format(new=_RENAMED, state=_STATE)
 """Gives a database that was set back to `moment` a catalogue of its own. Without a moment, its last mark counts."""
 READ_RESTORED_MOMENT: Final = f"SELECT coalesce((({_STATE}) ->> 'moment')::float8, 0)"
 """The moment to which the database was last set back, in seconds since 1970; 0 if none is known."""
+_NEEDS_REVIEW: Final = "?& ARRAY['since', 'needs_review']"
+READ_NEEDS_REVIEW: Final = f"SELECT ({_STATE}) {_NEEDS_REVIEW}"
+"""The value of `CatalogueOrigin.needs_review`."""
 _KEPT_STATE: Final = "CASE WHEN state ? 'former' THEN state ELSE state - 'name' END"
 _SET_MARK: Final = _CHANGE_STATE.format(
     new=f"{_KEPT_STATE} || jsonb_build_object('mark', %(mark)s::float8)", state=_STATE
@@ -64,7 +67,7 @@ SELECT state ->> 'name', coalesce((state ->> 'mark')::float8, 0), extract(epoch 
 _ORIGIN: Final = SqlStatement(f"""
 SELECT state ->> 'name', (SELECT extract(epoch FROM min(applied_at)) FROM schema_version),
        (SELECT last_value + is_called::integer FROM email_ids), coalesce((state ->> 'mark')::float8, 0),
-       state ?& ARRAY['since', 'needs_review'],
+       state {_NEEDS_REVIEW},
        (state ->> 'since')::float8, (state ->> 'until')::float8, state ->> 'former'
   FROM (SELECT {_STATE}) AS present (state)
 """)  # noqa: S608  the piece is a constant
