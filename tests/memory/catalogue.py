@@ -27,6 +27,10 @@ class MemoryCatalogue:
         return attrs.evolve(self._origin, arrivals=arrivals, mark=self._mark)
 
     @returns_fired_deferred
+    def may_be_copy(self) -> bool:
+        return False
+
+    @returns_fired_deferred
     def advance_mark(self, name: str, found: float) -> float | None:
         if name != self._origin.name:
             return None

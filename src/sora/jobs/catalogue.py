@@ -1,8 +1,9 @@
 """Writes all accounts into the catalogue of the object store, one at a time. All nodes share this work."""
 
+from collections.abc import Awaitable
 from contextlib import suppress
 from functools import partial
-from typing import Final
+from typing import Final, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -17,11 +18,14 @@ from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.catalogue import CatalogueStore, ExaminedAccount
 
 log = Logger()
+T = TypeVar("T")
 
 _ACCOUNTS_PAGE: Final = 20
 """Accounts that are claimed together. If the process dies, they are written in the next interval."""
 _LAST_MARK_TIME_MAX: Final = 1.0
 """Seconds for which a stopping server waits for the stores."""
+_LAST_CHANGES_TIME_MAX: Final = 5.0
+"""Seconds for which it writes accounts, as long as the stores answer."""
 _URGENT_AGE: Final = 1e9
 """Seconds. Only new accounts, and those that a change has made due at once, are unexamined for so long."""
 _SHARE: Final = 0.25
@@ -79,20 +83,33 @@ class CatalogueKeeper(BackgroundWorker):
 
     async def _leave_last_mark(self, stopped: "Deferred[None]") -> None:
         await stopped
-        if self._has_rested:
-            marking = aio.start(self._write_last_changes())
-            with suppress(SoraError):
-                await aio.timeout(marking, _LAST_MARK_TIME_MAX, self._clock, lambda: Busy("the mark takes too long"))
+        if not self._has_rested:
+            return
+        with suppress(SoraError):
+            await self._run_within(self._cataloguer.confirm_origin(will_write=False), _LAST_MARK_TIME_MAX)
+            await self._write_urgent_accounts()
 
-    async def _write_last_changes(self) -> None:
-        await self._cataloguer.confirm_origin(will_write=False)
-        while accounts := await self._catalogue.claim_accounts(age=_URGENT_AGE, limit=1):
+    async def _write_urgent_accounts(self) -> None:
+        deadline = self._clock.seconds() + _LAST_CHANGES_TIME_MAX
+        claim = partial(self._catalogue.claim_accounts, age=_URGENT_AGE, limit=1)
+        while accounts := await self._run_within(claim(), _LAST_MARK_TIME_MAX):
             (account,) = accounts
-            if account.is_changed or account.address is None:
+            if not account.is_changed and account.address is not None:
+                continue
+            try:
                 # It stays due if the time runs out.
-                await self._catalogue.record_written_state(account.account, "")
-                await self._cataloguer.confirm_origin()
-                await self._write_account(account)
+                await self._run_within(self._catalogue.record_written_state(account.account, ""), _LAST_MARK_TIME_MAX)
+                await self._run_within(self._cataloguer.confirm_origin(), _LAST_MARK_TIME_MAX)
+                await self._run_within(self._write_account(account), max(deadline - self._clock.seconds(), 0.0))
+            except SoraError as error:
+                log.warn("the catalogue lacks the last changes of accounts: {why}", event="catalogue-behind", why=error)
+                return
+
+    async def _run_within(self, work: Awaitable[T], seconds: float) -> T:
+        async def run() -> T:
+            return await work
+
+        return await aio.timeout(aio.start(run()), seconds, self._clock, lambda: Busy("the stop cannot wait longer"))
 
     async def _confirm_origin(self, *, will_write: bool) -> None:
         origin = await self._cataloguer.confirm_origin(will_write=will_write)

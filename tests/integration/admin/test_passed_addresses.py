@@ -137,6 +137,15 @@ class PassedAddressTests(LaterMailCase):
         await AddressReviewer(self.store, PackingObjectStore(self.objects), reactor=reactor).step()
         self.assertEqual(await self.look_up(ANN, LATER), [ANN, ANN])
 
+    async def test_mail_waits_for_the_object_store_after_a_dump_was_loaded_but_not_after_a_usual_start(self) -> None:
+        await self.write_catalogue()
+        self.patch(self.objects, "get", lambda *_: fail(ObjectStoreUnavailable("it is away")))
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        self.assertEqual(await self.look_up(ANN), [ANN])
+        # Loading a dump writes each row in another transaction.
+        server().execute(self.name, "UPDATE keys SET value = value")
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+
     async def test_incomplete_import_ends_the_review(self) -> None:
         await self.write_catalogue()
         server().execute(self.name, "DELETE FROM keys WHERE name = 'catalogue state'")

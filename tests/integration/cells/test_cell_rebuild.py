@@ -5,12 +5,12 @@ from typing import Any
 
 import attrs
 from blake3 import blake3
-from twisted.internet.defer import succeed
+from twisted.internet.defer import fail, succeed
 
 from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
-from sora.core.errors import AccountMoved, AddressPassesOn
+from sora.core.errors import AccountMoved, AddressPassesOn, ObjectStoreUnavailable
 from sora.mail.append import Appender
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
@@ -95,6 +95,9 @@ class CellRebuildTests(RestoredCellCase):
         self.sql("two", "DELETE FROM keys WHERE name = 'catalogue state'")
         self.addCleanup(self.sql, "two", "DELETE FROM keys WHERE name = 'catalogue state'")
         self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
+        outage = self.patch(CatalogueWriter, "detect_set_back", lambda _: fail(ObjectStoreUnavailable("it is away")))
+        self.assertEqual(await self.cells.compare_cells(), [])
+        outage.restore()
         for _ in range(2):
             self.assertEqual(await self.cells.compare_cells(), [])
             self.assertEqual(await self.cells.directory.find_reservation(address), "two")

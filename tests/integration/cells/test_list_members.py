@@ -8,7 +8,7 @@ from twisted.internet.task import Clock
 from sora.admin.move.placement import place_domain
 from sora.app.wiring.forwards import make_member_cells
 from sora.app.wiring.services import ParsingInThreads, ProcessServices
-from sora.core.errors import AccountMoved, AddressPassesOn, ListWithoutMembers, OverQuota
+from sora.core.errors import AccountMoved, ListWithoutMembers, OverQuota
 from sora.core.quota import QuotaLimits
 from sora.jobs.hand_overs import HandOverReceiver
 from sora.mail.address_directory import find_own_addresses
@@ -105,11 +105,13 @@ class ListMemberTests(MoveTestCase):
         self.assertIsInstance(await self.send(MAIL + b"more\r\n"), ListWithoutMembers)
 
     async def try_queued(self) -> None:
-        """Try each queued copy of `one` twice, and let the other cell try again in between."""
-        for mail in [*await self.one.outbox.list_messages()] * 2:
-            assert mail.member_copy is not None
-            with contextlib.suppress(AccountMoved, AddressPassesOn):
-                await self.couriers["one"].send_copy(mail.member_copy, MAIL)
+        """Try each queued copy twice, and delete those that are done."""
+        for name, store in (("one", self.one), ("two", self.two)) * 2:
+            for mail in await store.outbox.list_messages():
+                assert mail.member_copy is not None
+                with contextlib.suppress(AccountMoved):
+                    await self.couriers[name].send_copy(mail.member_copy, MAIL)
+                    await store.outbox.delete([mail.id])
             await self.answer_offers()
 
     async def test_copy_for_a_given_up_address_of_another_cell_waits_alone_and_follows_the_address(self) -> None:
@@ -123,7 +125,6 @@ class ListMemberTests(MoveTestCase):
         await self.try_queued()
         self.assertEqual([await self.count(address) for address in (ADDRESS, member)], [0, 1])
         await self.two.accounts.remove_alias(self.account, "sales@two.example")
-        self.sql("directory", "DELETE FROM hand_overs")
         await self.try_queued()
         account = await self.one.accounts.create(heir, HASH, FIRST, aliases=["sales@two.example"])
         await self.one.accounts.mark_given_up(account, "sales@two.example")

@@ -92,7 +92,10 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         self.assertEqual([one.uid for one in entries], [1, 2, 3])
 
     def test_stopping_job_writes_the_accounts_that_are_due_at_once(self) -> None:
+        outage = self.patch(self.objects, "put", lambda *_: fail(ObjectStoreUnavailable("403")))
         self.keeper.startService()
+        self.successResultOf(self.keeper.stopService())
+        outage.restore()
         self.assertEqual(self.objects.objects, {})
         self.successResultOf(self.keeper.stopService())
         self.assertIn(catalogue.make_account_key(self.name, self.account), self.objects.objects)

@@ -156,7 +156,7 @@ def _make_cell_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     configuration, store, clock = services.configuration, services.store, services.reactor
     if configuration.cells is None or store.cell is None or services.storage.cells is None:
         return
-    from sora.app.wiring.cells import CellMaintenance
+    from sora.app.wiring.cells import CellMaintenance, check_for_set_back
     from sora.storage.postgres.cells.comparison import compare_cell
 
     cells, interval = CellMaintenance(services.storage.cells, clock), configuration.cells.sync_interval
@@ -168,7 +168,11 @@ def _make_cell_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         cells.stores.reach_database,
         on_suspension=LostAccountKeeper.log_suspension,
     )
-    yield CellAddressKeeper(compare, store.leases, clock=clock, interval=interval)
+
+    async def sync_addresses() -> dict[str, str]:
+        return await compare(may_be_set_back=await check_for_set_back(services.storage))
+
+    yield CellAddressKeeper(sync_addresses, store.leases, clock=clock, interval=interval)
     keeper = None
     if any(pool.database is not None for pool in configuration.pool):
         keeper = LostAccountKeeper(cells.recover_accounts, store.leases, clock=clock, interval=interval)

@@ -8,9 +8,9 @@ import attrs
 
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
-from sora.app.wiring.storage import CellStores, open_cell_stores, open_database
+from sora.app.wiring.storage import CellStores, OpenStorage, open_cell_stores, open_database
 from sora.config.model import Configuration
-from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, Impossible
+from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, Impossible, ObjectStoreUnavailable
 from sora.jobs.moves import LostAccountKeeper
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.storage.interfaces.cells import CELL_NUMBER_MAX, CellRow, LostAccounts, MovePhase, MoveRow, OutdatedAccount
@@ -24,6 +24,19 @@ from sora.storage.postgres.schema.migrate import read_schema_status
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
+
+
+async def check_for_set_back(storage: OpenStorage) -> bool:
+    """Let a cell learn whether other tools have restored it. Returns True if that is open: its object store is away."""
+    if await OwnCell(storage.store.database).is_compared():
+        return False
+    try:
+        # A host without the cell's object store cannot tell, and neither could it later.
+        with suppress(ConfigurationInvalid):
+            await CatalogueWriter(storage.store, storage.objects).detect_set_back()
+    except ObjectStoreUnavailable:
+        return True
+    return False
 
 
 class CellMaintenance:
@@ -47,26 +60,25 @@ class CellMaintenance:
     ) -> list[str]:
         """Correct the directory from all cells, and return a line for each address that two of them have."""
         databases, reach_database = await self.open_databases(), self.stores.reach_database
+        doubts = {name: await check_for_set_back(await self.reach_cell(name)) for name in databases}
         # A cell can take over only what another has reported as missing.
         for name, database in databases.items():
-            await self._detect_set_back(name)
-            await OwnCell(database).report_missing(name, self.directory)
+            await OwnCell(database).report_missing(name, self.directory, may_be_set_back=doubts[name])
         return [
             f"{address} is in {name}, but routed to {other}: if both have it, take it from one of the accounts"
             for name, database in databases.items()
             for address, other in (
                 await compare_cell(
-                    name, database, self.directory, reach_database, awaits_revival=False, on_suspension=on_suspension
+                    name,
+                    database,
+                    self.directory,
+                    reach_database,
+                    awaits_revival=False,
+                    may_be_set_back=doubts[name],
+                    on_suspension=on_suspension,
                 )
             ).items()
         ]
-
-    async def _detect_set_back(self, name: str) -> None:
-        """Let a cell that other tools may have restored learn that, if this host can read its object store."""
-        storage = await self.reach_cell(name)
-        if not await OwnCell(storage.store.database).is_compared():
-            with suppress(ConfigurationInvalid):
-                await CatalogueWriter(storage.store, storage.objects).detect_set_back()
 
     async def open_databases(self) -> dict[str, DatabaseClient]:
         """Return the database of each cell. Raises as `reach_cell`."""

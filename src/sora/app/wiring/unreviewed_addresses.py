@@ -41,12 +41,13 @@ class UnreviewedLookup(LookupWrapper):
             self._is_reading_mark = False
 
     async def check_review(self) -> None:
-        """Raise `AddressPassesOn` if a review is due."""
+        """Raise `AddressPassesOn` if a review is due, or only the object store can tell that none is."""
         if self.is_settled:
             return
         has_read_mark = self._has_read_mark
-        if (await self._catalogue.identify_database()).needs_review:
-            raise AddressPassesOn("the database was restored, and its addresses are being checked")
+        is_doubtful = not has_read_mark and await self._catalogue.may_be_copy()
+        if is_doubtful or (await self._catalogue.identify_database()).needs_review:
+            raise AddressPassesOn("after a restore or a fail-over, the addresses are being checked")
         self.is_settled = has_read_mark
 
     async def _admit_mail(self) -> None:

@@ -19,7 +19,7 @@ from twisted.logger import Logger
 from sora.core.address import parse_recipient
 from sora.core.errors import AccountMoved, ListWithoutMembers, Rejected, SoraError, Temporary
 from sora.core.ids import AccountId
-from sora.mail.delivery.forwards import TARGETS_AT_ONCE
+from sora.mail.delivery.forwards import TARGETS_AT_ONCE, find_holders
 from sora.mail.delivery.list_expansion import (
     ExpandedForward,
     ExpandedTargets,
@@ -103,7 +103,9 @@ class ListDelivery:
     async def deliver_copy(self, copy: MemberCopy, mode: CopyMode) -> bool:
         """Deliver a copy from a queue, and return whether any member takes it."""
         found = ExpandedTargets(copy.path, copy.original_recipient)
-        targets = await self._services.accounts.expand_targets(copy.targets)
+        found.moving += [target for target in copy.targets if await self._is_passing_on(target)]
+        ready = [target for target in copy.targets if target not in found.moving]
+        targets = await self._services.accounts.expand_targets(ready)
         if mode is CopyMode.RETURNED:
             keys = [self._make_forwarded_key(target.account) for target in targets if target.account is not None]
             await self._services.outbox.insert_and_queue([], [], keys)
@@ -123,6 +125,13 @@ class ListDelivery:
         if waiting := self._make_member_copies(found, None, is_only_copy=copy.is_only_copy and not is_taken):
             await self._delivery.queue_without_owner(waiting)
         return is_taken or bool(waiting)
+
+    async def _is_passing_on(self, target: ForwardTarget) -> bool:
+        """Tell whether a copy is for an address that its account has given up, or no longer has."""
+        if not target.is_for_holder:
+            return False
+        (holder,) = await find_holders(self._services.accounts, [target.address])
+        return not isinstance(holder, RecipientRow) or holder.is_given_up or holder.permanent_id != target.permanent_id
 
     async def _deliver_to_expansion(self) -> None:
         expansion = self._expansion
@@ -299,11 +308,8 @@ class ListDelivery:
         # Without these copies, it is unknown whether anybody gets the message.
         has_reader = any(not isinstance(self._outcomes[one.recipient.account], SoraError) for one in found.here)
         copies = [attrs.evolve(common, targets=(target,), is_only_copy=not has_reader) for target in waiting]
-        # A copy for whoever has an address may have to wait, which must not hold up the members.
-        holders = [target for target in found.elsewhere if target.is_for_holder]
-        copies += [attrs.evolve(common, targets=(target,), is_only_copy=is_only_copy) for target in holders]
-        if members := tuple(target for target in found.elsewhere if not target.is_for_holder):
-            copies.append(attrs.evolve(common, targets=members, is_only_copy=is_only_copy and not holders))
+        if found.elsewhere:
+            copies.append(attrs.evolve(common, targets=tuple(found.elsewhere), is_only_copy=is_only_copy))
         is_personal = forward is not None and not forward.forward.is_list
         fallback = ForwardTarget(owner.address, owner.permanent_id) if owner and is_personal else None
         return [

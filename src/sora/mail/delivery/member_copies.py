@@ -11,11 +11,11 @@ import attrs
 from twisted.logger import Logger
 
 from sora.core.address import parse_recipient
-from sora.core.errors import AccountMoved, AddressPassesOn, ListWithoutMembers, Rejected
+from sora.core.errors import AccountMoved, ListWithoutMembers, Rejected
 from sora.mail.delivery.deliver import Deliverer
-from sora.mail.delivery.forwards import find_holders, locate_holder
+from sora.mail.delivery.forwards import locate_holder
 from sora.mail.delivery.list_delivery import CopyMode
-from sora.storage.interfaces.accounts import AccountStore, RecipientRow
+from sora.storage.interfaces.accounts import AccountStore
 from sora.storage.interfaces.forwards import ForwardTarget, MemberCopy
 from sora.storage.interfaces.hand_overs import HandOver, HandOverAnswer, MemberCells
 
@@ -53,15 +53,14 @@ class MemberCourier:
     async def _send_to_members(self, copy: MemberCopy, content: bytes) -> bool:
         """Return whether any member takes the message."""
         cells = self._cells
-        if (first := copy.targets[0]).is_for_holder:
-            # Such a copy has no other target, and follows the address.
+        if len(copy.targets) == 1 and (first := copy.targets[0]).is_for_holder:
+            # The address may have passed on while the copy waited.
             holder = await locate_holder(self._accounts, first.address)
             copy = attrs.evolve(copy, targets=(attrs.evolve(first, permanent_id=holder or first.permanent_id),))
         if cells is not None:
             by_cell = await self._sort_by_cell(cells, copy.targets, copy.served_cell)
             if len(copy.targets) > 1 or copy.targets[0].is_group or cells.own not in by_cell:
                 return any(answer.is_taken for answer in await self._hand_over(cells, copy, by_cell, content))
-        await self._check_holders(copy.targets)
         try:
             return await self._deliverer.deliver_copy(copy, content, mode=CopyMode.QUEUED)
         except (Rejected, ListWithoutMembers):
@@ -125,27 +124,19 @@ class MemberCourier:
     async def accept_hand_over(self, hand_over: HandOver) -> HandOverAnswer:
         """Deliver a hand-over to this cell's members, or queue it for them. Raises temporary errors."""
         copy, verified = hand_over.copy, []
-        await self._check_holders(copy.targets)
         targets = [target for target in copy.targets if target.is_group]
         accounts = [target for target in copy.targets if not target.is_group]
         for given, found in zip(accounts, await self._accounts.expand_targets(accounts), strict=True):
             if found.permanent_id is None:
                 self._report_unverified(found)
                 continue
-            targets.append(found)
+            targets.append(given if given.is_for_holder else found)
             if given.permanent_id is None:
                 verified.append(attrs.evolve(given, permanent_id=found.permanent_id))
         is_taken = bool(hand_over.content) and await self._deliverer.deliver_copy(
             attrs.evolve(copy, targets=tuple(targets)), hand_over.content, mode=CopyMode.HANDED_OVER
         )
         return HandOverAnswer(is_taken, tuple(verified))
-
-    async def _check_holders(self, targets: Sequence[ForwardTarget]) -> None:
-        """Raise `AddressPassesOn` if a copy is for an address that its account has given up, or no longer has."""
-        for target in [one for one in targets if one.is_for_holder]:
-            (holder,) = await find_holders(self._accounts, [target.address])
-            if not isinstance(holder, RecipientRow) or holder.is_given_up or holder.permanent_id != target.permanent_id:
-                raise AddressPassesOn(f"{target.address} is passing to another account")
 
     def _report_unverified(self, target: ForwardTarget) -> None:
         self.log.warn(

@@ -101,6 +101,9 @@ class CatalogueStore(Protocol):
     def identify_database(self) -> "Deferred[CatalogueOrigin]":
         """Return the identity of this database."""
 
+    def may_be_copy(self) -> "Deferred[bool]":
+        """Return whether the database was loaded from a dump, recovered or failed over since its last mark."""
+
     def advance_mark(self, name: str, found: float) -> "Deferred[float | None]":
         """Store a higher mark for the catalogue `name`, and return it. `found` is the mark in the object store.
 

@@ -283,11 +283,13 @@ class OwnCell:
         """Return whether the cell keeps the rows of an account that has moved away."""
         return bool(await self._database.fetch(_HAS_LEFT, {"id": account}))
 
-    async def report_missing(self, name: str, directory: CellDirectory, *, awaits_revival: bool = False) -> bool:
+    async def report_missing(
+        self, name: str, directory: CellDirectory, *, awaits_revival: bool = False, may_be_set_back: bool = False
+    ) -> bool:
         """Tell the directory which accounts and addresses the cell no longer has, and return True.
 
         `awaits_revival`: keep the addresses and return False if a restore has lost accounts that had moved here.
-        That is always done until a restored cell has reviewed its addresses, and so knows which it awaits.
+        That is always done if the cell `may_be_set_back`, and until it has reviewed which addresses it awaits.
         """
         after = _BEFORE_ALL_IDS
         while ids := await directory.list_account_ids(name, after=after, limit=PAGE_SIZE):
@@ -295,7 +297,7 @@ class OwnCell:
             if missing := [row[0] for row in await self._database.fetch(_ABSENT_ACCOUNTS, {"ids": ids})]:
                 await directory.record_missing(name, missing, checked=time.monotonic() - began)
             after = ids[-1]
-        if (await self._database.fetch(READ_NEEDS_REVIEW))[0][0]:
+        if may_be_set_back or (await self._database.fetch(READ_NEEDS_REVIEW))[0][0]:
             return False
         if awaits_revival and not await self.is_compared() and await directory.has_lost_arrivals(name):
             return False

@@ -26,10 +26,17 @@ _STATE: Final = """
 (SELECT jsonb_build_object('name', encode(value, 'hex')) FROM keys WHERE name = 'catalogue')
 || coalesce((SELECT convert_from(value, 'UTF8')::jsonb FROM keys WHERE name = 'catalogue state'), '{}')
 """
-_CHANGE_STATE: Final = """
-INSERT INTO keys (name, value) SELECT 'catalogue state', convert_to(({new})::text, 'UTF8')
-  FROM (SELECT {state}) AS present (state)
+_TIMELINE: Final = "CASE WHEN NOT pg_is_in_recovery() THEN left(pg_walfile_name(pg_current_wal_lsn()), 8) END"
+# Loading a dump gives the row another transaction, and a recovery from a base backup gives the database a new timeline.
+_CHANGE_STATE: Final = f"""
+INSERT INTO keys (name, value)
+SELECT 'catalogue state', convert_to((({{new}})
+       || jsonb_build_object('written_by', pg_current_xact_id()::xid::text || ' ' || {_TIMELINE}))::text, 'UTF8')
+  FROM (SELECT {{state}}) AS present (state)
     ON CONFLICT (name) DO UPDATE SET value = excluded.value
+"""  # noqa: S608  the piece is a constant
+_MAY_BE_COPY: Final = f"""
+SELECT FROM keys WHERE name = 'catalogue state' AND ({_STATE}) ->> 'written_by' <> xmin::text || ' ' || {_TIMELINE}
 """
 _RENAMED: Final = """
 jsonb_build_object(
@@ -145,6 +152,10 @@ class PostgresCatalogue(SqlStore):
         name, since, arrivals, mark, needs_review, *lost = (await self._database.fetch(_ORIGIN))[0]
         lost_time = None if lost[0] is None else LostTime(*lost)
         return CatalogueOrigin(name, float(since), lost_time, arrivals, mark, needs_review)
+
+    @returns_deferred
+    async def may_be_copy(self) -> bool:
+        return bool(await self._database.fetch(_MAY_BE_COPY))
 
     @returns_deferred
     async def advance_mark(self, name: str, found: float) -> float | None:
