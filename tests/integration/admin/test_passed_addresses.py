@@ -162,6 +162,17 @@ class PassedAddressTests(LaterMailCase):
         self.assertEqual((await self.import_objects()).problems, [])
         self.assertEqual(self.list_contents(), ["ann inbox old", "newer inbox welcome"])
 
+    async def test_empty_account_from_after_a_restore_without_later_mail_gets_its_later_name_in_the_next(self) -> None:
+        await self.replace_database(with_later_mail=False)
+        accounts = self.store.accounts
+        abe = await accounts.create(ABE, "hash", [NewMailbox("INBOX")])
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        await accounts.add_alias(abe, LATER)
+        await accounts.make_primary(abe, LATER)
+        await self.replace_database()
+        self.assertEqual((await self.store.accounts.read_account(ABE)).aliases, (LATER,))
+
     async def test_repeated_import_does_not_add_a_later_address_again(self) -> None:
         await self.store.accounts.add_alias(self.account, LATER)
         await self.replace_database(with_later_mail=False)

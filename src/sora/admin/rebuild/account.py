@@ -267,6 +267,10 @@ class AccountRebuild:
             await store.accounts.set_status(row.id, AccountStatus.SUSPENDED)
         settings = AccountSettings() if record is None else record.settings
         aliases = [alias for alias in self._planned.aliases if alias != row.address]
+        if record is not None and tools.lost_time is not None and not is_parked:
+            # An empty account of the backup may have been renamed since.
+            added = await add_later_addresses(store.accounts, self._planned, record, row)
+            aliases = [alias for alias in aliases if alias not in added]
         report.problems += await restore_settings(store, row, aliases, settings, sets_domain_rules=True)
         if await store.credentials.find_main_hash(row.id) is None:
             if settings.person_id and not settings.has_second_factor:
