@@ -87,6 +87,7 @@ class CatalogueKeeper(BackgroundWorker):
             return
         with suppress(SoraError):
             await self._run_within(self._cataloguer.confirm_origin(will_write=False), _LAST_MARK_TIME_MAX)
+        with suppress(SoraError):
             await self._write_urgent_accounts()
 
     async def _write_urgent_accounts(self) -> None:
