@@ -52,9 +52,7 @@ def main(command: list[str]) -> int:
     make_handles_sigint = _handles_sigint(os.getppid())
     parent = choose_parent_folder()
     clean_up_killed_runs(parent)
-    directory = Path(tempfile.mkdtemp(prefix=DIRECTORY_PREFIX, dir=parent))
-    lock = os.open(directory, os.O_RDONLY)
-    fcntl.flock(lock, fcntl.LOCK_EX)
+    directory, lock = make_locked_directory(parent)
     # Root starts some servers as other users.
     directory.chmod(0o1777)
     outcome_reader, outcome_writer = os.pipe()
@@ -100,6 +98,18 @@ def main(command: list[str]) -> int:
     os.close(outcome_writer)
     watcher.wait()
     return status if status >= 0 else 128 - status
+
+
+def make_locked_directory(parent: Path) -> tuple[Path, int]:
+    """Return a new directory and its lock. Another starting run may remove one that is not locked yet."""
+    while True:
+        directory = Path(tempfile.mkdtemp(prefix=DIRECTORY_PREFIX, dir=parent))
+        with contextlib.suppress(FileNotFoundError):
+            lock = os.open(directory, os.O_RDONLY)
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            if directory.exists():
+                return directory, lock
+            os.close(lock)
 
 
 def choose_parent_folder() -> Path:

@@ -1,5 +1,6 @@
 """`tests.contained` removes all processes and files of a test run, however the run ends."""
 
+import fcntl
 import os
 import signal
 import subprocess
@@ -10,7 +11,7 @@ from pathlib import Path
 
 from twisted.trial import unittest
 
-from tests.contained import DIRECTORY_PREFIX, find_processes
+from tests.contained import DIRECTORY_PREFIX, clean_up_killed_runs, find_processes, make_locked_directory
 from tests.integration.clients.programs import CHECKOUT
 
 CONTAINED = (sys.executable, "-m", "tests.contained")
@@ -90,3 +91,14 @@ class ContainedTests(unittest.SynchronousTestCase):
 
 def _watches(pid: int, directory: Path) -> bool:
     return str(directory).encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
+
+    def test_run_gets_a_directory_although_another_run_cleans_up_at_the_same_moment(self) -> None:
+        def clean_up_and_lock(descriptor: int, operation: int) -> None:
+            race.restore()
+            clean_up_killed_runs(self.temporary)
+            fcntl.flock(descriptor, operation)
+
+        race = self.patch(fcntl, "flock", clean_up_and_lock)
+        directory, lock = make_locked_directory(self.temporary)
+        self.addCleanup(os.close, lock)
+        self.assertEqual(list(self.temporary.iterdir()), [directory])

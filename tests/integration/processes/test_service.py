@@ -168,7 +168,7 @@ class BodyTests(ServiceTests):
         _, answers = await self.serve(KEYS.format(active="k2", **keys))
         await in_thread(answers.deliver, message("second", BIG))
         self.assertEqual(await in_thread(answers.inbox), [message("first", 2000), message("second", BIG)])
-        self.assertEqual(len([path for path in self.objects() if "catalogue" not in path.parts]), 2)
+        self.assertEqual(len([path for path in self.objects() if "catalogue+" not in path.parts]), 2)
         labels = list((self.state / "objects" / "labels").iterdir())
         for path in (*self.objects(), *labels):
             for word in (b"Subject", b"anna", b"INBOX"):
