@@ -88,10 +88,6 @@ class ContainedTests(unittest.SynchronousTestCase):
         other.wait(60)
         self.assertEqual(list(self.temporary.iterdir()), [])
 
-
-def _watches(pid: int, directory: Path) -> bool:
-    return str(directory).encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
-
     def test_run_gets_a_directory_although_another_run_cleans_up_at_the_same_moment(self) -> None:
         def clean_up_and_lock(descriptor: int, operation: int) -> None:
             race.restore()
@@ -102,3 +98,7 @@ def _watches(pid: int, directory: Path) -> bool:
         directory, lock = make_locked_directory(self.temporary)
         self.addCleanup(os.close, lock)
         self.assertEqual(list(self.temporary.iterdir()), [directory])
+
+
+def _watches(pid: int, directory: Path) -> bool:
+    return str(directory).encode() in Path(f"/proc/{pid}/cmdline").read_bytes().split(b"\0")
