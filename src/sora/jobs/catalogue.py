@@ -107,10 +107,7 @@ class CatalogueKeeper(BackgroundWorker):
                 return
 
     async def _run_within(self, work: Awaitable[T], seconds: float) -> T:
-        async def run() -> T:
-            return await work
-
-        return await aio.timeout(aio.start(run()), seconds, self._clock, lambda: Busy("the stop cannot wait longer"))
+        return await aio.timeout(aio.start(work), seconds, self._clock, lambda: Busy("the stop cannot wait longer"))
 
     async def _confirm_origin(self, *, will_write: bool) -> None:
         origin = await self._cataloguer.confirm_origin(will_write=will_write)
