@@ -21,12 +21,12 @@ _RETRY_MAX: Final = 5.0
 class AddressReviewer(BackgroundWorker):
     """Runs an `AddressReview` when one is needed, and logs its warnings."""
 
-    def __init__(self, store: MailStore, objects: PackStore, *, reactor: Reactor, is_catalogued: bool = True) -> None:
+    def __init__(self, store: MailStore, objects: PackStore, *, reactor: Reactor, needs_mark: bool = True) -> None:
         super().__init__("address_review", clock=reactor, interval=_INTERVAL, backoff_max=_RETRY_MAX)
         self._store = store
         self._objects = objects
         self._reactor = reactor
-        self._mark = CatalogueMark(store, objects, must_exist=is_catalogued)
+        self._mark = CatalogueMark(store, objects, needs_mark=needs_mark)
 
     def subscribe_to_feed(self) -> Callable[[], None]:
         """Hear of a new connection to the database, which may be another copy of it."""

@@ -21,7 +21,7 @@ class CatalogueMark:
 
     store: MailStore
     objects: ObjectStore
-    must_exist: bool = False
+    needs_mark: bool = False
     """Whether a store that lacks the catalogue of a possible copy counts as unavailable. It may be half copied."""
 
     async def detect_set_back(self) -> None:
@@ -38,7 +38,7 @@ class CatalogueMark:
     async def is_set_back(self, origin: CatalogueOrigin) -> bool:
         """Return whether the object store knows a later state of a database. Nothing is written."""
         found = await self._read(origin)
-        if found is None and self.must_exist and await self.has_replaced_lost_database(origin):
+        if found is None and self.needs_mark and await self.has_replaced_lost_database(origin):
             raise ObjectStoreUnavailable(
                 "the database has no accounts, but the object store has the catalogue of another one:"
                 " run `sora-admin restore` or `import-s3`, or create an account to start anew"
@@ -62,7 +62,7 @@ class CatalogueMark:
         with suppress(ValueError, Corrupt):
             if (data := await self.objects.get(key)) is not None:
                 return float(data)
-        if self.must_exist and origin.mark and await self.store.catalogue.may_be_copy():
+        if self.needs_mark and origin.mark and await self.store.catalogue.may_be_copy():
             raise MarkMissing(
                 f"the object store lacks {key}: mount it, or wait until it is copied."
                 " If its catalogue is lost for good, run `sora-admin import-s3 --accept-missing-parts`"

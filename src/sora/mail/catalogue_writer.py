@@ -57,8 +57,8 @@ class CatalogueWriter:
     def __init__(
         self, store: MailStore, objects: ObjectStore, *, now: Callable[[], float] = time.time, needs_mark: bool = False
     ) -> None:
-        """`now` returns the time of day, which a reactor's clock does not. `needs_mark`: `CatalogueMark.must_exist`."""
-        self._mark = CatalogueMark(store, objects, must_exist=needs_mark)
+        """`now` returns the time of day, which a reactor's clock does not. `needs_mark`: as in `CatalogueMark`."""
+        self._mark = CatalogueMark(store, objects, needs_mark=needs_mark)
         self._store = store
         self._objects = objects
         self._now = now

@@ -40,8 +40,8 @@ class PossibleCopyTests(LaterMailCase):
     async def is_mail_held(self) -> bool:
         return isinstance((await resolve_recipients(self.store.accounts, [ANN]))[0], AddressPassesOn)
 
-    async def start_server(self, *, is_catalogued: bool = True) -> None:
-        await hold_mail_until_review(self.store, self.objects, reactor, is_catalogued=is_catalogued)
+    async def start_server(self, *, needs_mark: bool = True) -> None:
+        await hold_mail_until_review(self.store, self.objects, reactor, needs_mark=needs_mark)
 
     def end_connections(self) -> None:
         ending = "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity"
@@ -92,7 +92,7 @@ class PossibleCopyTests(LaterMailCase):
 
     async def test_without_a_catalogue_mail_does_not_wait_for_the_object_store(self) -> None:
         self.take_objects_away()
-        await self.start_server(is_catalogued=False)
+        await self.start_server(needs_mark=False)
         self.assertFalse(await self.is_mail_held())
 
     async def test_running_server_holds_mail_as_soon_as_it_connects_to_an_older_copy(self) -> None:

@@ -124,13 +124,16 @@ class CellRebuildTests(RestoredCellCase):
         self.sql("two", "DELETE FROM accounts WHERE id > 0; UPDATE own_cell SET objects = 'elsewhere'")
         self.sql("two", AGE_MARK)
         self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
-        self.assertEqual(await self.cells.check_cells_for_set_back(), ["two"])
         await self.cells.compare_cells()
+        self.assertFalse((await self.two.catalogue.identify_database()).needs_review)
+        self.assertEqual(await self.cells.list_unreviewed_cells(), ["two"])
         self.assertEqual(await self.cells.directory.find_reservation(address), "two")
         await self.cells.add_cell("two")
         self.assertIsInstance((await resolve_recipients(self.two.accounts, [address]))[0], AccountMoved)
         self.sql("two", "UPDATE own_cell SET objects = NULL")
-        self.assertEqual(await self.cells.check_cells_for_set_back(), [])
+        await self.cells.check_cells_for_set_back()
+        self.assertTrue((await self.two.catalogue.identify_database()).needs_review)
+        self.assertEqual(await self.cells.list_unreviewed_cells(), ["two"])
         self.assertFalse(await OwnCell(self.two.database).is_compared())
 
     async def test_account_that_is_moving_in_is_due_for_the_catalogue_only_after_its_arrival(self) -> None:

@@ -58,7 +58,7 @@ async def review_replaced_database(storage: CommandStorage, reactor: Reactor, *,
     """Let a database that was itself set back learn the last addresses, before its records supersede those."""
     try:
         with suppress(MarkMissing):
-            await CatalogueMark(storage.store, storage.objects, must_exist=True).detect_set_back()
+            await CatalogueMark(storage.store, storage.objects, needs_mark=True).detect_set_back()
         await AddressReview(storage.store, storage.objects, reactor).review_addresses()
     except (SoraError, psycopg2.Error) as error:
         # A damaged database must still be saved and replaced.

@@ -155,7 +155,8 @@ def sync(invocation: Invocation) -> None:
     """
 
     async def sync_cells(storages: "CellMaintenance", _: "Reactor") -> tuple[list[str], list[str]]:
-        lines, doubtful = [], await storages.check_cells_for_set_back()
+        await storages.check_cells_for_set_back()
+        lines = []
         for move in await storages.directory.list_moves():
             if outcome := await storages.settle_move(move):
                 print_text(f"the move of {move.subject} to {move.target} is {outcome} now")
@@ -168,13 +169,13 @@ def sync(invocation: Invocation) -> None:
             _print_suspension(OutdatedAccount(address))
         for address, cell in found.lost.items():
             lines.append(f"{address} is in no cell; restore it from a backup of {cell}, which keeps a copy until then")
-        return lines + await storages.compare_cells(_print_suspension), doubtful
+        return lines + await storages.compare_cells(_print_suspension), await storages.list_unreviewed_cells()
 
-    conflicts, doubtful = _run(invocation, sync_cells)
+    conflicts, unreviewed = _run(invocation, sync_cells)
     remarks = [
-        f"{cell} may have been restored, but its catalogue cannot be read from here:"
-        " it keeps the routes of addresses that it lacks until one of its nodes has compared it"
-        for cell in doubtful
+        f"{cell} may have been restored: until one of its nodes has compared it with its catalogue,"
+        " its mail waits, and it keeps the routes of addresses that it lacks"
+        for cell in unreviewed
     ]
     for line in [*remarks, *conflicts] or ["the directory agrees with all cells"]:
         print_text(line)

@@ -25,7 +25,7 @@ async def check_addresses(service: ExaminedService) -> list[DoctorFinding]:
     is_set_back = origin.needs_review
     if not is_set_back and service.configuration.catalogue.enabled and await catalogue.may_be_copy():
         try:
-            mark = CatalogueMark(service.storage.store, service.storage.objects, must_exist=True)
+            mark = CatalogueMark(service.storage.store, service.storage.objects, needs_mark=True)
             is_set_back = await mark.is_set_back(origin)
         except (ObjectStoreUnavailable, ConfigurationInvalid) as error:
             text = "all mail waits, because only the object store can tell whether the database was restored"

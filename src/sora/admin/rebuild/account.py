@@ -10,7 +10,6 @@ from sora.admin.rebuild.mailboxes import PROGRESS_ENTRY, MailboxRebuilder, Messa
 from sora.admin.rebuild.missing_mail import MissingMailFinder
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import AccountExists, Corrupt, NoSuchAccount, SoraError
-from sora.core.ids import PermanentId
 from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.mail.account_settings import (
     AccountSettings,
@@ -19,7 +18,8 @@ from sora.mail.account_settings import (
     restore_scripts,
     restore_settings,
 )
-from sora.mail.catalogue import HEIR_PREFIX, CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
+from sora.mail.catalogue import CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
+from sora.mail.rebuild.heirs import read_heir, record_heir
 from sora.mail.rebuild.later_addresses import add_later_addresses, list_later_addresses
 from sora.mail.rebuild.plan import PlannedAccount
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address
@@ -159,9 +159,8 @@ class AccountRebuild:
     async def _make_account(self, record: CatalogueRecord | None) -> AccountRow | None:
         """Return the account that gets the mail in place of one that the database lacks; None if it was deleted."""
         tools, owner = self._tools, self._planned.owner
-        if (written := await tools.objects.get(HEIR_PREFIX + owner)) is None:
+        if (heir := await read_heir(tools.objects, owner)) is None:
             return await self._find_equivalent_account(record) or await self._add_account(record)
-        heir = PermanentId(written.decode())
         row = await tools.store.accounts.find_account(heir)
         if row is None and not await tools.run_in_plan_thread(tools.plan.is_deleted, heir):
             return await self._add_account(record)
@@ -213,7 +212,7 @@ class AccountRebuild:
         )
         if not (is_made_in_advance and await self._may_inherit(row, record)):
             return None
-        await tools.objects.put(HEIR_PREFIX + planned.owner, row.permanent_id.encode())
+        await record_heir(tools.objects, planned.owner, row.permanent_id)
         self._report.remarks.append("an account with its address was created after the loss, and gets its mail")
         return row
 

@@ -22,6 +22,7 @@ from sora.mail.catalogue_supplements import SUPPLEMENTS_PART
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.rebuild.address_review import finish_review
 from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
+from sora.mail.rebuild.heirs import read_heir
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.mail.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.storage.disk.file_threads import FileThreads
@@ -270,9 +271,9 @@ async def _pass_memberships_to_heirs(tools: RebuildTools, row: AccountRow) -> No
     targets = []
     for target in forward.targets:
         if target.permanent_id and not target.is_group and target.account is None:
-            heir = await tools.objects.get(catalogue.HEIR_PREFIX + target.permanent_id)
-            if heir is not None and await accounts.find_account(PermanentId(heir.decode())) is not None:
-                target = attrs.evolve(target, permanent_id=PermanentId(heir.decode()))
+            heir = await read_heir(tools.objects, target.permanent_id)
+            if heir is not None and await accounts.find_account(heir) is not None:
+                target = attrs.evolve(target, permanent_id=heir)
         targets.append(target)
     if tuple(targets) != forward.targets:
         await accounts.set_forward(row.id, attrs.evolve(forward, targets=tuple(targets)))

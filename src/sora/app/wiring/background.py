@@ -96,7 +96,7 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         services.store,
         services.storage.objects,
         reactor=services.reactor,
-        is_catalogued=services.configuration.catalogue.enabled,
+        needs_mark=services.configuration.catalogue.enabled,
     )
     yield from _make_cell_jobs(services)
     yield from _make_search_jobs(services, bodies, texts)

@@ -1,7 +1,7 @@
 """Creates, compares and repairs the cells of an installation, for commands and background jobs."""
 
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING
 
 import attrs
@@ -27,19 +27,16 @@ if TYPE_CHECKING:
     from sora.aio import Reactor
 
 
-async def check_for_set_back(storage: OpenStorage) -> bool:
-    """Let a cell learn whether other tools have restored it. Returns True if its object store cannot be asked."""
+async def check_for_set_back(storage: OpenStorage) -> None:
+    """Let a cell learn whether other tools have restored it, if its object store can be asked from here."""
     store = storage.store
     if await OwnCell(store.database).is_compared() or not await store.catalogue.may_be_copy():
-        return False
-    try:
+        return
+    with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
         if storage.configuration.selected_cell:
             await check_pool_objects(storage.configuration, store)
-        mark = CatalogueMark(store, storage.objects, must_exist=storage.configuration.catalogue.enabled)
+        mark = CatalogueMark(store, storage.objects, needs_mark=storage.configuration.catalogue.enabled)
         await mark.detect_set_back()
-    except (ObjectStoreUnavailable, ConfigurationInvalid):
-        return True
-    return False
 
 
 class CellMaintenance:
@@ -82,10 +79,15 @@ class CellMaintenance:
             ).items()
         ]
 
-    async def check_cells_for_set_back(self) -> list[str]:
-        """Do `check_for_set_back` in each cell, and return those for which it stays open."""
-        names = [cell.name for cell in await self.directory.list_cells()]
-        return [name for name in names if await check_for_set_back(await self.reach_cell(name))]
+    async def check_cells_for_set_back(self) -> None:
+        """Do `check_for_set_back` in each cell."""
+        for cell in await self.directory.list_cells():
+            await check_for_set_back(await self.reach_cell(cell.name))
+
+    async def list_unreviewed_cells(self) -> list[str]:
+        """Return the cells that may have been restored, and whose addresses have not been reviewed since."""
+        databases = await self.open_databases()
+        return [name for name, database in databases.items() if await OwnCell(database).may_have_old_addresses()]
 
     async def open_databases(self) -> dict[str, DatabaseClient]:
         """Return the database of each cell. Raises as `reach_cell`."""

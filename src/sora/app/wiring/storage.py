@@ -24,7 +24,7 @@ from sora.app.wiring.database import (
 )
 from sora.app.wiring.objects import make_key_ring, mark_state, open_bucket, open_objects
 from sora.app.wiring.state_directory import require_state
-from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
+from sora.app.wiring.unreviewed_addresses import UnreviewedCellLookup, hold_mail_until_review
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
 from sora.core.ids import MailboxId
@@ -236,7 +236,7 @@ async def open_storage(
         # This opens the object store and the caches, so that a mistake in their settings ends the start.
         store.policy.texts.source = storage.texts
         if configuration.uses_mail_storage():
-            await hold_mail_until_review(store, storage.objects, reactor, is_catalogued=configuration.catalogue.enabled)
+            await hold_mail_until_review(store, storage.objects, reactor, needs_mark=configuration.catalogue.enabled)
         if is_cell_node:
             from sora.app.wiring.node_presence import NodePresence, describe_node
 
@@ -425,6 +425,8 @@ class CellStores:
                 cells=self,
                 checks_objects=not self.is_serving,
             )
+            if self.is_serving:
+                store.accounts.lookup = UnreviewedCellLookup(store, name, needs_mark=configuration.catalogue.enabled)
         except BaseException:
             await close_all(closers)
             raise

@@ -1,5 +1,6 @@
-"""Holds mail while the database of a server may have been set back, and until its addresses are reviewed."""
+"""Holds mail while a database may have been set back, and until its addresses are reviewed."""
 
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from functools import partial
@@ -28,19 +29,16 @@ _DOUBT_TEXT: Final = "the database may have been restored, and the object store 
 _REVIEW_TEXT: Final = "after a restore or a fail-over, the addresses are being checked"
 
 
-class UnreviewedLookup(LookupWrapper):
+class UnreviewedLookup(LookupWrapper, ABC):
     """An `AddressLookup` that raises `AddressPassesOn` for all recipients while the database may be outdated.
 
     Each new connection may lead to another copy of the database, so the database is asked again after it.
     """
 
-    def __init__(self, store: PostgresStore, objects: ObjectStore, reactor: Reactor, *, is_catalogued: bool) -> None:
-        """Unless the accounts are catalogued, only a restore that is known holds mail."""
+    def __init__(self, store: PostgresStore) -> None:
         super().__init__(store.accounts.lookup)
         self._catalogue = store.catalogue
         self._counters = store.database.pool.counters
-        self._mark = CatalogueMark(store, objects, must_exist=is_catalogued)
-        self._reactor = reactor
         self._cleared_connections = -1
         """The number of connections that had been opened when the database was last found to be up to date."""
         self._running_check: aio.SharedResult[None] | None = None
@@ -70,20 +68,17 @@ class UnreviewedLookup(LookupWrapper):
         finally:
             self._running_check = None
 
+    @abstractmethod
     async def _rule_out_set_back(self) -> None:
-        if await self._catalogue.may_be_copy():
-            make_error = partial(ObjectStoreUnavailable, "the object store does not answer")
-            try:
-                await aio.timeout(aio.start(self._mark.detect_set_back()), _MARK_TIME_MAX, self._reactor, make_error)
-            except ObjectStoreUnavailable as error:
-                if self._mark.must_exist:
-                    raise self._report_hold(_DOUBT_TEXT, f"{_DOUBT_TEXT}: {error}") from None
-        if (await self._catalogue.identify_database()).needs_review:
-            raise self._report_hold(_REVIEW_TEXT, _REVIEW_TEXT)
+        """Raise what `_report_hold` returns, unless the addresses of the database are up to date."""
+
+    async def _is_in_lasting_doubt(self) -> bool:
+        """Return True if another check would only delay a sign-in."""
+        return False
 
     def _report_hold(self, reason: str, detail: str) -> AddressPassesOn:
         if reason != self._reason:
-            log.warn("all mail is deferred: {why}", event="mail-held", why=detail)
+            log.warn("mail is deferred: {why}", event="mail-held", why=detail)
         self._reason = reason
         return AddressPassesOn(reason)
 
@@ -114,18 +109,61 @@ class UnreviewedLookup(LookupWrapper):
         login = await self.lookup.find_login_account(address)
         if login is None or self._is_cleared:
             return login
-        # An object store that hangs must not delay each sign-in. The job `address_review` keeps asking it.
-        if self._reason != _DOUBT_TEXT or not await self._catalogue.may_be_copy():
+        if not await self._is_in_lasting_doubt():
             with suppress(AddressPassesOn):
                 await self.check_database()
                 return login
         return attrs.evolve(login, is_unreviewed=True)
 
 
+class OwnUnreviewedLookup(UnreviewedLookup):
+    """The lookup in a server's own database, which it compares with the mark in its object store."""
+
+    def __init__(self, store: PostgresStore, objects: ObjectStore, reactor: Reactor, *, needs_mark: bool) -> None:
+        """Without `needs_mark`, only a restore that is known holds mail."""
+        super().__init__(store)
+        self._mark = CatalogueMark(store, objects, needs_mark=needs_mark)
+        self._reactor = reactor
+
+    async def _rule_out_set_back(self) -> None:
+        if await self._catalogue.may_be_copy():
+            make_error = partial(ObjectStoreUnavailable, "the object store does not answer")
+            try:
+                await aio.timeout(aio.start(self._mark.detect_set_back()), _MARK_TIME_MAX, self._reactor, make_error)
+            except ObjectStoreUnavailable as error:
+                if self._mark.needs_mark:
+                    raise self._report_hold(_DOUBT_TEXT, f"{_DOUBT_TEXT}: {error}") from None
+        if (await self._catalogue.identify_database()).needs_review:
+            raise self._report_hold(_REVIEW_TEXT, _REVIEW_TEXT)
+
+    async def _is_in_lasting_doubt(self) -> bool:
+        # The object store may hang. The job `address_review` keeps asking it.
+        return self._reason == _DOUBT_TEXT and await self._catalogue.may_be_copy()
+
+
+class UnreviewedCellLookup(UnreviewedLookup):
+    """The lookup in another cell, whose own nodes read its object store."""
+
+    def __init__(self, store: PostgresStore, cell: str, *, needs_mark: bool) -> None:
+        """Without `needs_mark`, only a restore that is known holds mail."""
+        from sora.storage.postgres.cells.own_cell import OwnCell
+
+        super().__init__(store)
+        self._name = cell
+        self._cell = OwnCell(store.database)
+        self._needs_mark = needs_mark
+
+    async def _rule_out_set_back(self) -> None:
+        if await self._cell.may_have_old_addresses() and (
+            self._needs_mark or (await self._catalogue.identify_database()).needs_review
+        ):
+            raise self._report_hold(_REVIEW_TEXT, f"the cell {self._name} waits for one of its nodes: {_REVIEW_TEXT}")
+
+
 async def hold_mail_until_review(
-    store: PostgresStore, objects: ObjectStore, reactor: Reactor, *, is_catalogued: bool = True
+    store: PostgresStore, objects: ObjectStore, reactor: Reactor, *, needs_mark: bool = True
 ) -> None:
-    """Stack an `UnreviewedLookup`, and let it check the database for the first time."""
-    lookup = store.accounts.lookup = UnreviewedLookup(store, objects, reactor, is_catalogued=is_catalogued)
+    """Stack an `OwnUnreviewedLookup`, and let it check the database for the first time."""
+    lookup = store.accounts.lookup = OwnUnreviewedLookup(store, objects, reactor, needs_mark=needs_mark)
     with suppress(SoraError):
         await lookup.check_database()

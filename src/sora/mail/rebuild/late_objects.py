@@ -13,11 +13,11 @@ from blake3 import blake3
 
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
-from sora.core.ids import PermanentId
-from sora.mail.catalogue import HEIR_PREFIX, PREFIX, SEEN_KEY
+from sora.mail.catalogue import PREFIX, SEEN_KEY
 from sora.mail.catalogue_mark import MarkMissing
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import LabelledOwner
+from sora.mail.rebuild.heirs import read_heir
 from sora.mail.rebuild.label_reading import ListedObject
 from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.disk.file_threads import BlockingRunner, FileThreads
@@ -77,8 +77,7 @@ class LateObjectFinder:
         id, passed = owner.permanent_id, set()
         while id not in passed and await self._run_in_thread(self._plan.is_gone, id):
             passed.add(id)
-            if (heir := await objects.get(HEIR_PREFIX + id)) is not None:
-                id = PermanentId(heir.decode())
+            id = await read_heir(objects, id) or id
         # The heir may have another address by now.
         return owner if id == owner.permanent_id else LabelledOwner("", id)
 
