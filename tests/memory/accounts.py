@@ -355,6 +355,10 @@ class MemoryAccounts:
         }
 
     @returns_fired_deferred
+    def check_addresses(self) -> None:
+        """A store in memory is never a copy."""
+
+    @returns_fired_deferred
     def find_departed(self, ids: Collection[PermanentId]) -> set[PermanentId]:
         return set()
 

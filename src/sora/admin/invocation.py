@@ -66,6 +66,9 @@ class CommandStorage(Protocol):
     def make_bulk_reader(self) -> "CachedBodyReader":
         """Return a reader of bodies with limits of its own."""
 
+    def doubt_addresses(self) -> None:
+        """Refuse to act on addresses while the database may be an old copy."""
+
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the object store has such uploads."""
 
@@ -181,8 +184,11 @@ class Invocation:
             self._configuration = configuration.with_state_directory(self.state, self.find_config())
         return self._configuration
 
-    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]") -> T:
-        """Open the storage, run `work` and close the storage. An expected error ends the command with its text."""
+    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]", *, is_repair: bool = False) -> T:
+        """Open the storage, run `work` and close the storage. An expected error ends the command with its text.
+
+        Only a repair may act on the addresses of a database that may be an old copy.
+        """
         from sora.admin.command_audit import record_command
 
         configuration = self.load_configuration()
@@ -190,6 +196,8 @@ class Invocation:
         async def main(reactor: "Reactor") -> T:
             storage = await self._open_storage(configuration, reactor)
             try:
+                if not is_repair:
+                    storage.doubt_addresses()
                 await record_command(storage.store)
                 return await work(storage, reactor)
             finally:

@@ -6,6 +6,7 @@ from typing import Final
 from twisted.logger import Logger
 
 from sora.aio import Reactor
+from sora.core.errors import ObjectStoreUnavailable
 from sora.core.events import FeedLost, FeedUrgency, MailboxChanged
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.catalogue_mark import CatalogueMark
@@ -39,7 +40,7 @@ class AddressReviewer(BackgroundWorker):
     async def step(self) -> bool:
         """Run the review if it is needed."""
         if await self._store.catalogue.may_be_copy():
-            await self._mark.detect_set_back()
+            await self._compare_with_mark()
         if (await self._store.catalogue.identify_database()).needs_review:
             # Few servers ever need these modules.
             from sora.mail.rebuild.address_review import AddressReview
@@ -47,3 +48,12 @@ class AddressReviewer(BackgroundWorker):
             for warning in await AddressReview(self._store, self._objects, self._reactor).review_addresses():
                 log.warn("after a restore: {finding}", event="address-reviewed", finding=warning)
         return False
+
+    async def _compare_with_mark(self) -> None:
+        try:
+            await self._mark.detect_set_back()
+        except ObjectStoreUnavailable:
+            if self._mark.needs_mark:
+                raise
+            # The operator vouches for the database. Other cells learn that only from the database itself.
+            await self._store.catalogue.rule_out_copy(await self._store.catalogue.identify_database())

@@ -98,7 +98,11 @@ async def assign_addresses(
 
 
 async def provide_account(lookup: "AddressLookup", address: str, *, dry_run: bool = False) -> "AccountRow":
-    """Do as `read_account`. Except in a dry run, first create the missing account of a user directory's person."""
+    """Do as `read_account` and `check_addresses`, for a change of the account.
+
+    Except in a dry run, first create the missing account of a user directory's person.
+    """
+    await lookup.check_addresses()
     try:
         return await lookup.read_account(address)
     except NoSuchAccount:

@@ -239,7 +239,7 @@ def decode_record(data: bytes) -> CatalogueRecord:
             },
         )
     except (ValueError, TypeError, KeyError, AttributeError) as error:
-        raise Corrupt(f"an account's record in the catalogue cannot be read: {error!r}") from None
+        raise Corrupt(f"an account's record in the catalogue cannot be read: {error}") from None
 
 
 def encode_part(entries: Sequence[CatalogueMessage]) -> bytes:
@@ -261,7 +261,7 @@ def decode_part(data: bytes) -> list[CatalogueMessage]:
             for uid, key, date, flags, keywords, trace, *more in json.loads(zlib.decompress(data))
         ]
     except (ValueError, TypeError, AttributeError, zlib.error) as error:
-        raise Corrupt(f"a part of the catalogue cannot be read: {error!r}") from None
+        raise Corrupt(f"a part of the catalogue cannot be read: {error}") from None
 
 
 def decode_cards(data: bytes) -> list[CardContent]:
@@ -269,4 +269,4 @@ def decode_cards(data: bytes) -> list[CardContent]:
     try:
         return [make_known(CardContent, card) for card in json.loads(zlib.decompress(data))]
     except (ValueError, TypeError, AttributeError, zlib.error) as error:
-        raise Corrupt(f"contacts in the catalogue cannot be read: {error!r}") from None
+        raise Corrupt(f"contacts in the catalogue cannot be read: {error}") from None

@@ -1,6 +1,8 @@
 """Tells from the mark in the object store whether a database was set back, and keeps that mark rising."""
 
+import re
 from contextlib import suppress
+from typing import Final
 
 import attrs
 
@@ -9,6 +11,9 @@ from sora.mail.catalogue import PREFIX, make_mark_key
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
+
+_WHOLE_MARK: Final = re.compile(rb"0|[0-9]+\.0")
+"""A mark that was cut off would be a lower number."""
 
 
 class MarkMissing(ObjectStoreUnavailable):
@@ -59,8 +64,8 @@ class CatalogueMark:
     async def _read(self, origin: CatalogueOrigin) -> float | None:
         key = make_mark_key(origin.name)
         # A damaged mark proves as little as an absent one.
-        with suppress(ValueError, Corrupt):
-            if (data := await self.objects.get(key)) is not None:
+        with suppress(Corrupt):
+            if (data := await self.objects.get(key)) is not None and _WHOLE_MARK.fullmatch(data):
                 return float(data)
         if self.needs_mark and origin.mark and await self.store.catalogue.may_be_copy():
             raise MarkMissing(

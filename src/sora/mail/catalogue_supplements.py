@@ -42,4 +42,4 @@ def decode_supplement(data: bytes) -> CatalogueSupplement:
         messages = [(str(key), decode_location(location)) for key, location in values["messages"]]
         return CatalogueSupplement(float(values["at"]), messages)
     except (KeyError, TypeError, ValueError, OverflowError, AttributeError, zlib.error) as error:
-        raise Corrupt(f"a supplement to the catalogue cannot be read: {error!r}") from None
+        raise Corrupt(f"a supplement to the catalogue cannot be read: {error}") from None

@@ -47,6 +47,10 @@ class LookupWrapper:
         """Pass the question on."""
         return self.lookup.locate_accounts(ids)
 
+    def check_addresses(self) -> Deferred[None]:
+        """Pass the question on."""
+        return self.lookup.check_addresses()
+
     def find_departed(self, ids: Collection[PermanentId]) -> Deferred[set[PermanentId]]:
         """Pass the question on."""
         return self.lookup.find_departed(ids)

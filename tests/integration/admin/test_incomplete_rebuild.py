@@ -146,6 +146,7 @@ class IncompleteRebuildTests(OwnerCase):
         key, data = await self.read_object(f"/accounts/{self.account}")
         await self.objects.put(key, b"damaged")
         await self.lose_and_rebuild()
+        await self.rebuild(accepts_missing_parts=True)
         self.assertEqual(await self.count_messages(), {BOB: 0})
         await self.objects.put(key, data)
         self.assertTrue((await self.rebuild())[0].complete)

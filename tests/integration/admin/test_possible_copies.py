@@ -1,5 +1,10 @@
 """A server holds mail while its database may be an old copy, which only the object store can rule out."""
 
+import time
+from functools import partial
+from typing import NoReturn
+from unittest import mock
+
 import attrs
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail
@@ -7,18 +12,25 @@ from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.python.monkey import MonkeyPatcher
 
-from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
-from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
+from sora.admin.rebuild import account as account_rebuild
+from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, hold_mail_until_review
+from sora.core.errors import AddressPassesOn, ConfigurationInvalid, DatabaseUnavailable, ObjectStoreUnavailable
+from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.address_review import AddressReviewer
+from sora.mail.address_directory import provide_account
 from sora.mail.catalogue import make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.mail.rebuild.address_review import finish_review
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
-from tests.integration.admin.test_backup import ANN, BackupCase
-from tests.integration.admin.test_later_mail import LaterMailCase
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
+from tests.integration import warm
+from tests.integration.admin.test_backup import ANN, CONFIGURATION, BackupCase
+from tests.integration.admin.test_later_mail import BOB, LaterMailCase
 from tests.integration.database import server
+from tests.integration.serving import in_thread
 
 AGE_MARK = """
 UPDATE keys SET value = convert_to((convert_from(value, 'UTF8')::jsonb || jsonb_build_object(
@@ -99,7 +111,7 @@ class PossibleCopyTests(LaterMailCase):
         name = await self.write_catalogue()
         await self.start_server()
         self.assertFalse(await self.is_mail_held())
-        await self.objects.put(make_mark_key(name), b"1e12")
+        await self.objects.put(make_mark_key(name), b"99999999999.0")
         server().execute(self.name, AGE_MARK)
         self.end_connections()
         with self.assertRaises(AddressPassesOn):
@@ -176,6 +188,80 @@ class PossibleCopyTests(LaterMailCase):
         await self.import_objects()
         self.assertFalse(await self.is_mail_held())
         self.assertEqual(server().execute(self.name, "TABLE awaited_addresses"), [])
+
+    async def test_mail_waits_for_an_account_that_a_killed_import_has_created_without_its_settings(self) -> None:
+        await self.start_on_empty_database()
+        kill = self.patch(account_rebuild, "restore_settings", lambda *_, **__: fail(DatabaseUnavailable("killed")))
+        with self.assertRaises(DatabaseUnavailable):
+            await self.import_objects()
+        kill.restore()
+        row = await self.store.accounts.read_account(ANN)
+        self.assertTrue(await self.is_mail_held())
+        self.assertIsNotNone((await self.store.accounts.read_rooms([ANN]))[ANN])
+        self.assertEqual(await self.store.catalogue.list_awaited_addresses(limit=9), [ANN])
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time()})
+        await finish_review(self.store, [mock.Mock(owner=row.permanent_id, last_addresses=[ANN])])
+        self.assertTrue(await self.is_mail_held())
+        await self.import_objects()
+        self.assertFalse(await self.is_mail_held())
+
+    async def test_record_that_cannot_be_read_leaves_the_database_empty_until_the_operator_accepts_that(self) -> None:
+        await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
+        await self.start_on_empty_database()
+        [key] = [key for key, _, _ in await self.objects.list_keys() if key.endswith(f"/accounts/{self.account}")]
+        await self.objects.put(key, b"\x89sealed" * 1_000)
+        problems = str((await self.import_objects()).problems)
+        self.assertIn("storage.sealing.keys", problems)
+        self.assertLess(len(problems), 1_000)
+        self.assertTrue(await self.is_mail_held())
+        self.assertEqual((await self.import_objects(accepts_missing_parts=True)).accounts, 1)
+
+    async def test_mark_that_was_cut_off_proves_nothing(self) -> None:
+        key = make_mark_key(await self.write_catalogue())
+        await self.objects.put(key, (await self.objects.get(key))[:6])
+        server().execute(self.name, AGE_MARK)
+        await self.start_server()
+        self.assertTrue(await self.is_mail_held())
+
+    async def test_server_gives_no_rights_and_changes_no_account_by_its_address_in_a_possible_copy(self) -> None:
+        await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
+        await self.write_catalogue()
+        server().execute(self.name, AGE_MARK)
+        self.take_objects_away()
+        await self.start_server()
+        with self.assertRaises(AddressPassesOn):
+            await self.store.grants.change_rights(self.inbox, BOB, RightsEdit.ADD, parse_rights("lr"), negative=False)
+        with self.assertRaises(AddressPassesOn):
+            await provide_account(self.store.accounts, BOB)
+
+    async def run_command(self, *words: str, code: int = 0) -> str:
+        config = self.directory / "sora.toml"
+        text = CONFIGURATION.format(hosts=server().directory, name=self.name, objects=self.directory / "live")
+        config.write_text(text)
+        return (await in_thread(partial(warm.run, "sora-admin", "--config", str(config), *words, expect=code))).stderr
+
+    async def test_command_changes_no_account_in_an_old_copy_until_the_import(self) -> None:
+        name, suspend = await self.write_catalogue(), ("accounts", "update", "--email", ANN, "--status", "suspended")
+        await self.objects.put(make_mark_key(name), b"99999999999.0")
+        server().execute(self.name, AGE_MARK)
+        self.assertIn("import-s3", await self.run_command(*suspend, code=75))
+        await self.run_command("import-s3")
+        await self.run_command(*suspend)
+
+    async def test_command_that_cannot_open_the_object_store_waits_only_if_the_database_has_a_mark(self) -> None:
+        def open_objects() -> NoReturn:
+            raise ConfigurationInvalid(["the secret is missing"])
+
+        def check_addresses() -> "Deferred[None]":
+            lookup = OwnUnreviewedLookup(self.store, open_objects, reactor, needs_mark=True, is_serving=False)
+            return lookup.check_addresses()
+
+        await check_addresses()
+        await self.write_catalogue()
+        server().execute(self.name, AGE_MARK)
+        with self.assertRaises(AddressPassesOn) as caught:
+            await check_addresses()
+        self.assertIn("the secret is missing", str(caught.exception))
 
     async def test_domain_of_an_awaited_address_is_served(self) -> None:
         server().execute(self.name, "INSERT INTO awaited_addresses VALUES ('eve@later.example')")

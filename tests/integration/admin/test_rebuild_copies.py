@@ -11,6 +11,7 @@ from sora import aio
 from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue_supplements import SupplementWriter
+from sora.mail import catalogue_writer
 from sora.mail.catalogue import PREFIX
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import LostMailbox, MailboxImporter
@@ -177,7 +178,9 @@ class RebuildCopyTests(SupplementCase):
         for key in damaged:
             await self.objects.put(key, b"damaged")
         self.patch(self.objects, "get", lambda key: fail(Corrupt("a wrong seal")) if key in damaged else get(key))
-        self.assertEqual(await self.lose_and_rebuild(), [f"{key}: a wrong seal" for key in damaged])
+        await self.lose_and_rebuild()
+        total, _ = await self.rebuild(accepts_missing_parts=True)
+        self.assertEqual(total.problems, [f"{key}: a wrong seal" for key in damaged])
         self.assertEqual(await self.count_messages(), {ANNA: 1, BOB: 1})
 
     async def make_readers(self) -> list[MailboxId]:
@@ -310,6 +313,12 @@ class RebuildCopyTests(SupplementCase):
         self.lose_database()
         await self.rebuild()
         self.assertEqual(await self.count_messages(), {ANNA: 3, BOB: 3})
+
+    async def test_mail_deleted_soon_after_a_rebuild_stays_so_if_the_record_cannot_name_all_deleted_bodies(
+        self,
+    ) -> None:
+        self.patch(catalogue_writer, "_DELETED_BODIES_MAX", 0)
+        await self.test_message_that_was_deleted_soon_after_a_rebuild_stays_deleted_in_the_next()
 
     async def test_label_or_supplement_that_was_written_during_a_rebuild_is_no_further_mailbox_in_the_next(
         self,

@@ -62,6 +62,7 @@ class LookupCase(MoveTestCase):
         """Return the store of a node of `one` that has all routes in memory."""
         cells = await self.open_cells('refresh_interval = "1h"\ntimeout = "60s"', serving=True)
         self.assertTrue(await cells.router.refresh())
+        cells.stores.doubts_addresses = False
         return (await cells.open_cell("one")).store
 
     async def assert_refused(self, store: PostgresStore, address: str = ADDRESS) -> None:

@@ -120,7 +120,7 @@ class CellRebuildTests(RestoredCellCase):
         name = (await CatalogueWriter(self.two, storage.objects).confirm_origin()).name
         self.addCleanup(self.sql, "two", "DELETE FROM keys WHERE name = 'catalogue state'")
         self.addCleanup(self.sql, "two", "UPDATE own_cell SET objects = NULL")
-        await storage.objects.put(make_mark_key(name), b"1e12")
+        await storage.objects.put(make_mark_key(name), b"99999999999.0")
         self.sql("two", "DELETE FROM accounts WHERE id > 0; UPDATE own_cell SET objects = 'elsewhere'")
         self.sql("two", AGE_MARK)
         self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
@@ -147,6 +147,7 @@ class CellRebuildTests(RestoredCellCase):
         self.assertEqual(await claim_accounts(600.0), [ADDRESS])
         await self.move("one")
         await self.move_with_step(RowCopier, "copy_round", assert_none_is_due)
+        self.assertEqual(await claim_accounts(600.0), [ADDRESS])
 
     async def test_account_does_not_leave_a_cell_whose_addresses_need_a_review(self) -> None:
         await self.set_back("one", is_reviewed=False)

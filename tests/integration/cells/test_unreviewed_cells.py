@@ -1,34 +1,47 @@
-"""A server does not trust the addresses of another cell that may be an old copy."""
+"""Servers and commands do not trust the addresses of another cell that may be an old copy."""
+
+from unittest import mock
 
 import attrs
+from twisted.internet.defer import fail, maybeDeferred
 from twisted.logger import capturedLogs
 
 from sora import aio
+from sora.admin.client.local_caller import make_local_caller
+from sora.admin.doctor.cell_checks import check_cells
+from sora.admin.doctor.host_probe import HostProbe
 from sora.app.wiring.cell_lookups import AllCellsLookup, AllCellsSignIns, CellQueries
+from sora.app.wiring.storage import open_for_administration
+from sora.app.wiring.unreviewed_addresses import CELL_CHECK_LIFETIME
 from sora.auth.claimed_accounts import ClaimedAccounts
 from sora.auth.claims import SignInClaim
-from sora.core.errors import AddressPassesOn
+from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
+from sora.jobs.address_review import AddressReviewer
+from sora.mail.catalogue import make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
+from sora.servers.admin_api.forwards import set_forward
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.admin.test_possible_copies import AGE_MARK
 from tests.integration.cells.test_settled_moves import RestoredCellCase
 
 EVE = "eve@two.example"
-END_CONNECTIONS = """
-SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity
- WHERE datname = current_database() AND application_name = 'sora of another cell'
-"""
 
 
 class UnreviewedCellTests(RestoredCellCase):
     async def start_node(self, *, has_catalogue: bool = True) -> None:
         """Give `two` an account, and look at it as a node of `one` does."""
         await self.two.accounts.create(EVE, HASH, FIRST)
-        stores = (await self.open_cells(serving=True)).stores
+        self.node = await self.open_cells(serving=True)
+        stores = self.node.stores
         catalogue = attrs.evolve(stores.configuration.catalogue, enabled=has_catalogue)
         stores.configuration = attrs.evolve(stores.configuration, catalogue=catalogue)
         queries = CellQueries(stores, "one", self.one, aio.get_reactor())
         self.lookup, self.sign_ins = AllCellsLookup(queries), AllCellsSignIns(queries, self.one.accounts)
+
+    def let_checks_expire(self) -> None:
+        reactor = aio.get_reactor()
+        read_clock = reactor.seconds
+        self.patch(reactor, "seconds", lambda: read_clock() + CELL_CHECK_LIFETIME)
 
     async def restart_postgresql(self) -> None:
         await CatalogueWriter(self.two, (await self.cells.open_cell("two")).objects).confirm_origin()
@@ -59,19 +72,47 @@ class UnreviewedCellTests(RestoredCellCase):
         await self.cells.check_cells_for_set_back()
         await self.assert_open()
 
-    async def test_restore_under_a_running_server_holds_them_until_the_review(self) -> None:
+    async def test_restore_that_ends_no_connection_holds_them_until_the_review(self) -> None:
         await self.start_node()
         await self.assert_open()
         await self.set_back("two", is_reviewed=False)
-        self.sql("two", END_CONNECTIONS)
+        self.let_checks_expire()
         await self.assert_held()
         await self.two.catalogue.finish_review([])
         await self.assert_open()
 
-    async def test_without_a_catalogue_only_a_known_restore_holds_them(self) -> None:
+    async def test_only_the_cell_itself_can_do_without_its_catalogue(self) -> None:
         await self.start_node(has_catalogue=False)
         await self.restart_postgresql()
-        await self.assert_open()
-        await self.set_back("two", is_reviewed=False)
-        self.sql("two", END_CONNECTIONS)
+        objects = (await self.cells.open_cell("two")).objects
+        await objects.delete([make_mark_key((await self.two.catalogue.identify_database()).name)])
+        await self.node.check_cells_for_set_back()
         await self.assert_held()
+        self.patch(objects, "get", lambda *_: fail(ObjectStoreUnavailable("it is away")))
+        with self.assertRaises(ObjectStoreUnavailable):
+            await AddressReviewer(self.two, objects, reactor=aio.get_reactor()).step()
+        await AddressReviewer(self.two, objects, reactor=aio.get_reactor(), needs_mark=False).step()
+        await self.assert_open()
+
+    async def test_command_adds_no_member_from_such_a_cell_whether_it_selects_the_cell_or_not(self) -> None:
+        await self.two.accounts.create(EVE, HASH, FIRST)
+        await self.restart_postgresql()
+        objects = (await self.cells.open_cell("two")).objects
+        await objects.delete([make_mark_key((await self.two.catalogue.identify_database()).name)])
+        configuration = self.make_configuration(self.write_node("one") + "[catalogue]\nenabled = false\n")
+        for chosen, text in ((configuration, "the cell two"), (configuration.select_cell("two"), "store lacks")):
+            storage = await open_for_administration(chosen, aio.get_reactor())
+            self.addCleanup(aio.returns_deferred(storage.close))
+            storage.doubt_addresses()
+            api = make_local_caller(chosen, storage, aio.get_reactor())
+            await self.assert_fails(AddressPassesOn, api(set_forward, email="all@two.example", targets=[EVE]), text)
+
+    async def test_doctor_names_the_cell(self) -> None:
+        await self.restart_postgresql()
+        service = mock.Mock(
+            configuration=self.cells.configuration,
+            clock=aio.get_reactor(),
+            host=HostProbe(),
+            run_in_thread=maybeDeferred,
+        )
+        self.assertIn("the mail of two waits", str(await check_cells(service)))

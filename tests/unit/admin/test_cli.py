@@ -48,6 +48,9 @@ class MemoryStorage:
     def make_bulk_reader(self) -> CachedBodyReader:
         return CachedBodyReader(self.store.bodies, self.objects, clock=Clock(), memory_max=0)
 
+    def doubt_addresses(self) -> None:
+        """A store in memory is never a copy."""
+
     async def try_abort(self, key: str) -> None:
         await self.objects.read_size(key)
 

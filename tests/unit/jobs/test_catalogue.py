@@ -187,7 +187,7 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
             self.assertEqual(catalogue.make_mark_key(self.name) in self.objects.objects, has_mail)
 
     def test_job_leaves_the_catalogue_of_a_later_state_of_its_database_untouched(self) -> None:
-        self.successResultOf(self.objects.put(catalogue.make_mark_key(self.name), b"1e12"))
+        self.successResultOf(self.objects.put(catalogue.make_mark_key(self.name), b"99999999999.0"))
         self.start()
         written = self.run_cycle()
         self.assertEqual({key.split("/")[1] == self.name for key in written}, {False})

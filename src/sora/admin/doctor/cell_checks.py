@@ -46,6 +46,10 @@ async def check_cells(service: ExaminedService) -> list[DoctorFinding]:
                         if await OwnCell(database).was_loaded():
                             text = f"{cell.name} was restored, and has not been compared with the cell directory since"
                             findings.append(make_error(text, "run `sora-admin cells sync`"))
+                        elif await OwnCell(database).may_have_old_addresses():
+                            text = f"the mail of {cell.name} waits, because its database may be an old copy"
+                            step = "start one of its nodes, and run `sora-admin doctor addresses` there"
+                            findings.append(make_error(text, step))
                         if running := await list_running_nodes(database):
                             nodes[cell.name] = running
                         elif await OwnCell(database).read_object_store() is not None:

@@ -246,11 +246,12 @@ def run_bulk_command(
     *,
     as_json: bool,
     dry_run: bool = False,
+    is_repair: bool = False,
     **options: Any,
 ) -> None:
     """Run `work` with a bulk run, and print the reports; the exit code is 1 unless `work` returns True.
 
-    `options` are further ones of `open_bulk_run`.
+    `is_repair` is that of `run_with_storage`, and `options` are further ones of `open_bulk_run`.
     """
     configuration = invocation.load_configuration()
     on_report = partial(print_report, as_json=as_json, dry_run=dry_run)
@@ -262,5 +263,5 @@ def run_bulk_command(
         ) as opened:
             return await work(opened)
 
-    if not invocation.run_with_storage(run):
+    if not invocation.run_with_storage(run, is_repair=is_repair):
         sys.exit(REFUSED)

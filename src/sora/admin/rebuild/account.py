@@ -1,6 +1,7 @@
 """Rebuilds one account: finds or creates it, and gives it its settings and mailboxes."""
 
 from collections.abc import AsyncIterator, Container, Sequence
+from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
@@ -9,7 +10,7 @@ from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.rebuild.mailboxes import PROGRESS_ENTRY, MailboxRebuilder, MessagePlace
 from sora.admin.rebuild.missing_mail import MissingMailFinder
 from sora.admin.rebuild.tools import RebuildTools
-from sora.core.errors import AccountExists, Corrupt, NoSuchAccount, SoraError
+from sora.core.errors import AccountExists, Corrupt, MailboxExists, NoSuchAccount, SoraError
 from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.mail.account_settings import (
     AccountSettings,
@@ -19,12 +20,14 @@ from sora.mail.account_settings import (
     restore_settings,
 )
 from sora.mail.catalogue import CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
+from sora.mail.rebuild.address_review import is_unfinished
 from sora.mail.rebuild.heirs import read_heir, record_heir
 from sora.mail.rebuild.later_addresses import add_later_addresses, list_later_addresses
 from sora.mail.rebuild.plan import PlannedAccount
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address
 from sora.storage.interfaces.annotations import AnnotationDepth
 from sora.storage.interfaces.contacts import CardContent
+from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.model import NewMailbox
 
 _LACKS_CONTACTS: Final = " without contacts"
@@ -111,6 +114,8 @@ class AccountRebuild:
         lost = self._tools.lost_time
         if self._tools.other_cell:
             return True
+        if is_unfinished(row):
+            return False
         return lost is not None and (row.created_at.timestamp() <= lost.since or row.messages > 0)
 
     async def _add_later_addresses(self, record: CatalogueRecord | None) -> None:
@@ -187,10 +192,10 @@ class AccountRebuild:
         return True
 
     async def _create_account(self, address: str, record: CatalogueRecord | None) -> None:
-        first = () if address.startswith("(") else (NewMailbox("INBOX", subscribed=True),)
+        """Create the account without INBOX, so that its mail waits until it has its forward and its filter."""
         created_at = datetime.fromisoformat(record.created_at) if record is not None and record.created_at else None
         await self._tools.store.accounts.create(
-            address, None, first, created_at=created_at, permanent_id=self._planned.owner
+            address, None, (), created_at=created_at, permanent_id=self._planned.owner
         )
 
     async def _find_equivalent_account(self, record: CatalogueRecord | None) -> AccountRow | None:
@@ -280,6 +285,9 @@ class AccountRebuild:
             for name in record.subscriptions:
                 await store.mailboxes.subscribe(row.id, name)
             report.scripts += await restore_scripts(store, row.id, record.scripts)
+        if not row.address.startswith(DOMAIN_OWNER_NAME):
+            with suppress(MailboxExists):
+                await store.mailboxes.create(row.id, NewMailbox("INBOX", subscribed=True))
         await self._write_progress(tools.source + _LACKS_CONTACTS)
 
     async def _has_progress(self, *states: str) -> bool:

@@ -77,7 +77,9 @@ def import_s3(
             print_note(f"a rebuild does not bring back: {'; '.join(total.not_restored)}")
         return not (total.problems or total.unclaimed)
 
-    bulk_run.run_bulk_command(invocation, work, as_json=as_json, dry_run=options.dry_run, jobs=jobs, progress=progress)
+    bulk_run.run_bulk_command(
+        invocation, work, as_json=as_json, dry_run=options.dry_run, is_repair=True, jobs=jobs, progress=progress
+    )
 
 
 def _summarize_totals(total: "RebuildTotals", folder: str) -> str:

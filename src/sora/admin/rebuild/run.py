@@ -40,6 +40,14 @@ UNRECORDED_ADDRESSES: Final = "later changes of addresses: repeat them before yo
 """Without the catalogue of the lost time, nothing tells that an address had passed to another person."""
 UNCATALOGUED: Final = "mail that was not uploaded yet, and copies and changes of addresses of the last minute"
 """Neither labels nor supplements prove this. It is lost unless the catalogue was written after the last change."""
+_MISSING_ADVICE: Final = (
+    "no mail was brought in. If the bucket is being copied, wait for the copy, and run `sora-admin import-s3`."
+    " If these objects are lost for good, or were never written, add `--accept-missing-parts`"
+)
+_UNREADABLE_ADVICE: Final = (
+    "no mail was brought in. If the objects are encrypted, put the former keys into `storage.sealing.keys`."
+    " If the record of an account is damaged for good, add `--accept-missing-parts`; its aliases are then unknown"
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -108,8 +116,8 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
                 show_progress=looking.show,
             )
             survey_result = await survey.survey_objects()
-        if survey_result.refusals:
-            return _refuse_rebuild(survey_result, options)
+        if refusals := _list_refusals(survey_result, options, is_new=is_new):
+            return _refuse_rebuild(refusals, options)
         if is_new:
             planned = await alone.run(plan.list_accounts)
             awaited = [address for account in planned for address in account.last_addresses]
@@ -167,13 +175,19 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         plan.close()
 
 
-def _refuse_rebuild(findings: SurveyFindings, options: RebuildOptions) -> RebuildTotals:
-    """Return the result of a run that has written nothing, because objects of the catalogue are missing."""
-    advice = (
-        "no mail was brought in. If the bucket is being copied, wait for the copy, and run `sora-admin import-s3`."
-        " If these objects are lost for good, or were never written, add `--accept-missing-parts`"
-    )
-    total = RebuildTotals(complete=False, problems=[*findings.refusals, advice])
+def _list_refusals(findings: SurveyFindings, options: RebuildOptions, *, is_new: bool) -> list[str]:
+    """Return the objects of the catalogue because of which a run must write nothing, and then what to do."""
+    if findings.refusals:
+        return [*findings.refusals, _MISSING_ADVICE]
+    if is_new and findings.has_unreadable_account and not options.accepts_missing_parts:
+        # The addresses of that account are unknown, so its mail waits only while the database stays empty.
+        return [*findings.unreadable, _UNREADABLE_ADVICE]
+    return []
+
+
+def _refuse_rebuild(refusals: list[str], options: RebuildOptions) -> RebuildTotals:
+    """Return the result of a run that has written nothing."""
+    total = RebuildTotals(complete=False, problems=refusals)
     for problem in total.problems:
         options.on_problem(problem)
     return total

@@ -3,7 +3,8 @@
 1. `DatabaseLookup` reads the rows of this database, and caches recipients.
 2. `CellLookup`, with `[cells]`, lets the cell directory decide which of these rows count.
 3. `UserDirectoryLookup`, with `[directory]`, gives a person without an account one.
-4. `UnreviewedLookup`, in a server, lets mail wait after a possible restore. `open_storage` and `CellStores` add it.
+4. `UnreviewedLookup` lets mail and changes wait after a possible restore. `wiring/storage.py` adds it, except for
+   the commands that repair or examine a database.
 
 The account store passes every such question to this stack, so no caller can leave a layer out. `ServerServices` adds:
 

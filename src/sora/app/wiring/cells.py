@@ -35,8 +35,8 @@ async def check_for_set_back(storage: OpenStorage) -> None:
     with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
         if storage.configuration.selected_cell:
             await check_pool_objects(storage.configuration, store)
-        mark = CatalogueMark(store, storage.objects, needs_mark=storage.configuration.catalogue.enabled)
-        await mark.detect_set_back()
+        # Only the cell's own nodes know whether it can do without a catalogue.
+        await CatalogueMark(store, storage.objects, needs_mark=True).detect_set_back()
 
 
 class CellMaintenance:

@@ -24,7 +24,7 @@ from sora.app.wiring.database import (
 )
 from sora.app.wiring.objects import make_key_ring, mark_state, open_bucket, open_objects
 from sora.app.wiring.state_directory import require_state
-from sora.app.wiring.unreviewed_addresses import UnreviewedCellLookup, hold_mail_until_review
+from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, UnreviewedCellLookup, hold_mail_until_review
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
 from sora.core.ids import MailboxId
@@ -169,6 +169,17 @@ class OpenStorage:
     ) -> "Deferred[MappedTexts[T]]":
         """Implement `TextSource` for the store, so that only a search opens the object store."""
         return self.texts.map_texts(mailbox, uids, sections, *functions, deadline=deadline, with_stored=with_stored)
+
+    def doubt_addresses(self) -> None:
+        """Let a command refuse to act on addresses while the database, or another cell, may be an old copy."""
+        configuration = self.configuration
+        # The settings of this host say nothing about the catalogue of a cell that it has selected.
+        needs_mark = configuration.catalogue.enabled or bool(configuration.selected_cell)
+        self.store.accounts.lookup = OwnUnreviewedLookup(
+            self.store, lambda: self.objects, self._reactor, needs_mark=needs_mark, is_serving=False
+        )
+        if self.cells is not None:
+            self.cells.doubts_addresses = True
 
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the object store has such uploads."""
@@ -354,6 +365,8 @@ class CellStores:
         self.router = router
         self._reactor = reactor
         self.is_serving = serving
+        self.doubts_addresses = serving
+        """Whether cells that are opened from now on get an `UnreviewedCellLookup`."""
         self._cells: dict[str, OpenStorage] = {}
         self._logged_complaints: dict[str, str] = {}
         self._locks: dict[str, DeferredLock] = {}
@@ -425,8 +438,8 @@ class CellStores:
                 cells=self,
                 checks_objects=not self.is_serving,
             )
-            if self.is_serving:
-                store.accounts.lookup = UnreviewedCellLookup(store, name, needs_mark=configuration.catalogue.enabled)
+            if self.doubts_addresses:
+                store.accounts.lookup = UnreviewedCellLookup(store, name, reactor, is_serving=self.is_serving)
         except BaseException:
             await close_all(closers)
             raise

@@ -14,7 +14,9 @@ from sora.mail.rebuild.later_addresses import add_later_addresses
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.mail.rebuild.survey import ObjectSurvey
 from sora.storage.disk.file_threads import BlockingRunner, FileThreads
+from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.catalogue import LostTime
+from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import PackStore
 
@@ -67,7 +69,16 @@ class AddressReview:
             await add_later_addresses(self.store.accounts, planned, record, row)
 
 
+def is_unfinished(row: AccountRow) -> bool:
+    """Tell whether a rebuild has created an account, and has not yet given it its settings and then its INBOX."""
+    return not (row.mailboxes or row.address.startswith(DOMAIN_OWNER_NAME))
+
+
 async def finish_review(store: MailStore, accounts: Sequence[PlannedAccount]) -> None:
     """Let mail in again, except that for those of the planned accounts which the database still lacks."""
-    absent = [planned for planned in accounts if await store.accounts.find_account(planned.owner) is None]
+    absent = [
+        planned
+        for planned in accounts
+        if (row := await store.accounts.find_account(planned.owner)) is None or is_unfinished(row)
+    ]
     await store.catalogue.finish_review([address for planned in absent for address in planned.last_addresses])

@@ -98,6 +98,9 @@ class LabelReader:
         record = self._plan.find_account(location.permanent_id)
         if record is None or at >= record.at:
             return False
+        is_whole = location.permanent_id not in self._gaps and self._span.is_known_to(record, at)
+        if is_whole and record.since < at and _has_final_number(record, location):
+            return True
         validities = dict(record.deleted_boxes) | {box.name: box.uid_validity for box in record.boxes}
         own = location.uid_validity
         is_renumbered = validities.get(location.mailbox, own) not in (own, self._choose_uid_validity(location))
@@ -225,6 +228,17 @@ class LabelReader:
 def _names_as_deleted(record: CatalogueRecord, key: str, modified: float) -> bool:
     """Tell whether a record has a body among its deleted ones, and the body was not uploaded again since."""
     return modified <= record.at and find_content_name(key) in map(find_content_name, record.deleted_bodies)
+
+
+def _has_final_number(record: CatalogueRecord, location: CatalogueLocation) -> bool:
+    """Tell whether a record of the same database covers a location's UID, under the mailbox's earlier UIDVALIDITY."""
+    own = location.uid_validity
+    return bool(location.mailbox_id) and any(
+        (box.id, box.name) == (location.mailbox_id, location.mailbox)
+        and own > box.uid_validity != derive_uid_validity(own, box.id)
+        and location.uid < box.uid_next
+        for box in record.boxes
+    )
 
 
 def _knows_mailbox(record: CatalogueRecord, location: CatalogueLocation, validity: int, modified: float) -> bool:

@@ -263,6 +263,9 @@ class AddressLookup(Protocol):
     def locate_accounts(self, ids: Collection[PermanentId]) -> "Deferred[dict[PermanentId, AccountLocation]]":
         """Return where accounts are, in any cell. Unknown ids are absent; a purged account is deleted or unknown."""
 
+    def check_addresses(self) -> "Deferred[None]":
+        """Raise `AddressPassesOn` while the database may be an old copy, in which addresses have former holders."""
+
     def find_departed(self, ids: Collection[PermanentId]) -> "Deferred[set[PermanentId]]":
         """Return those accounts of this database that are only copies of accounts in other cells.
 

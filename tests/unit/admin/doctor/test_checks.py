@@ -235,7 +235,7 @@ class MailTests(DoctorTestCase):
         name = self.successResultOf(catalogue.identify_database()).name
         catalogue.advance_mark(name, 0.0)
         self.assert_next_step("--accept-missing-parts", about="all mail waits")
-        self.storage.objects.put(make_mark_key(name), b"1e12")
+        self.storage.objects.put(make_mark_key(name), b"99999999999.0")
         self.assertIn("the database was set back", self.examine("addresses")[0].text)
 
     def test_doctor_sends_no_test_mail_to_a_forward_and_names_lists_that_reach_nobody(self) -> None:

@@ -109,7 +109,8 @@ SELECT a.address, x.id, p.address, x.status, b.id, s.name, s.hash, v.subject, v.
  UNION ALL
 SELECT address, 0, address, 'active', 0, NULL, NULL, NULL, NULL, NULL, NULL, NULL, NULL, '', true, NULL::boolean
   FROM awaited_addresses AS w
- WHERE w.address {named} AND NOT EXISTS (SELECT FROM addresses WHERE address = w.address)
+ WHERE w.address {named}
+   AND NOT EXISTS (SELECT FROM addresses JOIN mailboxes USING (account_id) WHERE address = w.address AND name = 'INBOX')
 """)
 ACCOUNT_ROWS: Final = """
 SELECT x.id, p.address,
@@ -284,6 +285,9 @@ class DatabaseLookup:
     async def locate_accounts(self, ids: Collection[PermanentId]) -> dict[PermanentId, AccountLocation]:
         rows = await self._database.fetch(_LOCATE_ACCOUNTS, {"ids": list(ids)})
         return {id: AccountLocation(id, address, is_deleted=is_deleted) for id, address, is_deleted in rows}
+
+    def check_addresses(self) -> "Deferred[None]":
+        return succeed(None)
 
     def find_departed(self, ids: Collection[PermanentId]) -> "Deferred[set[PermanentId]]":
         return succeed(set())

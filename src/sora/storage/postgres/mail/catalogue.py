@@ -70,7 +70,9 @@ _AWAIT: Final = "INSERT INTO awaited_addresses SELECT DISTINCT unnest(%(addresse
 # An import may have ended during the review.
 _AWAIT_IN_LOST_TIME: Final = f"{_AWAIT} WHERE ({_STATE}) ? 'since'"
 _AWAITED: Final = SqlStatement("""
-SELECT address FROM awaited_addresses AS w WHERE NOT EXISTS (SELECT FROM addresses WHERE address = w.address)
+SELECT address FROM awaited_addresses AS w
+ WHERE NOT EXISTS (SELECT FROM addresses JOIN mailboxes USING (account_id) WHERE address = w.address)
+   AND NOT starts_with(address, '(')
  ORDER BY address LIMIT %(limit)s
 """)
 _LOCK_STATE: Final = "SELECT FROM keys WHERE name = 'catalogue' FOR UPDATE"

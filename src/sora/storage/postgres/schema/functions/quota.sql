@@ -88,7 +88,9 @@ BEGIN
                  JOIN mailboxes AS b ON b.account_id = x.id AND b.name = 'INBOX'
                  JOIN addresses AS p ON p.account_id = x.id AND p.is_primary) ON a.address = n.address
       LEFT JOIN awaited_addresses AS w
-             ON w.address = n.address AND NOT EXISTS (SELECT FROM addresses AS h WHERE h.address = n.address)
+             ON w.address = n.address
+            AND NOT EXISTS (SELECT FROM addresses AS h JOIN mailboxes AS i ON i.account_id = h.account_id
+                             WHERE h.address = n.address AND i.name = 'INBOX')
       LEFT JOIN find_quota_limits(ARRAY[a.account_id], storage_default, messages_default, NULL) AS o ON true
       LEFT JOIN domain_quotas AS d ON d.domain = split_part(p.address, '@', 2)
       LEFT JOIN scripts AS s ON s.account_id = a.account_id AND s.active
