@@ -259,6 +259,7 @@ class BackupTests(BackupCase):
         for last, first in zip(seen[1::2], seen[2::2], strict=False):
             self.assertTrue(all(old < new for old, new in zip(last, first, strict=True)), (last, first))
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_warns_if_it_makes_a_former_password_or_api_key_valid_again(self) -> None:
         server().execute(
             self.settings.name,
@@ -287,6 +288,7 @@ class BackupTests(BackupCase):
             ],
         )
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_database_restore_keeps_the_tables_of_other_sql_schemas(self) -> None:
         repository = await self.open_repository()
         await self.back_up(repository)

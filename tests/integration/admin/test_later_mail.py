@@ -151,6 +151,7 @@ class LaterMailTests(LaterMailCase):
         await self.store.messages.remove(self.inbox, server().execute(self.name, "SELECT uid FROM messages")[0], NOBODY)
         self.assertEqual((await self.import_objects()).messages, 0)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_message_that_was_restored_after_the_backup_is_kept_although_an_older_catalogue_has_it(self) -> None:
         await self.replace_database(with_later_mail=False)
         [(date,)] = server().execute(self.name, "SELECT internal_date FROM messages")
@@ -235,6 +236,7 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox new", "ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_label_brings_no_mail_of_a_purged_account_that_has_returned(self) -> None:
         await self.append("purged")
         await save_present_mail(OpenStores(self.store, self.objects))
@@ -250,6 +252,7 @@ class LaterMailTests(LaterMailCase):
         self.assertEqual(len(await self.objects.list_keys(prefix=GONE_PREFIX, limit=9)), 1)
         await self.store.accounts.set_status(self.account, AccountStatus.ACTIVE)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_account_that_was_undeleted_after_a_restore_is_rebuilt(self) -> None:
         await self.restore_and_undelete_account()
         await self.write_catalogue()
@@ -257,6 +260,7 @@ class LaterMailTests(LaterMailCase):
         await self.lose_and_rebuild_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_undeleted_account_is_rebuilt_although_an_earlier_version_has_left_its_mark(self) -> None:
         await self.restore_and_undelete_account()
         patch = self.patch(self.objects, "delete", lambda _: succeed(None))
@@ -353,6 +357,7 @@ class LaterMailTests(LaterMailCase):
             self.assertEqual(result.warnings, [f"the account {ANN} is active again"])
         self.assertEqual((await self.replace_database()).warnings, [])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_mail_that_was_left_out_is_reported_as_orphans_and_can_be_brought_in_later(self) -> None:
         await self.append("later")
         former = await self.write_catalogue()
@@ -369,6 +374,7 @@ class LaterMailTests(LaterMailCase):
         await self.import_objects()
         self.assertEqual(self.list_contents(), ["ann inbox later", "ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_old_parts_of_a_former_catalogue_are_no_orphans_before_its_records(self) -> None:
         await self.write_catalogue()
         await self.replace_database(with_later_mail=False)
@@ -419,12 +425,14 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann recovered late"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_late_body_does_not_stop_a_restore_without_later_mail(self) -> None:
         await self.objects.put(*await self.rebuild_without_body())
         await self.replace_database(with_later_mail=False)
         await self.import_objects()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_mail_is_saved_although_the_database_is_too_damaged_to_tell_late_bodies(self) -> None:
         await self.objects.put(*await self.rebuild_without_body())
         self.account = (await self.store.accounts.read_account(ANN)).id
@@ -433,18 +441,21 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database()
         self.assertIn("ann inbox later", self.list_contents())
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_foreign_object_among_the_packs_stops_no_restore(self) -> None:
         await self.rebuild_without_body()
         await self.objects.put("pack/notes", b"no pack")
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_orphan_from_long_after_a_rebuild_does_not_stop_a_restore(self) -> None:
         await self.objects.put(*await self.rebuild_without_body())
         self.patch(late_objects, "_COPY_TIME_MAX", -1.0)
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_body_that_is_copied_with_its_time_after_a_rebuild_and_a_restore_returns(self) -> None:
         before = time.time()
         key, raw, label = await self.rebuild_without_body()
@@ -480,6 +491,7 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database(with_later_mail=False)
         self.assertGreater(await self.append("newer"), 10_100_000)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_exceeds_the_uids_of_a_mailbox_that_was_recovered_with_another_id(self) -> None:
         inbox = await self.store.mailboxes.find(self.account, "INBOX")
         recovered = await self.store.mailboxes.create(self.account, NewMailbox("Recovered"))
@@ -488,6 +500,7 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database(with_later_mail=False)
         self.assertGreater(await self.append("new"), 50_000_000)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_records_of_earlier_servers_with_an_uptime_for_a_date_do_not_count_as_outdated(self) -> None:
         bob = await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
         await self.append("welcome", account=bob)
@@ -553,6 +566,7 @@ class ImportedMailboxTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann inbox old", "ann work private"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_parts_that_an_earlier_program_has_mixed_up_reach_no_shared_mailbox(self) -> None:
         server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7 WHERE name IN ('Team', 'Work')")
         await self.back_up(self.repository)
@@ -575,12 +589,14 @@ class ImportedMailboxTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(self.list_contents(), ["ann diary private", "ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_shared_mailbox_gets_no_mail_of_another_name_from_a_record_without_ids(self) -> None:
         await self.replace_team_by_diary()
         await write_earlier_catalogue(self, self.account)
         await self.lose_database_and_restore()
         self.assertEqual(self.list_contents(), ["ann diary private", "ann inbox old"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_late_body_of_a_deleted_mailbox_reaches_no_shared_one_with_its_uid_validity(self) -> None:
         await self.replace_team_by_diary()
         await save_present_mail(OpenStores(self.store, self.objects))

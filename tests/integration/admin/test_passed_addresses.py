@@ -73,6 +73,7 @@ class PassedAddressTests(LaterMailCase):
         await self.lose_and_rebuild_database()
         await self.assert_given_up(HELP, NEWCOMER, SALES)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_without_later_mail_marks_addresses_and_an_import_keeps_the_decision(self) -> None:
         await self.pass_addresses_after_a_backup()
         await self.replace_database(with_later_mail=False)
@@ -146,10 +147,12 @@ class PassedAddressTests(LaterMailCase):
         await AddressReviewer(self.store, PackingObjectStore(self.objects), reactor=reactor).step()
         self.assertEqual(await self.look_up(ANN, LATER), [ANN, ANN])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_says_that_it_knows_no_later_addresses_if_the_catalogue_is_absent(self) -> None:
         self.patch(restore_module, "save_present_mail", lambda _: succeed([]))
         self.assertIn(rebuild_run.UNRECORDED_ADDRESSES, (await self.replace_database()).later.not_restored)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_names_the_forwards_that_had_ended(self) -> None:
         await self.store.accounts.set_forward(self.account, ForwardRow(targets=(ForwardTarget("thief@example.net"),)))
         self.settings = attrs.evolve(self.settings, name=self.name)
@@ -222,6 +225,7 @@ class PassedAddressTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual((await self.store.accounts.read_account(ABE)).aliases, (LATER,))
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_repeated_import_does_not_add_a_later_address_again(self) -> None:
         await self.store.accounts.add_alias(self.account, LATER)
         await self.replace_database(with_later_mail=False)

@@ -211,6 +211,7 @@ class CellRoutingTests(CellTests):
         await in_thread(self.call_api, "DELETE", f"/accounts/{other}")
         self.assertEqual((await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [other]}))[0], 200)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     @returns_deferred
     async def test_joining_a_list_with_the_former_address_of_a_member_in_another_cell_keeps_that_member(self) -> None:
         info, renamed, newest = "info@a.example", "benjamin@b.example", "anna@a.example"

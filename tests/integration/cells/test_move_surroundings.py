@@ -1,7 +1,7 @@
 """Moves between cells while a node hears no notifications, and between databases with different defaults."""
 
 import imaplib
-from unittest import mock
+from unittest import mock, skipIf
 
 import bcrypt
 
@@ -17,6 +17,7 @@ from sora.storage.interfaces.model import NewMailbox
 from sora.storage.postgres.accounts.administration import PostgresAccounts
 from sora.storage.postgres.cells.directory import PostgresCellDirectory
 from sora.storage.postgres.feed.database_feed import PostgresFeed
+from tests.faults.environment import SKIP_LONG
 from tests.integration import database
 from tests.integration.cells.cells import CellTests
 from tests.integration.serving import RunningServer, in_thread
@@ -46,6 +47,7 @@ class MoveSurroundingTests(CellTests):
         client.select("INBOX")
         return client
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     @returns_deferred
     async def test_node_disconnects_a_moved_account_even_if_the_move_notification_was_lost(self) -> None:
         self.patch(memory_tuning, "freeze_objects", lambda: None)

@@ -9,6 +9,7 @@ import subprocess
 import sys
 from pathlib import Path
 from typing import Any
+from unittest import skipIf
 
 from twisted.internet import reactor
 from twisted.internet.threads import deferToThread
@@ -19,6 +20,7 @@ from sora.core.errors import ConfigurationInvalid
 from sora.embedded import home as homes
 from sora.embedded import shutdown
 from sora.embedded import status as cluster
+from tests.faults.environment import SKIP_LONG
 from tests.integration.embedded.embedded_states import NOBODY, ROOT, OwnerProcess, StateTests, ask, run
 
 FILE_EVENTS = ("open", "os.chmod", "os.chown", "os.mkdir", "os.remove", "os.rename", "os.symlink", "shutil.rmtree")
@@ -250,6 +252,7 @@ class CopyTests(StateTests):
 class FullDiskTests(StateTests):
     """A state directory on a disk of its own, which is full."""
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     def test_embedded_postgres_starts_once_disk_space_is_freed(self) -> Any:
         return run(self._check_full_disk())
 

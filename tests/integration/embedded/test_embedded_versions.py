@@ -32,6 +32,7 @@ class MoveTests(VersionTests):
         await server.stop()
         await self.start_and_check(binaries=self.new)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     def test_server_finishes_an_interrupted_postgres_upgrade_by_renaming_the_new_data_directory(self) -> Any:
         return run(self._check_kill_between_renames())
 
@@ -178,6 +179,7 @@ class ProgramsTests(StateTests):
 class SystemPostgresTests(VersionTests):
     """From the wheel to the system's PostgreSQL, which is older."""
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     def test_embedded_database_can_be_downgraded_to_the_older_postgresql_of_the_system(self) -> Any:
         system = programs.find_system_binaries()
         if system is None or not programs._is_wheel(self.new):
