@@ -32,9 +32,10 @@ from sora.mail.catalogue import (
     read_key,
 )
 from sora.mail.catalogue_mark import CatalogueMark
-from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.accounts import AccountRow, AccountStatus
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.contacts import CARD_TYPE, iterate_card_pages
+from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import FetchWant, MailboxRow, OpenedMailbox
 from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
@@ -49,6 +50,11 @@ _DELETED_BODIES_MAX: Final = 100
 def _count_departures(mailboxes: Sequence[MailboxRow]) -> dict[tuple[int, str, int], int]:
     """Return for each mailbox a number that rises when a message leaves it, but not when one arrives."""
     return {(box.id, box.name, box.uid_validity): box.uid_next - box.messages for box in mailboxes}
+
+
+def is_unfinished(row: AccountRow) -> bool:
+    """Tell whether a rebuild has created an account, and has not yet given it its settings and then its INBOX."""
+    return not (row.mailboxes or row.status is AccountStatus.DELETED or row.address.startswith(DOMAIN_OWNER_NAME))
 
 
 class CatalogueWriter:
@@ -113,6 +119,9 @@ class CatalogueWriter:
         """
         at, origin = self._now(), await self.read_origin()
         row = await self._store.accounts.read_account(address)
+        if is_unfinished(row):
+            # Its record would supersede the one that has its settings.
+            return True
         before = await self._read_previous_record(row.id)
         if before is None or (before.status == "deleted" and row.status is not AccountStatus.DELETED):
             await self._objects.delete([GONE_PREFIX + row.permanent_id])

@@ -18,7 +18,7 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, DatabaseUnav
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.address_review import AddressReviewer
 from sora.mail.address_directory import provide_account
-from sora.mail.catalogue import make_mark_key
+from sora.mail.catalogue import make_account_key, make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
@@ -199,6 +199,7 @@ class PossibleCopyTests(LaterMailCase):
         self.assertTrue(await self.is_mail_held())
         self.assertIsNotNone((await self.store.accounts.read_rooms([ANN]))[ANN])
         self.assertEqual(await self.store.catalogue.list_awaited_addresses(limit=9), [ANN])
+        self.assertIsNone(await self.objects.get(make_account_key(await self.write_catalogue(), row.id)))
         await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time()})
         await finish_review(self.store, [mock.Mock(owner=row.permanent_id, last_addresses=[ANN])])
         self.assertTrue(await self.is_mail_held())

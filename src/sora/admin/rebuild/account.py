@@ -20,7 +20,7 @@ from sora.mail.account_settings import (
     restore_settings,
 )
 from sora.mail.catalogue import CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
-from sora.mail.rebuild.address_review import is_unfinished
+from sora.mail.catalogue_writer import is_unfinished
 from sora.mail.rebuild.heirs import read_heir, record_heir
 from sora.mail.rebuild.later_addresses import add_later_addresses, list_later_addresses
 from sora.mail.rebuild.plan import PlannedAccount

@@ -9,14 +9,13 @@ import attrs
 
 from sora.aio import Reactor
 from sora.core.errors import ObjectStoreUnavailable
+from sora.mail.catalogue_writer import is_unfinished
 from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.mail.rebuild.later_addresses import add_later_addresses
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.mail.rebuild.survey import ObjectSurvey
 from sora.storage.disk.file_threads import BlockingRunner, FileThreads
-from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.catalogue import LostTime
-from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import PackStore
 
@@ -67,11 +66,6 @@ class AddressReview:
             return
         if (row := await self.store.accounts.find_account(planned.owner)) is not None:
             await add_later_addresses(self.store.accounts, planned, record, row)
-
-
-def is_unfinished(row: AccountRow) -> bool:
-    """Tell whether a rebuild has created an account, and has not yet given it its settings and then its INBOX."""
-    return not (row.mailboxes or row.address.startswith(DOMAIN_OWNER_NAME))
 
 
 async def finish_review(store: MailStore, accounts: Sequence[PlannedAccount]) -> None:
