@@ -229,6 +229,7 @@ class BackupTests(BackupCase):
         [later] = await restored.messages.insert([new_message(self.inbox)])
         self.assertGreater(later.uid, max(acknowledged))  # type: ignore[union-attr]
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_keeps_privileges_granted_to_other_postgresql_roles(self) -> None:
         repository = await self.open_repository()
         await self.back_up(repository)

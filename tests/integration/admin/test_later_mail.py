@@ -482,6 +482,7 @@ class LaterMailTests(LaterMailCase):
             self.assertFalse(opened.reach.covers_changes(known.highest_modseq))
             self.assertGreater(server().execute(self.name, "SELECT current_epoch()"), [(epoch,)])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_skips_ten_million_uids_only_if_the_replaced_database_lacks_the_mailbox(self) -> None:
         await self.append("later")
         await self.replace_database()
@@ -511,6 +512,7 @@ class LaterMailTests(LaterMailCase):
         await self.replace_database(replace=False)
         self.assertEqual(self.list_contents(), ["ann inbox later", "ann inbox old", "bob inbox welcome"])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_damaged_database_is_replaced_with_a_warning(self) -> None:
         server().execute(self.name, "DROP TABLE staged_bodies")
         self.assertIn("cannot be read", (await self.replace_database()).warnings[0])

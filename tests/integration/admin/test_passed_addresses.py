@@ -248,6 +248,7 @@ class PassedAddressTests(LaterMailCase):
         self.assertIn(f"{ABE}: {HELP} may have passed", "".join((await self.replace_database()).warnings))
         await self.assert_given_up(HELP, SALES)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_without_later_mail_warns_if_it_cannot_read_the_catalogue(self) -> None:
         self.patch(ObjectSurvey, "_read_catalogue", lambda *_: fail(SealingKeyMissing("no such key")))
         result = await self.replace_database(with_later_mail=False)

@@ -4,6 +4,7 @@ from datetime import UTC, datetime
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest import skipIf
 
 from twisted.internet import reactor
 from twisted.trial.unittest import SkipTest
@@ -33,6 +34,7 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot
 from sora.storage.s3.client import S3ObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore
+from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_maildir import OpenStores
 from tests.integration.database import USED_TABLES, DatabaseTests, write_emptying_sql
 from tests.integration.s3 import fake_s3
@@ -349,6 +351,7 @@ class RebuildTests(RebuildCase):
                 mailboxes.pop("Entwürfe  und", None)
             self.assertEqual(found, expected)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_rebuild_of_a_lost_database_ignores_catalogues_written_after_the_loss(self) -> None:
         await self.fill()
         await self.upload()

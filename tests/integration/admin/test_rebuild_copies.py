@@ -2,7 +2,7 @@
 
 import time
 from typing import Any
-from unittest import mock
+from unittest import mock, skipIf
 
 from twisted.internet.defer import fail
 from twisted.internet.task import Clock
@@ -21,6 +21,7 @@ from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore
 from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
+from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message
 from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
 
@@ -189,6 +190,7 @@ class RebuildCopyTests(SupplementCase):
         await self.catalogue()
         return [await self.find_box(account) for account in accounts]
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_first_recipient_is_not_crowded_out_of_the_label_by_later_ones(self) -> None:
         boxes, inbox = await self.make_readers(), await self.find_box(self.account)
         scope = self.appender.find_dedup_scope(self.account, ANNA)

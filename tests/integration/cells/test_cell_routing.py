@@ -200,6 +200,7 @@ class CellRoutingTests(CellTests):
         self.assertEqual(len(self.call_api("GET", "/domains")[1]["domains"]), 2)
         self.assertEqual(self.call_api("PUT", f"/accounts/{ANN}/aliases/{BEN}")[0], 409)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     @returns_deferred
     async def test_address_of_a_deleted_account_in_another_cell_can_become_an_alias_at_once(self) -> None:
         await in_thread(self.call_api, "DELETE", f"/accounts/{BEN}")

@@ -108,6 +108,7 @@ class KillTests(StateTests):
         os.kill(lock.pid, signal.SIGKILL)
         await self.start_and_check()
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     def test_embedded_postgres_is_resumed_if_it_was_suspended_by_sigstop(self) -> Any:
         return run(self._check_sigstop())
 

@@ -3,7 +3,9 @@
 import os
 import signal
 from pathlib import Path
+from unittest import skipIf
 
+from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
 from tests.integration.clients.programs import environment, wait_until_listening
 from tests.integration.prepared import make_state
@@ -51,6 +53,7 @@ class StateDirectoryTests(ProcessTests):
         self.assertTrue((self.directory / "var" / "demo-password").exists())
         self.assertEqual(os.listdir(self.work), [])
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     def test_server_warns_if_it_uses_the_var_folder_of_the_working_directory_for_its_state(self) -> None:
         kept = self.work / "var"
         make_state(kept)

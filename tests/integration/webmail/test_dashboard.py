@@ -181,6 +181,7 @@ class DailyTaskTests(AdminPageTests):
 
 
 class MistakeTests(AdminPageTests):
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_page_with_an_api_key_saves_nothing_that_is_refused_outdated_or_mistyped(self) -> None:
         def work(user: AdminPageUser) -> None:
             user.open_page()

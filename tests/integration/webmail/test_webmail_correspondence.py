@@ -326,6 +326,7 @@ class CorrespondenceTests(WebmailTests):
                 self.call(user, "views/sender-warnings.js", f"failsDmarc({json.dumps(email)})"), fails, fields
             )
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_handles_special_mail_such_as_tnef_attachments_and_invitations(self) -> None:
         files = write_parts(
             ("application/ms-tnef; name=winmail.dat", WINMAIL),

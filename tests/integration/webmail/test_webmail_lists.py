@@ -193,6 +193,7 @@ class ListTests(FolderTests):
 
         await self.visit(visit)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_warns_if_another_client_expunges_messages_while_they_are_being_archived(self) -> None:
         announce = JmapLimits.to_json
         self.patch(JmapLimits, "to_json", lambda limits: announce(limits) | {"maxObjectsInSet": 25})
@@ -220,6 +221,7 @@ class ListTests(FolderTests):
 
         await self.visit(visit)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_searches_the_folder_and_the_person_that_the_user_means(self) -> None:
         def visit(user: WebmailUser) -> None:
             with self.connect() as client:
@@ -244,6 +246,7 @@ class ListTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_user_can_sort_the_message_list_and_collapse_folders(self) -> None:
         def choose_view(user: WebmailUser, label: str) -> None:
             user.click("Sort and view")
@@ -320,6 +323,7 @@ class ListTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_offers_only_the_actions_that_the_acl_of_a_shared_folder_allows(self) -> None:
         await self.create_team()
 

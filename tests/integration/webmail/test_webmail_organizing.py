@@ -112,6 +112,7 @@ class OrganizingTests(FolderTests):
         self.answers.deliver(make_message("Welcome"))
         self.wait_for_count("INBOX", 2)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_user_can_label_mail_apply_a_new_rule_and_block_a_sender(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.append("INBOX", make_message("Offer"), make_message("News").replace(b"bob@", b"carl@"))
@@ -195,6 +196,7 @@ class OrganizingTests(FolderTests):
         self.wait_for_count("Sales", 1, address=TEAM)
         user.wait("!document.querySelector('.composer')")
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_exchanges_read_receipts_and_shows_the_team_an_answer_from_its_address(self) -> None:
         def visit(user: WebmailUser) -> None:
             self.append("INBOX", make_message("Contract", more=ASKING), make_message("Advert", more=ASKING + REPLY))

@@ -3,8 +3,10 @@
 import json
 from email import message_from_bytes, policy
 from typing import Any
+from unittest import skipIf
 
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from tests.faults.environment import SKIP_LONG
 from tests.integration.serving import ANNA, PASSWORD_HASH, fetched
 from tests.integration.webmail.test_webmail import ONE, make_message
 from tests.integration.webmail.test_webmail_contacts import CHOOSE_FILE
@@ -242,6 +244,7 @@ class ReaderTests(FolderTests):
         await self.create_team()
         await self.visit(visit)
 
+    @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_webmail_user_can_correct_columns_and_merge_and_delete_several_contacts(self) -> None:
         def wait_for_list(user: WebmailUser, *names: str) -> None:
             shown = "[...document.querySelectorAll('.contact-list bdi')].map((one) => one.textContent).join()"
