@@ -42,12 +42,25 @@ class AddressReviewer(BackgroundWorker):
         if await self._store.catalogue.may_be_copy():
             await self._compare_with_mark()
         if (await self._store.catalogue.identify_database()).needs_review:
-            # Few servers ever need these modules.
-            from sora.mail.rebuild.address_review import AddressReview
-
-            for warning in await AddressReview(self._store, self._objects, self._reactor).review_addresses():
-                log.warn("after a restore: {finding}", event="address-reviewed", finding=warning)
+            await self._review_addresses()
         return False
+
+    async def _review_addresses(self) -> None:
+        # Few servers ever need these modules.
+        from sora.mail.rebuild.address_review import AddressReview, RecordsUnreadable
+
+        try:
+            warnings = await AddressReview(self._store, self._objects, self._reactor).review_addresses()
+        except RecordsUnreadable as error:
+            # A failed round is repeated within seconds, and each one reads all records.
+            log.error(
+                "mail is deferred, because the addresses cannot be checked: {why}",
+                event="records-unreadable",
+                why=str(error),
+            )
+            return
+        for warning in warnings:
+            log.warn("after a restore: {finding}", event="address-reviewed", finding=warning)
 
     async def _compare_with_mark(self) -> None:
         try:

@@ -15,7 +15,7 @@ from sora.jobs.item_guard import ObjectAccess
 from sora.jobs.pacing import rest_after_work
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.catalogue_writer import CatalogueWriter
-from sora.storage.interfaces.catalogue import CatalogueStore, ExaminedAccount
+from sora.storage.interfaces.catalogue import CatalogueOrigin, CatalogueStore, ExaminedAccount
 
 log = Logger()
 T = TypeVar("T")
@@ -65,7 +65,12 @@ class CatalogueKeeper(BackgroundWorker):
             await self._cataloguer.read_origin()
             return False
         accounts = await self._catalogue.claim_accounts(age=self._age, limit=_ACCOUNTS_PAGE)
-        await self._confirm_origin(will_write=any(one.is_changed or one.address is None for one in accounts))
+        origin = await self._confirm_origin(will_write=any(one.is_changed or one.address is None for one in accounts))
+        if origin.needs_review:
+            # Their records would supersede those with the last addresses.
+            for account in accounts:
+                await self._catalogue.record_written_state(account.account, "")
+            return False
         for account in accounts:
             if account.is_changed or account.address is None:
                 began = self._clock.seconds()
@@ -100,7 +105,8 @@ class CatalogueKeeper(BackgroundWorker):
             try:
                 # It stays due if the time runs out.
                 await self._run_within(self._catalogue.record_written_state(account.account, ""), _LAST_MARK_TIME_MAX)
-                await self._run_within(self._cataloguer.confirm_origin(), _LAST_MARK_TIME_MAX)
+                if (await self._run_within(self._cataloguer.confirm_origin(), _LAST_MARK_TIME_MAX)).needs_review:
+                    return
                 await self._run_within(self._write_account(account), max(deadline - self._clock.seconds(), 0.0))
             except SoraError as error:
                 log.warn("the catalogue lacks the last changes of accounts: {why}", event="catalogue-behind", why=error)
@@ -109,16 +115,17 @@ class CatalogueKeeper(BackgroundWorker):
     async def _run_within(self, work: Awaitable[T], seconds: float) -> T:
         return await aio.timeout(aio.start(work), seconds, self._clock, lambda: Busy("the stop cannot wait longer"))
 
-    async def _confirm_origin(self, *, will_write: bool) -> None:
+    async def _confirm_origin(self, *, will_write: bool) -> CatalogueOrigin:
         origin = await self._cataloguer.confirm_origin(will_write=will_write)
         if origin.name == self._name:
-            return
+            return origin
         self._name, self._is_complete = origin.name, False
         if origin.lost_time is not None:
             log.warn(
                 "the database was set back: `sora-admin import-s3` brings in the mail that it lacks",
                 event="database-set-back",
             )
+        return origin
 
     async def _write_account(self, examined: ExaminedAccount) -> None:
         if examined.address is not None:

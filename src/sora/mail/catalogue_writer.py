@@ -202,8 +202,8 @@ class CatalogueWriter:
         await self.delete_objects(f"{MISSING_PREFIX}{permanent_id}/")
 
     async def _read_previous_record(self, account: AccountId) -> CatalogueRecord | None:
-        data = await self._objects.get(make_account_key((await self.read_origin()).name, account))
         try:
+            data = await self._objects.get(make_account_key((await self.read_origin()).name, account))
             return None if data is None else decode_record(data)
         except Corrupt:
             return None

@@ -249,10 +249,11 @@ class PassedAddressTests(LaterMailCase):
         await self.assert_given_up(HELP, SALES)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
-    async def test_restore_without_later_mail_warns_if_it_cannot_read_the_catalogue(self) -> None:
+    async def test_restore_without_later_mail_lets_mail_wait_if_it_cannot_read_the_catalogue(self) -> None:
         self.patch(ObjectSurvey, "_read_catalogue", lambda *_: fail(SealingKeyMissing("no such key")))
         result = await self.replace_database(with_later_mail=False)
-        self.assertRegex("".join(result.warnings), "the catalogue cannot be read, .*: no such key")
+        self.assertRegex("".join(result.warnings), "new mail waits until it can: no such key")
+        self.assertTrue((await self.store.catalogue.identify_database()).needs_review)
 
     async def test_catalogue_learns_soon_of_an_address_that_is_added_given_up_or_confirmed(self) -> None:
         accounts = self.store.accounts

@@ -2,7 +2,6 @@
 
 import time
 from functools import partial
-from typing import NoReturn
 from unittest import mock
 
 import attrs
@@ -13,6 +12,7 @@ from twisted.logger import capturedLogs
 from twisted.python.monkey import MonkeyPatcher
 
 from sora.admin.rebuild import account as account_rebuild
+from sora.app.wiring.state_directory import NothingKept
 from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, hold_mail_until_review
 from sora.core.errors import AddressPassesOn, ConfigurationInvalid, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.core.rights import RightsEdit, parse_rights
@@ -249,20 +249,21 @@ class PossibleCopyTests(LaterMailCase):
         await self.run_command("import-s3")
         await self.run_command(*suspend)
 
-    async def test_command_that_cannot_open_the_object_store_waits_only_if_the_database_has_a_mark(self) -> None:
-        def open_objects() -> NoReturn:
-            raise ConfigurationInvalid(["the secret is missing"])
+    def check_addresses_without_objects(self, error: ConfigurationInvalid) -> "Deferred[None]":
+        open_objects = mock.Mock(side_effect=error)
+        lookup = OwnUnreviewedLookup(self.store, open_objects, reactor, needs_mark=True, is_serving=False)
+        return lookup.check_addresses()
 
-        def check_addresses() -> "Deferred[None]":
-            lookup = OwnUnreviewedLookup(self.store, open_objects, reactor, needs_mark=True, is_serving=False)
-            return lookup.check_addresses()
+    async def test_command_without_the_secrets_trusts_no_database_even_if_it_has_no_mark(self) -> None:
+        with self.assertRaisesRegex(AddressPassesOn, "the secret is missing"):
+            await self.check_addresses_without_objects(ConfigurationInvalid(["the secret is missing"]))
 
-        await check_addresses()
+    async def test_command_needs_no_directory_of_objects_until_the_database_has_a_mark(self) -> None:
+        await self.check_addresses_without_objects(NothingKept(["start the server once"]))
         await self.write_catalogue()
         server().execute(self.name, AGE_MARK)
-        with self.assertRaises(AddressPassesOn) as caught:
-            await check_addresses()
-        self.assertIn("the secret is missing", str(caught.exception))
+        with self.assertRaisesRegex(AddressPassesOn, "start the server once"):
+            await self.check_addresses_without_objects(NothingKept(["start the server once"]))
 
     async def test_domain_of_an_awaited_address_is_served(self) -> None:
         server().execute(self.name, "INSERT INTO awaited_addresses VALUES ('eve@later.example')")

@@ -189,5 +189,13 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
     def test_job_leaves_the_catalogue_of_a_later_state_of_its_database_untouched(self) -> None:
         self.successResultOf(self.objects.put(catalogue.make_mark_key(self.name), b"99999999999.0"))
         self.start()
-        written = self.run_cycle()
-        self.assertEqual({key.split("/")[1] == self.name for key in written}, {False})
+        self.run_cycle()
+        self.store.catalogue.finish_review([])
+        self.assertEqual({key.split("/")[1] == self.name for key in self.run_cycle()}, {False})
+
+    def test_job_writes_no_record_with_addresses_that_await_their_review(self) -> None:
+        self.successResultOf(self.objects.put(catalogue.make_mark_key(self.name), b"99999999999.0"))
+        self.keeper.startService()
+        self.run_cycle()
+        self.successResultOf(self.keeper.stopService())
+        self.assertEqual([key for key in self.objects.objects if not key.endswith("/mark")], [])

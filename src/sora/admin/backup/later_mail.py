@@ -82,6 +82,9 @@ async def save_present_mail(storage: CommandStorage) -> list[str]:
         # Without a new mark, the database stays a possible copy if the restore fails.
         warnings.append("the catalogue was missing: if the replaced database was an old copy, repeat later changes")
     await cataloguer.remove_missing_accounts()
+    if (await cataloguer.read_origin()).needs_review:
+        # Its records would supersede those with the last addresses.
+        return [*warnings, "the replaced database was an old copy, so changes that only it had are lost"]
     await cataloguer.write_all_accounts(is_final=True)
     return warnings
 

@@ -32,7 +32,8 @@ async def check_addresses(service: ExaminedService) -> list[DoctorFinding]:
             findings.append(make_error(text, str(error)))
     if is_set_back:
         text = "the database was set back, and its addresses have not been compared with the catalogue yet"
-        findings.append(make_error(text, f"wait for a server with background jobs to do that, or run {import_command}"))
+        step = f"wait for a server with background jobs to do that, or run {import_command}, which names any obstacle"
+        findings.append(make_error(text, step))
     for address in await catalogue.list_awaited_addresses(limit=NAMED_ADDRESSES_MAX):
         location = await service.storage.store.accounts.locate_address(address)
         if location is not None and location.cell and not location.is_lost:

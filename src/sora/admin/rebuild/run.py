@@ -20,7 +20,7 @@ from sora.mail.account_settings import list_missing_members
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_supplements import SUPPLEMENTS_PART
 from sora.mail.catalogue_writer import CatalogueWriter
-from sora.mail.rebuild.address_review import finish_review
+from sora.mail.rebuild.address_review import RECORD_ADVICE, AddressReview, finish_review
 from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.mail.rebuild.heirs import read_heir
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
@@ -44,10 +44,7 @@ _MISSING_ADVICE: Final = (
     "no mail was brought in. If the bucket is being copied, wait for the copy, and run `sora-admin import-s3`."
     " If these objects are lost for good, or were never written, add `--accept-missing-parts`"
 )
-_UNREADABLE_ADVICE: Final = (
-    "no mail was brought in. If the objects are encrypted, put the former keys into `storage.sealing.keys`."
-    " If the record of an account is damaged for good, add `--accept-missing-parts`; its aliases are then unknown"
-)
+_UNREADABLE_ADVICE: Final = f"no mail was brought in, and all new mail waits. {RECORD_ADVICE}"
 
 
 @attrs.frozen(kw_only=True)
@@ -94,16 +91,36 @@ class RebuildTotals:
 
 async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
     """Rebuild everything that the database lacks."""
+    store, objects = run.storage.store, run.storage.objects
+    cataloguer = CatalogueWriter(store, objects, needs_mark=not options.accepts_missing_parts)
+    is_new, warnings = False, []
+    if run.configuration.catalogue.enabled and not options.dry_run:
+        # Servers defer all mail while the database is new, which its first mark would end.
+        is_new = await CatalogueMark(store, objects).has_replaced_lost_database(await cataloguer.read_origin())
+        if not is_new:
+            await cataloguer.confirm_origin()
+    if options.accepts_missing_parts and not options.dry_run:
+        # This comes first, so that new mail flows again even if no later mail can be read.
+        warnings = await AddressReview(store, objects, run.clock).review_addresses(accepts_missing_parts=True)
+    try:
+        total = await _survey_and_rebuild(run, options, cataloguer, is_new=is_new)
+    except SoraError:
+        # A repetition would not find these again.
+        for warning in warnings:
+            options.on_problem(warning)
+        raise
+    total.notices[:0] = warnings
+    return total
+
+
+async def _survey_and_rebuild(
+    run: BulkRun, options: RebuildOptions, cataloguer: CatalogueWriter, *, is_new: bool
+) -> RebuildTotals:
+    """`is_new`: the database is empty, and has replaced a lost one."""
+    origin = await cataloguer.read_origin()
     storage, plan, alone = run.storage, RebuildPlan(), FileThreads(run.clock, 1, "plan")
     try:
         with terminal.TerminalProgress("looking at objects") as looking:
-            cataloguer = CatalogueWriter(storage.store, storage.objects, needs_mark=not options.accepts_missing_parts)
-            uses_mark = run.configuration.catalogue.enabled and not options.dry_run
-            origin, mark = await cataloguer.read_origin(), CatalogueMark(storage.store, storage.objects)
-            # Servers defer all mail while the database is new, which its first mark would end.
-            is_new = uses_mark and await mark.has_replaced_lost_database(origin)
-            if uses_mark and not is_new:
-                origin = await cataloguer.confirm_origin()
             survey = ObjectSurvey(
                 plan,
                 storage.objects,
@@ -116,7 +133,7 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
                 show_progress=looking.show,
             )
             survey_result = await survey.survey_objects()
-        if refusals := _list_refusals(survey_result, options, is_new=is_new):
+        if refusals := _list_refusals(survey_result, options, is_mail_held=is_new or origin.needs_review):
             return _refuse_rebuild(refusals, options)
         if is_new:
             planned = await alone.run(plan.list_accounts)
@@ -175,12 +192,12 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         plan.close()
 
 
-def _list_refusals(findings: SurveyFindings, options: RebuildOptions, *, is_new: bool) -> list[str]:
+def _list_refusals(findings: SurveyFindings, options: RebuildOptions, *, is_mail_held: bool) -> list[str]:
     """Return the objects of the catalogue because of which a run must write nothing, and then what to do."""
     if findings.refusals:
         return [*findings.refusals, _MISSING_ADVICE]
-    if is_new and findings.has_unreadable_account and not options.accepts_missing_parts:
-        # The addresses of that account are unknown, so its mail waits only while the database stays empty.
+    if is_mail_held and findings.has_unreadable_account and not options.accepts_missing_parts:
+        # The addresses of that account are unknown, so its mail waits only as long as all mail does.
         return [*findings.unreadable, _UNREADABLE_ADVICE]
     return []
 

@@ -13,6 +13,7 @@ from twisted.logger import Logger
 
 from sora import aio
 from sora.aio import Reactor, returns_deferred
+from sora.app.wiring.state_directory import NothingKept
 from sora.core.errors import AddressPassesOn, ConfigurationInvalid, ObjectStoreUnavailable, SoraError
 from sora.core.quota import QuotaRoom
 from sora.mail.catalogue_mark import CatalogueMark
@@ -161,8 +162,8 @@ class OwnUnreviewedLookup(UnreviewedLookup):
     async def _compare_with_mark(self) -> None:
         try:
             mark = CatalogueMark(self._store, self._open_objects(), needs_mark=self._needs_mark)
-        except ConfigurationInvalid:
-            # Commands need no object store before the first start of a server.
+        except NothingKept:
+            # The first server creates the directory of objects. Until then it has no mark, like an empty one.
             if not (await self._catalogue.identify_database()).mark:
                 return
             raise

@@ -4,6 +4,7 @@ Until that is done, mail could reach a former holder or a catch-all account. So 
 """
 
 from collections.abc import Sequence
+from typing import Final
 
 import attrs
 
@@ -19,6 +20,16 @@ from sora.storage.interfaces.catalogue import LostTime
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import PackStore
 
+RECORD_ADVICE: Final = (
+    "If the bucket is being copied, wait for the copy. If its objects are encrypted, put the former keys into"
+    " `storage.sealing.keys`. If a record is lost for good, run `sora-admin import-s3 --accept-missing-parts`;"
+    " the addresses of that account are then unknown"
+)
+
+
+class RecordsUnreadable(ObjectStoreUnavailable):
+    """The record of an account is damaged or absent, so it is unknown which addresses had passed to that account."""
+
 
 @attrs.frozen
 class AddressReview:
@@ -28,24 +39,27 @@ class AddressReview:
     objects: PackStore
     reactor: Reactor
 
-    async def review_addresses(self, *, expects_later_mail: bool = True) -> list[str]:
+    async def review_addresses(
+        self, *, expects_later_mail: bool = True, accepts_missing_parts: bool = False
+    ) -> list[str]:
         """Mark the given-up addresses, unless that is done, and return warnings. Raises the errors of the stores.
 
         `expects_later_mail`: also give accounts their later addresses, and let the mail of later accounts wait.
-        Otherwise the review also ends if the object store cannot be read.
+        `accepts_missing_parts`: end the review without the records that cannot be read, instead of raising
+        `RecordsUnreadable`.
         """
         origin = await self.store.catalogue.identify_database()
         if origin.lost_time is None or not origin.needs_review:
             return []
         plan, thread = RebuildPlan(), FileThreads(self.reactor, 1, "plan")
         try:
-            survey = ObjectSurvey(plan, self.objects, self.store, thread.run, origin=origin)
-            try:
-                obstacles = (await survey.survey_accounts()).unreadable
-            except ObjectStoreUnavailable as error:
-                if expects_later_mail:
-                    raise
-                obstacles = [str(error)]
+            survey = ObjectSurvey(
+                plan, self.objects, self.store, thread.run, origin=origin, accepts_missing_parts=accepts_missing_parts
+            )
+            findings = await survey.survey_accounts()
+            obstacles = [*findings.unreadable, *findings.refusals, *findings.notices]
+            if obstacles and not accepts_missing_parts:
+                raise RecordsUnreadable(f"{_summarize_obstacles(obstacles)}. {RECORD_ADVICE}")
             accounts = await thread.run(plan.list_accounts)
             marker = GivenUpAddressMarker(self.store.accounts, plan, thread.run, origin.lost_time)
             warnings = await marker.mark_addresses(accounts)
@@ -55,8 +69,11 @@ class AddressReview:
             thread.stop()
             plan.close()
         await finish_review(self.store, accounts if expects_later_mail else ())
-        text = "the catalogue cannot be read, so check by hand which addresses had passed to other accounts"
-        return [*warnings, *(f"{text}: {obstacle}" for obstacle in obstacles[:1])]
+        if obstacles:
+            warnings.append(
+                f"check by hand which addresses had passed to other accounts: {_summarize_obstacles(obstacles)}"
+            )
+        return warnings
 
     async def _add_later_addresses(
         self, planned: PlannedAccount, plan: RebuildPlan, run_in_thread: BlockingRunner, lost: LostTime
@@ -66,6 +83,10 @@ class AddressReview:
             return
         if (row := await self.store.accounts.find_account(planned.owner)) is not None:
             await add_later_addresses(self.store.accounts, planned, record, row)
+
+
+def _summarize_obstacles(obstacles: Sequence[str]) -> str:
+    return obstacles[0] + f" (and {len(obstacles) - 1:,} more records)" * (len(obstacles) > 1)
 
 
 async def finish_review(store: MailStore, accounts: Sequence[PlannedAccount]) -> None:

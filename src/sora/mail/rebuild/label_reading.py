@@ -235,7 +235,8 @@ def _has_final_number(record: CatalogueRecord, location: CatalogueLocation) -> b
     own = location.uid_validity
     return bool(location.mailbox_id) and any(
         (box.id, box.name) == (location.mailbox_id, location.mailbox)
-        and own > box.uid_validity != derive_uid_validity(own, box.id)
+        and box.uid_validity < own
+        and box.uid_validity != derive_uid_validity(own, box.id)
         and location.uid < box.uid_next
         for box in record.boxes
     )

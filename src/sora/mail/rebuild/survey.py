@@ -14,7 +14,7 @@ import attrs
 
 from sora import aio
 from sora.core.errors import Corrupt
-from sora.core.ids import PermanentId
+from sora.core.ids import AccountId, PermanentId
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
 from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
@@ -31,6 +31,7 @@ from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import PackStore, iterate_object_pages
 from sora.storage.packs import find_object_name
+from sora.storage.seal import SealingKeyMissing
 
 T = TypeVar("T")
 
@@ -108,8 +109,7 @@ class ObjectSurvey:
         self._accepts_missing_parts = accepts_missing_parts
         self._gaps: set[PermanentId] = set()
         """The accounts of which the catalogue lacks messages for good."""
-        self._unreadable_records: set[str] = set()
-        self._absent_records: set[str] = set()
+        self._absent_records: list[str] = []
         """The keys of the records that the catalogue lacks, although it has parts of their accounts."""
         self._lost_times: set[tuple[float, ...]] = set()
         self._marked_records: dict[PermanentId, tuple[str, CatalogueRecord]] = {}
@@ -132,6 +132,7 @@ class ObjectSurvey:
         for name in self.findings.databases:
             if name != self._database:
                 await self._read_catalogue(name, "accounts")
+        self._report_absent_records()
         return self.findings
 
     async def survey_objects(self) -> SurveyFindings:
@@ -148,8 +149,8 @@ class ObjectSurvey:
         for name in others or databases:
             await self._read_catalogue(name, "accounts")
             await self._read_catalogue(name, "messages")
-        self.findings.has_unreadable_account = bool(self._unreadable_records)
-        await self._report_absent_objects()
+        self._report_absent_records()
+        await self._report_absent_parts()
         if self.findings.refusals:
             return self.findings
         await self._read_missing_parts()
@@ -189,14 +190,24 @@ class ObjectSurvey:
             self.findings.notices.append("the catalogue describes no account, so settings and later moves are unknown")
 
     async def _list_databases(self) -> None:
+        """Find the databases in the catalogue, and the records that those of earlier ones lack."""
         databases, retired = self.findings.databases, self.findings.retired
+        has_record: dict[tuple[str, AccountId], bool] = {}
         async for page in iterate_object_pages(self._objects, catalogue.PREFIX):
             retired.update(filter(None, (catalogue.read_retirement_key(listed[0]) for listed in page)))
             for key in filter(None, (catalogue.read_key(listed[0]) for listed in page)):
                 databases[key.database] = databases.get(key.database, False) or key.account is None
+                if key.account is not None:
+                    account = key.database, key.account
+                    has_record[account] = has_record.get(account, False) or key.uid_validity is None
         retired.discard(self._database)
         for name in retired:
             databases.pop(name, None)
+        self._absent_records = [
+            catalogue.make_account_key(name, account)
+            for (name, account), has_it in has_record.items()
+            if not has_it and name in databases and name != self._database
+        ]
 
     async def _survey_page(self, page: Sequence[ListedObject]) -> None:
         """Survey the single bodies and the packs among some objects."""
@@ -222,10 +233,12 @@ class ObjectSurvey:
             ]
             await self._run_in_thread(self._plan.add_purges, purges)
 
-    async def _report_absent_objects(self) -> None:
-        """Name the parts that records need, and the records that parts need, if the object store lacks them."""
+    def _report_absent_records(self) -> None:
         for key in sorted(self._absent_records):
             self._report_absence(None, f"the catalogue lacks {key}, the record of an account")
+
+    async def _report_absent_parts(self) -> None:
+        """Name the parts that records need, if the object store lacks them."""
         for owner, address, count, key in await self._run_in_thread(self._plan.summarize_absent_parts):
             lack = f"{address}: the catalogue lacks {key}" + f" and {count - 1:,} more parts" * (count > 1)
             # Contacts sort after messages, and the account's report names those that are given up.
@@ -291,6 +304,10 @@ class ObjectSurvey:
                 return await self._objects.get(listed[0])
             except Corrupt as error:
                 return error
+            except SealingKeyMissing as error:
+                if not self._accepts_missing_parts:
+                    raise
+                return Corrupt(str(error))
 
         async for page in iterate_object_pages(self._objects, f"{catalogue.PREFIX}{database}/{kind}/"):
             known = [listed for listed in page if catalogue.read_key(listed[0])]
@@ -310,7 +327,7 @@ class ObjectSurvey:
                 except Corrupt as error:
                     self.findings.unreadable.append(f"{text}: {error}")
                     if key.uid_validity is None:
-                        self._unreadable_records.add(text)
+                        self.findings.has_unreadable_account = True
 
     async def _read_missing_parts(self) -> None:
         """Read the messages whose bodies an earlier run has lacked."""
@@ -422,8 +439,6 @@ class ObjectSurvey:
             "",
             None,
         )
-        if record is None and key.account is not None and key.database != self._database:
-            self._absent_records |= {catalogue.make_account_key(key.database, key.account)} - self._unreadable_records
         # An account without this mailbox means that the process was killed while it wrote the catalogue.
         if record is None or all(box.uid_validity != uid_validity for box in record.boxes):
             return
