@@ -3,6 +3,7 @@
     catalogue/DATABASE/accounts/ACCOUNT                      addresses, mailboxes, subscriptions, scripts, settings
     catalogue/DATABASE/messages/ACCOUNT/contacts/PART        contact cards
     catalogue/DATABASE/messages/ACCOUNT/UIDVALIDITY/PART     messages of `UIDS_PER_PART` UIDs: body, flags, date, trace
+    catalogue/DATABASE/messages/ACCOUNT/0/0                  an empty part of an account that had no other
     catalogue/DATABASE/supplements/…                         newer copies of messages: `catalogue_supplements.py`
     catalogue/DATABASE/whole                                 exists once the catalogue describes every account
     catalogue/DATABASE/mark                                  a number that the database knows, unless it was set back

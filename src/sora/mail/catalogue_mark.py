@@ -1,5 +1,6 @@
 """Tells from the mark in the object store whether a database was set back, and keeps that mark rising."""
 
+import math
 import re
 from contextlib import suppress
 from typing import Final
@@ -11,6 +12,7 @@ from sora.mail.catalogue import PREFIX, make_mark_key
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.seal import SealingKeyMissing
 
 _WHOLE_MARK: Final = re.compile(rb"0|[0-9]+\.0")
 """A mark that was cut off would be a lower number."""
@@ -39,6 +41,15 @@ class CatalogueMark:
             # A read-only database stays a possible copy.
             with suppress(Temporary):
                 await catalogue.rule_out_copy(origin)
+
+    async def give_up_unreadable_mark(self) -> None:
+        """Treat a possible copy as set back if its mark is absent, damaged, or sealed with a key that is missing."""
+        origin = await self.store.catalogue.identify_database()
+        try:
+            await self._read(origin)
+        except (MarkMissing, SealingKeyMissing):
+            if await self.store.catalogue.may_be_copy():
+                await self.store.catalogue.advance_mark(origin.name, math.inf)
 
     async def is_set_back(self, origin: CatalogueOrigin) -> bool:
         """Return whether the object store knows a later state of a database. Nothing is written."""

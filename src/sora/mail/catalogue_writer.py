@@ -119,10 +119,10 @@ class CatalogueWriter:
         """
         at, origin = self._now(), await self.read_origin()
         row = await self._store.accounts.read_account(address)
-        if is_unfinished(row):
+        before = await self._read_previous_record(row.id)
+        if before is None and is_unfinished(row):
             # Its record would supersede the one that has its settings.
             return True
-        before = await self._read_previous_record(row.id)
         if before is None or (before.status == "deleted" and row.status is not AccountStatus.DELETED):
             await self._objects.delete([GONE_PREFIX + row.permanent_id])
         listing = await self._store.mailboxes.read_listing(row.id)
@@ -154,6 +154,9 @@ class CatalogueWriter:
             ),
         )
         await self._objects.put(make_account_key(origin.name, row.id), encode_record(record))
+        if not any(box.parts for box in boxes):
+            # Only a part shows that a record was lost.
+            await self._objects.put(f"{make_parts_prefix(origin.name, row.id, 0)}0", encode_part([]))
         if before is not None and before.contact_keys != record.contact_keys:
             written = [key async for key in self._list_keys(make_parts_prefix(origin.name, row.id) + "contacts/")]
             if outdated := [key for key in written if key not in record.contact_keys]:

@@ -8,7 +8,7 @@ from twisted.internet.defer import fail, succeed
 
 from sora.core.errors import Corrupt, LimitReached, OverQuota
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY
+from sora.mail.catalogue import MISSING_PREFIX, UNCLAIMED_KEY
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.mail.rebuild import label_reading
@@ -68,8 +68,7 @@ class IncompleteRebuildTests(OwnerCase):
         await self.give_mail_to_anna()
         await self.catalogue()
         for piece in ("/messages/", blake3(LARGE).hexdigest()):
-            [key] = [key for key, _, _ in await self.objects.list_keys(prefix="", limit=99) if piece in key]
-            data = await self.objects.get(key)
+            key, data = await self.read_object(piece)
             await self.objects.put(key, b"damaged")
             self.lose_database()
             total, _ = await self.rebuild()
@@ -82,8 +81,7 @@ class IncompleteRebuildTests(OwnerCase):
     async def test_catalogue_stays_and_counts_if_a_part_of_it_was_unreadable(self) -> None:
         await self.give_mail_to_anna()
         await self.catalogue()
-        [key] = [key for key, _, _ in await self.objects.list_keys(prefix=PREFIX, limit=99) if "/messages/" in key]
-        data = await self.objects.get(key)
+        key, data = await self.read_object("/messages/")
         await self.objects.put(key, b"damaged")
         self.lose_database()
         total, _ = await self.rebuild()
@@ -135,7 +133,9 @@ class IncompleteRebuildTests(OwnerCase):
         await self.assert_next_rebuild_gives(2)
 
     async def read_object(self, piece: str) -> tuple[str, bytes]:
-        [key] = [key for key, _, _ in await self.objects.list_keys(prefix="", limit=99) if piece in key]
+        """Return the one object with `piece` in its key. The empty parts of accounts without mail do not count."""
+        listed = await self.objects.list_keys(prefix="", limit=99)
+        [key] = [key for key, _, _ in listed if piece in key and not key.endswith("/0/0")]
         return key, await self.objects.get(key)
 
     async def test_account_whose_record_has_become_readable_is_suspended_again_and_has_its_alias(self) -> None:

@@ -18,11 +18,12 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, DatabaseUnav
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.address_review import AddressReviewer
 from sora.mail.address_directory import provide_account
-from sora.mail.catalogue import make_account_key, make_mark_key
+from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.rebuild.address_review import finish_review
+from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
 from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
@@ -205,6 +206,15 @@ class PossibleCopyTests(LaterMailCase):
         self.assertTrue(await self.is_mail_held())
         await self.import_objects()
         self.assertFalse(await self.is_mail_held())
+
+    async def test_record_follows_the_deletion_and_return_of_an_account_that_an_import_has_not_finished(self) -> None:
+        account, writer = await self.store.accounts.create(BOB, "hash", []), CatalogueWriter(self.store, self.objects)
+        key = make_account_key((await writer.confirm_origin()).name, account)
+        self.assertTrue(await writer.write_account(BOB))
+        for status in (AccountStatus.DELETED, AccountStatus.ACTIVE):
+            await self.store.accounts.set_status(account, status)
+            await writer.write_account(BOB)
+            self.assertEqual(decode_record(await self.objects.get(key)).status, status.value)
 
     async def test_record_that_cannot_be_read_leaves_the_database_empty_until_the_operator_accepts_that(self) -> None:
         await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])

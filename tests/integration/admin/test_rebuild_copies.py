@@ -1,5 +1,6 @@
 """`sora-admin import-s3` brings back the newer messages that the label of their body cannot describe."""
 
+import math
 import time
 from typing import Any
 from unittest import mock, skipIf
@@ -73,6 +74,17 @@ class SupplementCase(OwnerCase):
 
 
 class RebuildCopyTests(SupplementCase):
+    async def test_copy_from_a_time_in_which_the_database_wrote_no_records_comes_back(self) -> None:
+        await self.deliver(SECRET, self.account)
+        await self.upload()
+        await self.catalogue()
+        await self.store.catalogue.advance_mark((await self.store.catalogue.identify_database()).name, math.inf)
+        await self.store.messages.copy(await self.find_box(self.account), [1], await self.find_box(self.bob))
+        await self.write_supplements()
+        written = await self.list_supplements()
+        self.assertEqual(len(await self.rebuild_places()), 2)
+        self.assertFalse(set(written) & set(await self.list_supplements()))
+
     async def test_second_delivery_of_uploaded_octets_comes_back(self) -> None:
         await self.catalogue()
         for account in (self.account, self.bob):

@@ -1,5 +1,6 @@
 """A database that was set back takes no mail while the record of an account is damaged or absent."""
 
+from functools import partial
 from unittest import skipIf
 
 from twisted.internet import reactor
@@ -11,32 +12,39 @@ from sora.admin.backup.repository import BackupFailed
 from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.core.errors import AddressPassesOn, Corrupt
 from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import decode_record, make_account_key
+from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
-from sora.storage.seal import SealingKeyMissing
+from sora.storage.seal import KeyRing, SealedObjectStore, SealingKeyMissing
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_backup import ANN, BackupCase
 from tests.integration.admin.test_later_mail import BOB, LaterMailCase
+from tests.integration.admin.test_possible_copies import AGE_MARK
 from tests.integration.admin.test_rebuild import OpenStores
+from tests.integration.admin.test_rebuild_owners import write_earlier_catalogue
 from tests.integration.database import server
 
 SALES, HELP, CY = "sales@example.org", "help@example.org", "cy@example.org"
 
 
 class UnreadableRecordCase(LaterMailCase):
-    async def set_database_back(self) -> None:
-        """Ann has two aliases again, which Bob and Cy had last. `key` is that of Bob's record."""
+    async def pass_addresses_back(self) -> None:
+        """Give Ann two aliases that the catalogue has for Bob and Cy. Keep the keys of their records."""
         accounts, inbox = self.store.accounts, [NewMailbox("INBOX")]
         bob = await accounts.create(BOB, "hash", inbox, aliases=[SALES])
         cy = await accounts.create(CY, "hash", inbox, aliases=[HELP])
         await self.append("welcome", account=bob)
-        self.key = make_account_key(await self.write_catalogue(), bob)
+        name = await self.write_catalogue()
+        self.key, self.key_without_mail = make_account_key(name, bob), make_account_key(name, cy)
         for holder, alias in ((bob, SALES), (cy, HELP)):
             await accounts.remove_alias(holder, alias)
             await accounts.add_alias(self.account, alias)
         server().execute(self.name, "UPDATE addresses SET given_at = 'epoch'")
+
+    async def set_database_back(self) -> None:
+        await self.pass_addresses_back()
         server().execute(self.name, "DELETE FROM keys WHERE name = 'catalogue state'")
         await hold_mail_until_review(self.store, self.objects, reactor)
 
@@ -51,19 +59,22 @@ class UnreadableRecordTests(UnreadableRecordCase):
         found = await resolve_recipients(self.store.accounts, addresses := [ANN, SALES, HELP])
         return [address for address, one in zip(addresses, found, strict=True) if isinstance(one, AddressPassesOn)]
 
+    async def run_review(self) -> str:
+        """Run the server's job, and return why it has left mail waiting."""
+        with capturedLogs() as events:
+            await AddressReviewer(self.store, PackingObjectStore(self.objects), reactor=reactor).step()
+        return "".join(event["why"] for event in events if event.get("event") == "records-unreadable")
+
     async def test_server_holds_all_mail_until_a_damaged_or_absent_record_is_back(self) -> None:
         await self.set_database_back()
-        record = await self.objects.get(self.key)
-        reviewer = AddressReviewer(self.store, PackingObjectStore(self.objects), reactor=reactor)
-        for spoil in (lambda: self.objects.put(self.key, b"damaged"), lambda: self.objects.delete([self.key])):
-            await spoil()
-            with capturedLogs() as events:
-                await reviewer.step()
-            [reason] = [event["why"] for event in events if event.get("event") == "records-unreadable"]
-            self.assertRegex(reason, f"{self.key}.*--accept-missing-parts")
-            self.assertEqual(await self.list_waiting_addresses(), [ANN, SALES, HELP])
-        await self.objects.put(self.key, record)
-        await reviewer.step()
+        for key in (self.key, self.key_without_mail):
+            record = await self.objects.get(key)
+            for spoil in (partial(self.objects.put, key, b"damaged"), partial(self.objects.delete, [key])):
+                await spoil()
+                self.assertRegex(await self.run_review(), f"{key}.*--accept-missing-parts")
+                self.assertEqual(await self.list_waiting_addresses(), [ANN, SALES, HELP])
+            await self.objects.put(key, record)
+        self.assertEqual(await self.run_review(), "")
         self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
 
     async def test_import_ends_the_wait_beside_a_damaged_record_only_if_the_operator_accepts_that(self) -> None:
@@ -72,23 +83,68 @@ class UnreadableRecordTests(UnreadableRecordCase):
         self.assertIn("all new mail waits", (await self.import_objects()).problems[-1])
         await self.import_objects(accepts_missing_parts=True, dry_run=True)
         self.assertEqual(await self.list_waiting_addresses(), [ANN, SALES, HELP])
-        notices = (await self.import_objects(accepts_missing_parts=True)).notices
-        self.assertRegex(" ".join(notices), f"{HELP} had passed to {CY}.*check by hand.*{self.key}")
-        self.assertEqual(await self.list_waiting_addresses(), [HELP])
+        notices = " ".join((await self.import_objects(accepts_missing_parts=True)).notices)
+        self.assertRegex(notices, f"{SALES} may have passed.*no longer waits.*{self.key}")
+        self.assertEqual(notices.count(f"{HELP} had passed to {CY}"), 1)
+        self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
+        self.assertGreater((await self.import_objects()).accounts, 0)
 
-    async def test_operator_can_end_the_wait_although_a_sealing_key_is_lost(self) -> None:
+    async def test_address_waits_that_may_have_passed_to_a_newcomer_whose_record_is_given_up(self) -> None:
         await self.set_database_back()
-        get, lose_key = self.objects.get, lambda *_: fail(SealingKeyMissing("no such key"))
-        self.patch(self.objects, "get", lambda key: lose_key() if key == self.key else get(key))
-        self.patch(self.objects, "read_label", lose_key)
-        await self.objects.put(f"scope/00/{'0' * 64}.0", b"later mail")
-        with self.assertRaises(SealingKeyMissing):
+        server().execute(self.name, "DELETE FROM accounts WHERE id = (SELECT max(id) FROM accounts)")
+        await self.objects.delete([self.key_without_mail])
+        await self.import_objects(accepts_missing_parts=True)
+        self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
+
+    async def test_address_waits_that_may_have_passed_to_an_account_of_which_no_object_is_left(self) -> None:
+        await self.set_database_back()
+        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
+        await self.objects.delete([self.key])
+        await CatalogueWriter(self.store, self.objects).delete_objects(self.key.replace("accounts", "messages") + "/")
+        self.assertEqual(await self.run_review(), "")
+        self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
+
+    async def test_missing_key_of_a_record_is_reported_with_what_to_do(self) -> None:
+        await self.set_database_back()
+        get = self.objects.get
+        self.patch(self.objects, "get", lambda key: fail(SealingKeyMissing("no key")) if key == self.key else get(key))
+        self.assertRegex(await self.run_review(), "no key.*storage.sealing.keys")
+        with self.assertRaisesRegex(SealingKeyMissing, "all new mail waits"):
             await self.import_objects()
-        self.assertEqual(await self.list_waiting_addresses(), [ANN, SALES, HELP])
-        with self.assertRaises(SealingKeyMissing):
+
+    async def test_operator_can_end_the_wait_although_the_key_of_the_whole_catalogue_is_lost(self) -> None:
+        plain, lost, kept = self.objects, b"l" * 32, b"k" * 32
+        self.objects = SealedObjectStore(plain, KeyRing([lost, kept]), reactor=reactor)
+        await self.write_catalogue()
+        self.objects = SealedObjectStore(plain, KeyRing([kept]), reactor=reactor)
+        with self.assertRaisesRegex(SealingKeyMissing, "put that key into"):
             await self.import_objects(accepts_missing_parts=True)
-        self.assertRegex(" ".join(self.shown_problems), f"{HELP} had passed to {CY}.*check by hand")
-        self.assertEqual(await self.list_waiting_addresses(), [HELP])
+        server().execute(self.name, AGE_MARK)
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        with self.assertRaisesRegex(SealingKeyMissing, "all new mail waits.*--accept-missing-parts"):
+            await self.import_objects()
+        self.assertIn(ANN, await self.list_waiting_addresses())
+        with self.assertRaisesRegex(SealingKeyMissing, "put that key into"):
+            await self.import_objects(accepts_missing_parts=True)
+        self.assertIn("new mail no longer waits", self.shown_problems[0])
+        self.assertEqual(await self.list_waiting_addresses(), [])
+
+    async def test_copy_whose_mark_is_given_up_is_still_compared_with_the_records(self) -> None:
+        await self.pass_addresses_back()
+        await self.objects.delete([make_mark_key((await self.store.catalogue.identify_database()).name)])
+        server().execute(self.name, AGE_MARK)
+        await self.import_objects(accepts_missing_parts=True)
+        self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
+
+    async def test_remark_on_the_record_of_an_earlier_program_holds_no_mail(self) -> None:
+        await self.store.mailboxes.create(self.account, NewMailbox("Work"))
+        await self.append("filed", "Work")
+        server().execute(self.name, "UPDATE mailboxes SET uid_validity = 7")
+        await write_earlier_catalogue(self, self.account)
+        server().execute(self.name, "DELETE FROM keys WHERE name = 'catalogue state'")
+        await hold_mail_until_review(self.store, self.objects, reactor)
+        self.assertEqual(await self.run_review(), "")
+        self.assertEqual(await self.list_waiting_addresses(), [])
 
     async def test_saving_a_database_that_awaits_its_review_supersedes_no_record(self) -> None:
         await self.set_database_back()

@@ -199,3 +199,9 @@ class CatalogueKeeperTests(unittest.SynchronousTestCase):
         self.run_cycle()
         self.successResultOf(self.keeper.stopService())
         self.assertEqual([key for key in self.objects.objects if not key.endswith("/mark")], [])
+
+    def test_accounts_stay_due_while_their_addresses_await_the_review(self) -> None:
+        self.successResultOf(self.objects.put(catalogue.make_mark_key(self.name), b"99999999999.0"))
+        self.start()
+        self.clock.pump([60.0] * 2)
+        self.assertEqual(len(self.successResultOf(self.store.catalogue.claim_accounts(age=AGE, limit=9))), 1)

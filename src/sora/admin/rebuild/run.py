@@ -28,6 +28,8 @@ from sora.mail.rebuild.survey import ObjectSurvey, SurveyFindings
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.seal import SealingKeyMissing
 
 LATER_CHANGES: Final = (
     "later flags, moves, deletions and names of mailboxes",
@@ -92,25 +94,43 @@ class RebuildTotals:
 async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
     """Rebuild everything that the database lacks."""
     store, objects = run.storage.store, run.storage.objects
-    cataloguer = CatalogueWriter(store, objects, needs_mark=not options.accepts_missing_parts)
-    is_new, warnings = False, []
-    if run.configuration.catalogue.enabled and not options.dry_run:
-        # Servers defer all mail while the database is new, which its first mark would end.
-        is_new = await CatalogueMark(store, objects).has_replaced_lost_database(await cataloguer.read_origin())
-        if not is_new:
-            await cataloguer.confirm_origin()
-    if options.accepts_missing_parts and not options.dry_run:
-        # This comes first, so that new mail flows again even if no later mail can be read.
-        warnings = await AddressReview(store, objects, run.clock).review_addresses(accepts_missing_parts=True)
+    cataloguer, warnings = CatalogueWriter(store, objects, needs_mark=True), []
     try:
+        is_new = run.configuration.catalogue.enabled and await _compare_with_mark(run, options, cataloguer)
+        if options.accepts_missing_parts and not options.dry_run:
+            # This comes first, so that new mail flows again even if no later mail can be read.
+            warnings = await AddressReview(store, objects, run.clock).review_addresses(accepts_missing_parts=True)
         total = await _survey_and_rebuild(run, options, cataloguer, is_new=is_new)
-    except SoraError:
+    except SoraError as error:
         # A repetition would not find these again.
         for warning in warnings:
             options.on_problem(warning)
+        if isinstance(error, SealingKeyMissing):
+            raise SealingKeyMissing(f"{error}: {await _advise_on_missing_key(store)}") from None
         raise
-    total.notices[:0] = warnings
+    total.notices = list(dict.fromkeys([*warnings, *total.notices]))
     return total
+
+
+async def _compare_with_mark(run: BulkRun, options: RebuildOptions, cataloguer: CatalogueWriter) -> bool:
+    """Let a database learn that it was set back. Returns whether it is empty instead, and has replaced a lost one."""
+    if options.dry_run:
+        return False
+    mark = CatalogueMark(run.storage.store, run.storage.objects, needs_mark=True)
+    if options.accepts_missing_parts:
+        await mark.give_up_unreadable_mark()
+    # Servers defer all mail while the database is new, which its first mark would end.
+    if await mark.has_replaced_lost_database(await cataloguer.read_origin()):
+        return True
+    await cataloguer.confirm_origin()
+    return False
+
+
+async def _advise_on_missing_key(store: MailStore) -> str:
+    origin = await store.catalogue.identify_database()
+    if origin.needs_review or (origin.mark and await store.catalogue.may_be_copy()):
+        return f"all new mail waits. {RECORD_ADVICE}"
+    return "put that key into `storage.sealing.keys`. Without it, no mail can be brought in"
 
 
 async def _survey_and_rebuild(
@@ -170,9 +190,8 @@ async def _survey_and_rebuild(
             await _keep_unclaimed(tools, survey_result, unclaimed)
             if survey.late_objects.has_list:
                 await survey.late_objects.write_list(storage.objects)
-            lost_databases = [
-                name for name in (*survey_result.databases, *survey_result.retired) if name != origin.name
-            ]
+            names = (*survey_result.databases, *survey_result.unrecorded, *survey_result.retired)
+            lost_databases = [name for name in names if name != origin.name]
             writes = origin.lost_time is None or run.configuration.catalogue.enabled
             await _renew_catalogue(tools, cataloguer, survey_result, lost_databases, writes=writes)
             if origin.lost_time is not None:

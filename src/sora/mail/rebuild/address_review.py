@@ -19,16 +19,17 @@ from sora.storage.disk.file_threads import BlockingRunner, FileThreads
 from sora.storage.interfaces.catalogue import LostTime
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import PackStore
+from sora.storage.seal import SealingKeyMissing
 
 RECORD_ADVICE: Final = (
     "If the bucket is being copied, wait for the copy. If its objects are encrypted, put the former keys into"
-    " `storage.sealing.keys`. If a record is lost for good, run `sora-admin import-s3 --accept-missing-parts`;"
-    " the addresses of that account are then unknown"
+    " `storage.sealing.keys`. If a record or its key is lost for good, delete what is damaged, and run"
+    " `sora-admin import-s3 --accept-missing-parts`; the later addresses of that account are then unknown"
 )
 
 
 class RecordsUnreadable(ObjectStoreUnavailable):
-    """The record of an account is damaged or absent, so it is unknown which addresses had passed to that account."""
+    """The record of an account cannot be read, so it is unknown which addresses had passed to that account."""
 
 
 @attrs.frozen
@@ -56,13 +57,16 @@ class AddressReview:
             survey = ObjectSurvey(
                 plan, self.objects, self.store, thread.run, origin=origin, accepts_missing_parts=accepts_missing_parts
             )
-            findings = await survey.survey_accounts()
-            obstacles = [*findings.unreadable, *findings.refusals, *findings.notices]
+            try:
+                findings = await survey.survey_accounts()
+            except SealingKeyMissing as error:
+                raise RecordsUnreadable(f"{error}. {RECORD_ADVICE}") from None
+            obstacles = [*findings.unreadable, *findings.absent_records]
             if obstacles and not accepts_missing_parts:
                 raise RecordsUnreadable(f"{_summarize_obstacles(obstacles)}. {RECORD_ADVICE}")
             accounts = await thread.run(plan.list_accounts)
             marker = GivenUpAddressMarker(self.store.accounts, plan, thread.run, origin.lost_time)
-            warnings = await marker.mark_addresses(accounts)
+            warnings = await marker.mark_addresses(accounts, lacks_records=bool(obstacles))
             for planned in accounts if expects_later_mail else ():
                 await self._add_later_addresses(planned, plan, thread.run, origin.lost_time)
         finally:
@@ -70,9 +74,8 @@ class AddressReview:
             plan.close()
         await finish_review(self.store, accounts if expects_later_mail else ())
         if obstacles:
-            warnings.append(
-                f"check by hand which addresses had passed to other accounts: {_summarize_obstacles(obstacles)}"
-            )
+            text = "new mail no longer waits, so give the accounts of lost records their later addresses by hand"
+            warnings.append(f"{text}: {_summarize_obstacles(obstacles)}")
         return warnings
 
     async def _add_later_addresses(

@@ -26,8 +26,11 @@ class GivenUpAddressMarker:
     find_cell_accounts: Callable[[PermanentId], Awaitable[AccountStore]] | None = None
     """Returns the accounts of the cell that has an account."""
 
-    async def mark_addresses(self, accounts: Sequence[PlannedAccount]) -> list[str]:
-        """Keep mail and sign-ins from such addresses, and return what the operator must know."""
+    async def mark_addresses(self, accounts: Sequence[PlannedAccount], *, lacks_records: bool = False) -> list[str]:
+        """Keep mail and sign-ins from such addresses, and return what the operator must know.
+
+        `lacks_records`: the plan lacks accounts, which may have got any address that another one has lost.
+        """
         notices = []
         for planned in accounts:
             if self.lost_time is not None and planned.at <= self.lost_time.since:
@@ -44,19 +47,39 @@ class GivenUpAddressMarker:
                     notices.append(f"{address} was last {planned.address}'s, but another cell has it now: {error}")
             notices += await self._mark_own_addresses(planned, given_up)
         # Those whose next holder is known have a notice with that name by now.
-        for planned in accounts:
-            if self.lost_time is not None and planned.at > self.lost_time.since:
-                notices += await self._mark_addresses_taken_by_directory(planned)
+        if self.lost_time is not None:
+            notices += await self._mark_lost_addresses(accounts, self.lost_time.since, lacks_records=lacks_records)
         return notices
 
-    async def _mark_addresses_taken_by_directory(self, planned: PlannedAccount) -> list[str]:
-        """Mark what a person of the user directory has lost. The next holder may have no account yet."""
-        record: CatalogueRecord | None = await self.run_in_plan_thread(self.plan.find_account, planned.owner)
-        row = await self.accounts.find_account(planned.owner) if record and record.settings.person_id else None
-        if record is None or row is None:
-            return []
-        lost = {row.address, *row.aliases} - {record.address, *record.aliases, *row.given_up_addresses}
-        return await self._mark_own_addresses(planned, sorted(lost))
+    async def _mark_lost_addresses(
+        self, accounts: Sequence[PlannedAccount], since: float, *, lacks_records: bool
+    ) -> list[str]:
+        """Mark the addresses that accounts have lost, if the catalogue may not know their next holders."""
+        later, notices = [planned for planned in accounts if planned.at > since], []
+        lacks_records = lacks_records or (bool(later) and await self._has_unrecorded_account(since))
+        for planned in later:
+            record: CatalogueRecord | None = await self.run_in_plan_thread(self.plan.find_account, planned.owner)
+            # In a user directory, the next holder may have no account yet.
+            if record is None or not (lacks_records or record.settings.person_id):
+                continue
+            if (row := await self.accounts.find_account(planned.owner)) is not None:
+                lost = {row.address, *row.aliases} - {record.address, *record.aliases, *row.given_up_addresses}
+                notices += await self._mark_own_addresses(planned, sorted(lost))
+        return notices
+
+    async def _has_unrecorded_account(self, since: float) -> bool:
+        """Tell whether the catalogue has no trace of an account that the database had at a time."""
+
+        def is_any_unrecorded(owners: Sequence[PermanentId]) -> bool:
+            return any(not self.plan.is_gone(owner) and self.plan.find_account(owner) is None for owner in owners)
+
+        after = ""
+        while rows := await self.accounts.list_accounts(after=after):
+            after = rows[-1].address
+            owners = [row.permanent_id for row in rows if row.created_at.timestamp() < since]
+            if await self.run_in_plan_thread(is_any_unrecorded, owners):
+                return True
+        return False
 
     async def _mark_own_addresses(self, planned: PlannedAccount, addresses: Sequence[str]) -> list[str]:
         """Mark addresses whose last holders the catalogue lacks, such as those that an earlier restore had marked."""

@@ -17,7 +17,7 @@ from sora.core.errors import Corrupt
 from sora.core.ids import AccountId, PermanentId
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
-from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
+from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix, read_supplement_key
 from sora.mail.object_labels import LabelledOwner, decode_label
 from sora.mail.rebuild import label_reading
 from sora.mail.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
@@ -56,10 +56,14 @@ class SurveyFindings:
     notices: list[str] = attrs.Factory(list)
     has_unreadable_account: bool = False
     """Whether the record of an account is among the unreadable objects."""
+    absent_records: list[str] = attrs.Factory(list)
+    """A sentence for each record that the catalogue lacks, although it has parts of that account."""
     disputes: list[str] = attrs.Factory(list)
     """Contradictions between objects, which the operator must settle."""
     databases: dict[str, bool] = attrs.Factory(dict)
     """The databases in the catalogue, and whether the accounts of each are complete."""
+    unrecorded: set[str] = attrs.Factory(set)
+    """The earlier databases that have only written supplements, as one does that awaits its review."""
     retired: set[str] = attrs.Factory(set)
     """The databases whose catalogue an earlier run has begun to delete."""
     since: float = float("inf")
@@ -109,8 +113,6 @@ class ObjectSurvey:
         self._accepts_missing_parts = accepts_missing_parts
         self._gaps: set[PermanentId] = set()
         """The accounts of which the catalogue lacks messages for good."""
-        self._absent_records: list[str] = []
-        """The keys of the records that the catalogue lacks, although it has parts of their accounts."""
         self._lost_times: set[tuple[float, ...]] = set()
         self._marked_records: dict[PermanentId, tuple[str, CatalogueRecord]] = {}
         """The latest record of each account that is marked as gone, with its key."""
@@ -132,7 +134,6 @@ class ObjectSurvey:
         for name in self.findings.databases:
             if name != self._database:
                 await self._read_catalogue(name, "accounts")
-        self._report_absent_records()
         return self.findings
 
     async def survey_objects(self) -> SurveyFindings:
@@ -149,8 +150,7 @@ class ObjectSurvey:
         for name in others or databases:
             await self._read_catalogue(name, "accounts")
             await self._read_catalogue(name, "messages")
-        self._report_absent_records()
-        await self._report_absent_parts()
+        await self._report_absent_objects()
         if self.findings.refusals:
             return self.findings
         await self._read_missing_parts()
@@ -168,13 +168,13 @@ class ObjectSurvey:
             await self.late_objects.read_list(self._objects, self.findings.source, until)
         except Corrupt as error:
             self.findings.notices.append(f"{catalogue.SEEN_KEY}: {error}, so bodies that arrived late are not found")
-        if self._gaps or self._absent_records:
+        if self._gaps or self.findings.absent_records:
             until, is_complete = 0.0, False
         self._span = CatalogueSpan(
             self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final, oldest_database
         )
         self._labels = LabelReader(self._plan, self._span, self.findings.source, self._gaps)
-        for name in others or databases:
+        for name in (*(others or databases), *sorted(self.findings.unrecorded)):
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in iterate_object_pages(self._objects):
             await self._survey_page(page)
@@ -193,8 +193,10 @@ class ObjectSurvey:
         """Find the databases in the catalogue, and the records that those of earlier ones lack."""
         databases, retired = self.findings.databases, self.findings.retired
         has_record: dict[tuple[str, AccountId], bool] = {}
+        supplemented: set[str] = set()
         async for page in iterate_object_pages(self._objects, catalogue.PREFIX):
             retired.update(filter(None, (catalogue.read_retirement_key(listed[0]) for listed in page)))
+            supplemented.update(filter(None, (read_supplement_key(listed[0]) for listed in page)))
             for key in filter(None, (catalogue.read_key(listed[0]) for listed in page)):
                 databases[key.database] = databases.get(key.database, False) or key.account is None
                 if key.account is not None:
@@ -203,8 +205,9 @@ class ObjectSurvey:
         retired.discard(self._database)
         for name in retired:
             databases.pop(name, None)
-        self._absent_records = [
-            catalogue.make_account_key(name, account)
+        self.findings.unrecorded = supplemented - {*databases, *retired, self._database}
+        self.findings.absent_records = [
+            f"the catalogue lacks {catalogue.make_account_key(name, account)}, the record of an account"
             for (name, account), has_it in has_record.items()
             if not has_it and name in databases and name != self._database
         ]
@@ -233,12 +236,10 @@ class ObjectSurvey:
             ]
             await self._run_in_thread(self._plan.add_purges, purges)
 
-    def _report_absent_records(self) -> None:
-        for key in sorted(self._absent_records):
-            self._report_absence(None, f"the catalogue lacks {key}, the record of an account")
-
-    async def _report_absent_parts(self) -> None:
-        """Name the parts that records need, if the object store lacks them."""
+    async def _report_absent_objects(self) -> None:
+        """Name the parts that records need, and the records that parts need, if the object store lacks them."""
+        for lack in self.findings.absent_records:
+            self._report_absence(None, lack)
         for owner, address, count, key in await self._run_in_thread(self._plan.summarize_absent_parts):
             lack = f"{address}: the catalogue lacks {key}" + f" and {count - 1:,} more parts" * (count > 1)
             # Contacts sort after messages, and the account's report names those that are given up.

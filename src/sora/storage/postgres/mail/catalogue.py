@@ -19,7 +19,7 @@ from sora.storage.postgres.mail.bodies import LOCATION_COLUMNS
 from sora.storage.postgres.rows import make_value
 from sora.storage.postgres.sql_store import SqlStore
 
-_RECORD_VERSION: Final = 3
+_RECORD_VERSION: Final = 4
 """Part of each account's state, so that a record of an earlier program is written again, also in a rolling upgrade."""
 # The state is JSON in `keys`, because a restore must write it together with the rows of a backup of any schema.
 _STATE: Final = """
