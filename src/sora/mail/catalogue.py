@@ -205,12 +205,6 @@ def make_retirement_key(database: str) -> str:
     return f"{PREFIX}{database}/retired"
 
 
-def read_retirement_key(text: str) -> str | None:
-    """Return the database in a key from `make_retirement_key`; None for other keys."""
-    database = text.removeprefix(PREFIX).partition("/")[0]
-    return database if text == make_retirement_key(database) else None
-
-
 def make_mark_key(database: str) -> str:
     """Return the key of the object that shows whether a database was set back."""
     return f"{PREFIX}{database}/mark"

@@ -42,14 +42,16 @@ class CatalogueMark:
             with suppress(Temporary):
                 await catalogue.rule_out_copy(origin)
 
-    async def give_up_unreadable_mark(self) -> None:
-        """Treat a possible copy as set back if its mark is absent, damaged, or sealed with a key that is missing."""
+    async def give_up_unreadable_mark(self) -> bool:
+        """Treat a possible copy as set back if its mark cannot be read, and return whether that was done."""
         origin = await self.store.catalogue.identify_database()
         try:
             await self._read(origin)
         except (MarkMissing, SealingKeyMissing):
             if await self.store.catalogue.may_be_copy():
                 await self.store.catalogue.advance_mark(origin.name, math.inf)
+                return True
+        return False
 
     async def is_set_back(self, origin: CatalogueOrigin) -> bool:
         """Return whether the object store knows a later state of a database. Nothing is written."""

@@ -24,12 +24,6 @@ def make_supplements_prefix(database: str) -> str:
     return f"{PREFIX}{database}/{SUPPLEMENTS_PART}"
 
 
-def read_supplement_key(text: str) -> str | None:
-    """Return the database in the key of a supplement; None for other keys."""
-    database = text.removeprefix(PREFIX).partition("/")[0]
-    return database if text.startswith(make_supplements_prefix(database)) else None
-
-
 def make_supplement_key(database: str, at: float) -> str:
     """Return a new key. Keys are in the order of their times."""
     return f"{make_supplements_prefix(database)}{int(at):012}-{secrets.token_hex(8)}"

@@ -74,6 +74,17 @@ class SupplementCase(OwnerCase):
 
 
 class RebuildCopyTests(SupplementCase):
+    async def test_labels_and_supplements_of_an_old_copy_take_no_address_from_its_last_holder(self) -> None:
+        await self.catalogue()
+        last_holder = (await self.store.accounts.read_account(ANNA)).permanent_id
+        for old, new in ((ANNA, "free@example.org"), (BOB, ANNA), ("free@example.org", BOB)):
+            self.sql(f"UPDATE addresses SET address = '{new}' WHERE address = '{old}'")  # noqa: S608  all are constants
+        await self.store.catalogue.advance_mark((await self.store.catalogue.identify_database()).name, math.inf)
+        await CatalogueWriter(self.store, self.objects).confirm_origin()
+        await self.copy_for_bob()
+        self.assertEqual(len(await self.rebuild_places()), 2)
+        self.assertEqual((await self.store.accounts.read_account(ANNA)).permanent_id, last_holder)
+
     async def test_copy_from_a_time_in_which_the_database_wrote_no_records_comes_back(self) -> None:
         await self.deliver(SECRET, self.account)
         await self.upload()

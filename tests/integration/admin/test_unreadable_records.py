@@ -9,8 +9,9 @@ from twisted.logger import capturedLogs
 
 from sora.admin.backup import later_mail
 from sora.admin.backup.repository import BackupFailed
+from sora.admin.rebuild import run as rebuild_run
 from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
-from sora.core.errors import AddressPassesOn, Corrupt
+from sora.core.errors import AddressPassesOn, Corrupt, ObjectStoreUnavailable
 from sora.jobs.address_review import AddressReviewer
 from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
@@ -20,6 +21,7 @@ from sora.storage.packing import PackingObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore, SealingKeyMissing
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_backup import ANN, BackupCase
+from tests.integration.admin.test_incomplete_rebuild import add_unclaimed_body
 from tests.integration.admin.test_later_mail import BOB, LaterMailCase
 from tests.integration.admin.test_possible_copies import AGE_MARK
 from tests.integration.admin.test_rebuild import OpenStores
@@ -116,18 +118,28 @@ class UnreadableRecordTests(UnreadableRecordCase):
         plain, lost, kept = self.objects, b"l" * 32, b"k" * 32
         self.objects = SealedObjectStore(plain, KeyRing([lost, kept]), reactor=reactor)
         await self.write_catalogue()
+        await self.objects.put(f"global/00/{'0' * 64}.0", b"later mail", "a label")
         self.objects = SealedObjectStore(plain, KeyRing([kept]), reactor=reactor)
+        await add_unclaimed_body(self.objects)
         with self.assertRaisesRegex(SealingKeyMissing, "put that key into"):
-            await self.import_objects(accepts_missing_parts=True)
+            await self.import_objects()
         server().execute(self.name, AGE_MARK)
         await hold_mail_until_review(self.store, self.objects, reactor)
         with self.assertRaisesRegex(SealingKeyMissing, "all new mail waits.*--accept-missing-parts"):
             await self.import_objects()
         self.assertIn(ANN, await self.list_waiting_addresses())
-        with self.assertRaisesRegex(SealingKeyMissing, "put that key into"):
-            await self.import_objects(accepts_missing_parts=True)
-        self.assertIn("new mail no longer waits", self.shown_problems[0])
+        total = await self.import_objects(accepts_missing_parts=True, owner=ANN)
+        self.assertRegex(" ".join(total.notices), "purged accounts may have returned.*new mail no longer waits")
+        self.assertEqual((total.recovered, total.complete, len(total.problems)), (1, False, 3), total)
         self.assertEqual(await self.list_waiting_addresses(), [])
+
+    async def test_import_that_fails_after_it_has_ended_the_wait_still_gives_its_warnings(self) -> None:
+        await self.set_database_back()
+        await self.objects.delete([self.key])
+        self.patch(rebuild_run, "_survey_and_rebuild", lambda *_, **__: fail(ObjectStoreUnavailable("it is away")))
+        with self.assertRaises(ObjectStoreUnavailable):
+            await self.import_objects(accepts_missing_parts=True)
+        self.assertIn("new mail no longer waits", self.shown_problems[-1])
 
     async def test_copy_whose_mark_is_given_up_is_still_compared_with_the_records(self) -> None:
         await self.pass_addresses_back()

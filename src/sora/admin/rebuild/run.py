@@ -47,6 +47,10 @@ _MISSING_ADVICE: Final = (
     " If these objects are lost for good, or were never written, add `--accept-missing-parts`"
 )
 _UNREADABLE_ADVICE: Final = f"no mail was brought in, and all new mail waits. {RECORD_ADVICE}"
+_LOST_MARK_WARNING: Final = (
+    "the mark of the catalogue is lost, so the database counts as set back. If the whole catalogue is lost,"
+    " deleted mail and purged accounts may have returned: look at `sora-admin accounts list`"
+)
 
 
 @attrs.frozen(kw_only=True)
@@ -94,12 +98,18 @@ class RebuildTotals:
 async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
     """Rebuild everything that the database lacks."""
     store, objects = run.storage.store, run.storage.objects
-    cataloguer, warnings = CatalogueWriter(store, objects, needs_mark=True), []
+    cataloguer, mark = CatalogueWriter(store, objects, needs_mark=True), CatalogueMark(store, objects, needs_mark=True)
+    uses_mark, warnings = run.configuration.catalogue.enabled and not options.dry_run, []
     try:
-        is_new = run.configuration.catalogue.enabled and await _compare_with_mark(run, options, cataloguer)
+        if uses_mark and options.accepts_missing_parts and await mark.give_up_unreadable_mark():
+            warnings.append(_LOST_MARK_WARNING)
+        # Servers defer all mail while the database is new, which its first mark would end.
+        is_new = uses_mark and await mark.has_replaced_lost_database(await cataloguer.read_origin())
+        if uses_mark and not is_new:
+            await cataloguer.confirm_origin()
         if options.accepts_missing_parts and not options.dry_run:
             # This comes first, so that new mail flows again even if no later mail can be read.
-            warnings = await AddressReview(store, objects, run.clock).review_addresses(accepts_missing_parts=True)
+            warnings += await AddressReview(store, objects, run.clock).review_addresses(accepts_missing_parts=True)
         total = await _survey_and_rebuild(run, options, cataloguer, is_new=is_new)
     except SoraError as error:
         # A repetition would not find these again.
@@ -112,25 +122,11 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
     return total
 
 
-async def _compare_with_mark(run: BulkRun, options: RebuildOptions, cataloguer: CatalogueWriter) -> bool:
-    """Let a database learn that it was set back. Returns whether it is empty instead, and has replaced a lost one."""
-    if options.dry_run:
-        return False
-    mark = CatalogueMark(run.storage.store, run.storage.objects, needs_mark=True)
-    if options.accepts_missing_parts:
-        await mark.give_up_unreadable_mark()
-    # Servers defer all mail while the database is new, which its first mark would end.
-    if await mark.has_replaced_lost_database(await cataloguer.read_origin()):
-        return True
-    await cataloguer.confirm_origin()
-    return False
-
-
 async def _advise_on_missing_key(store: MailStore) -> str:
     origin = await store.catalogue.identify_database()
     if origin.needs_review or (origin.mark and await store.catalogue.may_be_copy()):
         return f"all new mail waits. {RECORD_ADVICE}"
-    return "put that key into `storage.sealing.keys`. Without it, no mail can be brought in"
+    return "put that key into `storage.sealing.keys`. To go on without it, `import-s3` needs `--accept-missing-parts`"
 
 
 async def _survey_and_rebuild(
@@ -190,10 +186,8 @@ async def _survey_and_rebuild(
             await _keep_unclaimed(tools, survey_result, unclaimed)
             if survey.late_objects.has_list:
                 await survey.late_objects.write_list(storage.objects)
-            names = (*survey_result.databases, *survey_result.unrecorded, *survey_result.retired)
-            lost_databases = [name for name in names if name != origin.name]
             writes = origin.lost_time is None or run.configuration.catalogue.enabled
-            await _renew_catalogue(tools, cataloguer, survey_result, lost_databases, writes=writes)
+            await _renew_catalogue(tools, cataloguer, survey_result, writes=writes)
             if origin.lost_time is not None:
                 await storage.store.catalogue.forget_lost_time()
             else:
@@ -386,9 +380,10 @@ async def _keep_unclaimed(tools: RebuildTools, findings: SurveyFindings, keys: S
 
 
 async def _renew_catalogue(
-    tools: RebuildTools, cataloguer: CatalogueWriter, findings: SurveyFindings, lost: Sequence[str], *, writes: bool
+    tools: RebuildTools, cataloguer: CatalogueWriter, findings: SurveyFindings, *, writes: bool
 ) -> None:
     """Write the catalogue of this database, and delete those of lost databases. What was deleted there stays so."""
+    lost = findings.replaced
     if not lost and not (tools.lost_time and findings.databases):
         return
     if writes:

@@ -14,12 +14,13 @@ import attrs
 
 from sora import aio
 from sora.core.errors import Corrupt
-from sora.core.ids import AccountId, PermanentId
+from sora.core.ids import PermanentId
 from sora.mail import catalogue
 from sora.mail.catalogue import CatalogueKey, CatalogueRecord
-from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix, read_supplement_key
+from sora.mail.catalogue_supplements import decode_supplement, make_supplements_prefix
 from sora.mail.object_labels import LabelledOwner, decode_label
 from sora.mail.rebuild import label_reading
+from sora.mail.rebuild.catalogue_listing import CatalogueListing, list_catalogue
 from sora.mail.rebuild.label_reading import CatalogueSpan, LabelReader, ListedObject
 from sora.mail.rebuild.late_objects import LateObjectFinder, may_have_bodies
 from sora.mail.rebuild.plan import RebuildPlan, StrayBody
@@ -62,10 +63,8 @@ class SurveyFindings:
     """Contradictions between objects, which the operator must settle."""
     databases: dict[str, bool] = attrs.Factory(dict)
     """The databases in the catalogue, and whether the accounts of each are complete."""
-    unrecorded: set[str] = attrs.Factory(set)
-    """The earlier databases that have only written supplements, as one does that awaits its review."""
-    retired: set[str] = attrs.Factory(set)
-    """The databases whose catalogue an earlier run has begun to delete."""
+    replaced: list[str] = attrs.Factory(list)
+    """The other databases whose objects a complete rebuild deletes."""
     since: float = float("inf")
     """The catalogue knows nothing of objects that were stored before this time."""
     is_final: bool = False
@@ -129,20 +128,19 @@ class ObjectSurvey:
 
     async def survey_accounts(self) -> SurveyFindings:
         """Read only the records of accounts in the catalogues of earlier databases. Raises as `survey_objects`."""
-        await self._list_databases()
+        listing = await self._list_databases()
         await self._read_marks()
-        for name in self.findings.databases:
-            if name != self._database:
-                await self._read_catalogue(name, "accounts")
+        for name in listing.list_sources():
+            await self._read_catalogue(name, "accounts")
         return self.findings
 
     async def survey_objects(self) -> SurveyFindings:
         """Read the whole object store. Raises `ObjectStoreUnavailable`."""
-        await self._list_databases()
+        listing = await self._list_databases()
         databases = self.findings.databases
         # The catalogue of the present database is needed only if there is no other: the database itself has this data,
         # unless it was restored to an earlier moment.
-        others = [name for name in databases if name != self._database]
+        others = listing.list_sources()
         self.findings.source = " ".join(sorted(others or databases))
         await self._read_marks()
         unclaimed = await self._read_object((catalogue.UNCLAIMED_KEY, 0, 0.0)) or b""
@@ -157,7 +155,8 @@ class ObjectSurvey:
         await self._report_disputed_accounts()
         oldest_database = self.findings.since
         with suppress(ValueError, Corrupt):
-            self.findings.since = min(self.findings.since, float(await self._objects.get(catalogue.SINCE_KEY) or "inf"))
+            since = await self._unseal(self._objects.get(catalogue.SINCE_KEY))
+            self.findings.since = min(self.findings.since, float(since or "inf"))
         until = (
             await self._run_in_thread(self._plan.find_latest_time) - 2 * self._interval - label_reading.UPLOAD_MARGIN
         )
@@ -165,7 +164,7 @@ class ObjectSurvey:
         until, self.findings.is_final = max([until, *ends.values()]), bool(ends) and all(ends.values())
         is_complete = bool(databases) and all(databases[name] for name in others or databases)
         try:
-            await self.late_objects.read_list(self._objects, self.findings.source, until)
+            await self._unseal(self.late_objects.read_list(self._objects, self.findings.source, until))
         except Corrupt as error:
             self.findings.notices.append(f"{catalogue.SEEN_KEY}: {error}, so bodies that arrived late are not found")
         if self._gaps or self.findings.absent_records:
@@ -173,8 +172,14 @@ class ObjectSurvey:
         self._span = CatalogueSpan(
             self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final, oldest_database
         )
-        self._labels = LabelReader(self._plan, self._span, self.findings.source, self._gaps)
-        for name in (*(others or databases), *sorted(self.findings.unrecorded)):
+        self._labels = LabelReader(
+            self._plan,
+            self._span,
+            self.findings.source,
+            self._gaps,
+            has_old_addresses=listing.may_have_labels_of_old_copy(),
+        )
+        for name in (*(others or databases), *listing.list_unrecorded()):
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in iterate_object_pages(self._objects):
             await self._survey_page(page)
@@ -189,28 +194,25 @@ class ObjectSurvey:
         elif self.findings.objects and not await self._run_in_thread(self._plan.find_latest_time):
             self.findings.notices.append("the catalogue describes no account, so settings and later moves are unknown")
 
-    async def _list_databases(self) -> None:
-        """Find the databases in the catalogue, and the records that those of earlier ones lack."""
-        databases, retired = self.findings.databases, self.findings.retired
-        has_record: dict[tuple[str, AccountId], bool] = {}
-        supplemented: set[str] = set()
-        async for page in iterate_object_pages(self._objects, catalogue.PREFIX):
-            retired.update(filter(None, (catalogue.read_retirement_key(listed[0]) for listed in page)))
-            supplemented.update(filter(None, (read_supplement_key(listed[0]) for listed in page)))
-            for key in filter(None, (catalogue.read_key(listed[0]) for listed in page)):
-                databases[key.database] = databases.get(key.database, False) or key.account is None
-                if key.account is not None:
-                    account = key.database, key.account
-                    has_record[account] = has_record.get(account, False) or key.uid_validity is None
-        retired.discard(self._database)
-        for name in retired:
-            databases.pop(name, None)
-        self.findings.unrecorded = supplemented - {*databases, *retired, self._database}
-        self.findings.absent_records = [
-            f"the catalogue lacks {catalogue.make_account_key(name, account)}, the record of an account"
-            for (name, account), has_it in has_record.items()
-            if not has_it and name in databases and name != self._database
-        ]
+    async def _list_databases(self) -> CatalogueListing:
+        listing = await list_catalogue(self._objects, self._database)
+        self.findings.databases = {
+            name: one.is_whole
+            for name, one in listing.databases.items()
+            if one.has_catalogue and (name == self._database or not one.is_retired)
+        }
+        self.findings.replaced = listing.list_replaced()
+        self.findings.absent_records = listing.describe_absent_records()
+        return listing
+
+    async def _unseal(self, reading: Awaitable[T]) -> T:
+        """Return what is read. If the operator accepts losses, an object whose key is missing counts as damaged."""
+        try:
+            return await reading
+        except SealingKeyMissing as error:
+            if self._accepts_missing_parts:
+                raise Corrupt(str(error)) from None
+            raise
 
     async def _survey_page(self, page: Sequence[ListedObject]) -> None:
         """Survey the single bodies and the packs among some objects."""
@@ -274,7 +276,8 @@ class ObjectSurvey:
     async def _read_end(self, database: str) -> float:
         """Return when a database's final catalogue was written; 0 if it has none."""
         try:
-            return float(await self._objects.get(catalogue.make_completion_key(database)) or 0)
+            end = await self._unseal(self._objects.get(catalogue.make_completion_key(database)))
+            return float(end or 0)
         except (ValueError, Corrupt):
             return 0.0
 
@@ -283,7 +286,7 @@ class ObjectSurvey:
 
         async def contents(body: ListedObject) -> list[packs.PackedBody]:
             try:
-                return await self._objects.list_packed_bodies(body[0])
+                return await self._unseal(self._objects.list_packed_bodies(body[0]))
             except Corrupt as error:
                 self.findings.unreadable.append(f"{body[0]}: {error}")
                 return []
@@ -302,13 +305,9 @@ class ObjectSurvey:
     async def _read_catalogue(self, database: str, kind: str) -> None:
         async def read_or_return_error(listed: ListedObject) -> bytes | Corrupt | None:
             try:
-                return await self._objects.get(listed[0])
+                return await self._unseal(self._objects.get(listed[0]))
             except Corrupt as error:
                 return error
-            except SealingKeyMissing as error:
-                if not self._accepts_missing_parts:
-                    raise
-                return Corrupt(str(error))
 
         async for page in iterate_object_pages(self._objects, f"{catalogue.PREFIX}{database}/{kind}/"):
             known = [listed for listed in page if catalogue.read_key(listed[0])]
@@ -363,7 +362,7 @@ class ObjectSurvey:
 
     async def _read_object(self, listed: ListedObject) -> bytes | None:
         try:
-            return await self._objects.get(listed[0])
+            return await self._unseal(self._objects.get(listed[0]))
         except Corrupt as error:
             self.findings.unreadable.append(f"{listed[0]}: {error}")
             return None
@@ -468,6 +467,9 @@ class ObjectSurvey:
         bodies_to_read = await self._choose_labels(page, matched, late)
         labels = await self._ask_for_each(bodies_to_read, lambda listed: self._read_label(listed[0], labels_by_key))
         for listed, text in zip(bodies_to_read, labels, strict=True):
+            if isinstance(text, Corrupt):
+                self.findings.unreadable.append(f"{listed[0]}: {text}")
+                continue
             if text == UPLOAD_LABEL:
                 continue
             places, owners = decode_label(text or "")
@@ -521,5 +523,8 @@ class ObjectSurvey:
             lost is None or lost.since - label_reading.STORE_SKEW < modified < lost.until + label_reading.STORE_SKEW
         )
 
-    async def _read_label(self, key: str, labels_by_key: Mapping[str, str]) -> str | None:
-        return labels_by_key[key] if key in labels_by_key else await self._objects.read_label(key)
+    async def _read_label(self, key: str, labels_by_key: Mapping[str, str]) -> str | Corrupt | None:
+        try:
+            return labels_by_key[key] if key in labels_by_key else await self._unseal(self._objects.read_label(key))
+        except Corrupt as error:
+            return error
