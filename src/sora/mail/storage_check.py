@@ -216,6 +216,9 @@ class StorageCheck:
         if key == catalogue.make_mark_key(match[1]):
             return True
         self._origin = self._origin or await self._origins.identify_database()
+        if self._origin.needs_review:
+            # Only a former catalogue knows the last addresses.
+            return True
         lost = self._origin.lost_time
         # All objects of a former catalogue become orphans together, because a rebuild refuses one with gaps.
         return lost is None or match[1] == self._origin.name or lost.until >= self._now() - ORPHAN_AGE

@@ -74,16 +74,15 @@ class SupplementCase(OwnerCase):
 
 
 class RebuildCopyTests(SupplementCase):
-    async def test_labels_and_supplements_of_an_old_copy_take_no_address_from_its_last_holder(self) -> None:
+    async def test_address_is_given_up_if_a_label_and_a_record_name_different_holders(self) -> None:
         await self.catalogue()
-        last_holder = (await self.store.accounts.read_account(ANNA)).permanent_id
-        for old, new in ((ANNA, "free@example.org"), (BOB, ANNA), ("free@example.org", BOB)):
+        for old, new in ((ANNA, "free@example.org"), (BOB, ANNA)):
             self.sql(f"UPDATE addresses SET address = '{new}' WHERE address = '{old}'")  # noqa: S608  all are constants
-        await self.store.catalogue.advance_mark((await self.store.catalogue.identify_database()).name, math.inf)
-        await CatalogueWriter(self.store, self.objects).confirm_origin()
-        await self.copy_for_bob()
-        self.assertEqual(len(await self.rebuild_places()), 2)
-        self.assertEqual((await self.store.accounts.read_account(ANNA)).permanent_id, last_holder)
+        await self.deliver(SECRET, self.bob)
+        await self.upload()
+        self.assertIn(f"{ANNA} may have passed", " ".join(await self.lose_and_rebuild()))
+        self.assertEqual(len(self.sql(PLACES)), 1)
+        self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), [ANNA])
 
     async def test_copy_from_a_time_in_which_the_database_wrote_no_records_comes_back(self) -> None:
         await self.deliver(SECRET, self.account)

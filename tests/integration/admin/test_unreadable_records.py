@@ -1,5 +1,6 @@
 """A database that was set back takes no mail while the record of an account is damaged or absent."""
 
+import time
 from functools import partial
 from unittest import skipIf
 
@@ -16,6 +17,7 @@ from sora.jobs.address_review import AddressReviewer
 from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.mail.storage_check import StorageCheck
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
 from sora.storage.seal import KeyRing, SealedObjectStore, SealingKeyMissing
@@ -157,6 +159,18 @@ class UnreadableRecordTests(UnreadableRecordCase):
         await hold_mail_until_review(self.store, self.objects, reactor)
         self.assertEqual(await self.run_review(), "")
         self.assertEqual(await self.list_waiting_addresses(), [])
+
+    async def test_former_catalogue_is_no_orphan_while_mail_waits_for_the_review(self) -> None:
+        await self.set_database_back()
+
+        async def list_orphans() -> list[str]:
+            objects, later = PackingObjectStore(self.objects), time.time() + 7 * 86_400
+            check = StorageCheck(self.store.checks, objects, now=lambda: later, origins=self.store.catalogue)
+            return [finding.where async for finding in check.list_findings()]
+
+        self.assertNotIn(self.key, await list_orphans())
+        await self.run_review()
+        self.assertIn(self.key, await list_orphans())
 
     async def test_saving_a_database_that_awaits_its_review_supersedes_no_record(self) -> None:
         await self.set_database_back()

@@ -12,16 +12,13 @@ from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 
 @attrs.define
 class ListedDatabase:
-    """What the object store has of one database. Times are those of storing."""
+    """What the object store has of one database."""
 
     is_whole: bool = False
     """Whether its catalogue describes every account."""
     is_retired: bool = False
     """Whether a rebuild has begun to delete its catalogue."""
     has_supplements: bool = False
-    marked_at: float = 0.0
-    recorded_at: float = 0.0
-    """The time of its latest record."""
     accounts_with_record: set[AccountId] = attrs.Factory(set)
     accounts_with_parts: set[AccountId] = attrs.Factory(set)
 
@@ -30,17 +27,15 @@ class ListedDatabase:
         """Whether it has more than a mark and supplements. One that awaits its review has not."""
         return bool(self.is_whole or self.accounts_with_record or self.accounts_with_parts)
 
-    def add_key(self, name: str, text: str, modified: float) -> None:
+    def add_key(self, name: str, text: str) -> None:
         """Note an object below the prefix of the database `name`."""
         if (key := catalogue.read_key(text)) is None:
             self.is_retired |= text == catalogue.make_retirement_key(name)
             self.has_supplements |= text.startswith(make_supplements_prefix(name))
-            self.marked_at = modified if text == catalogue.make_mark_key(name) else self.marked_at
         elif key.account is None:
             self.is_whole = True
         elif key.uid_validity is None:
             self.accounts_with_record.add(key.account)
-            self.recorded_at = max(self.recorded_at, modified)
         else:
             self.accounts_with_parts.add(key.account)
 
@@ -78,24 +73,12 @@ class CatalogueListing:
             for account in sorted(one.accounts_with_parts - one.accounts_with_record)
         ]
 
-    def may_have_labels_of_old_copy(self) -> bool:
-        """Tell whether a database has replaced another, and was lost before it had recorded all its accounts.
-
-        If it was an old copy, its labels and supplements name accounts by addresses that these had given up.
-        """
-        earlier = self.earlier.values()
-        return any(
-            0 < max((other.recorded_at for other in earlier if other is not one), default=0) <= one.marked_at
-            for one in earlier
-            if not one.is_whole
-        )
-
 
 async def list_catalogue(objects: ObjectStore, present: str) -> CatalogueListing:
     """List the catalogue for the database `present`. Raises `ObjectStoreUnavailable`."""
     databases = defaultdict[str, ListedDatabase](ListedDatabase)
     async for page in iterate_object_pages(objects, catalogue.PREFIX):
-        for key, _, modified in page:
+        for key, _, _ in page:
             name = key.removeprefix(catalogue.PREFIX).partition("/")[0]
-            databases[name].add_key(name, key, modified)
+            databases[name].add_key(name, key)
     return CatalogueListing(present, dict(databases))

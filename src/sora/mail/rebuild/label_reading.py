@@ -63,20 +63,8 @@ class CatalogueSpan:
 class LabelReader:
     """Adds the mail that labels prove to a plan."""
 
-    def __init__(
-        self,
-        plan: RebuildPlan,
-        span: CatalogueSpan,
-        source: str,
-        gaps: Container[PermanentId] = (),
-        *,
-        has_old_addresses: bool = False,
-    ) -> None:
-        """`source` names the databases whose catalogue the plan has. It lacks messages of the accounts in `gaps`.
-
-        `has_old_addresses`: a label may be newer than a record, and still have an older address.
-        """
-        self._has_old_addresses = has_old_addresses
+    def __init__(self, plan: RebuildPlan, span: CatalogueSpan, source: str, gaps: Container[PermanentId] = ()) -> None:
+        """`source` names the databases whose catalogue the plan has. It lacks messages of the accounts in `gaps`."""
         self._plan = plan
         self._span = span
         self._source = source
@@ -232,9 +220,9 @@ class LabelReader:
         return named.permanent_id or derive_owner(f"{self._source}/{named.address}")
 
     def _note_address(self, named: LabelledOwner, owner: PermanentId, modified: float) -> None:
-        if named.address and not (self._has_old_addresses and self._plan.find_account(owner) is not None):
+        if named.address:
             # Only a label with an id can take an address from an account of the catalogue.
-            self._plan.add_name(named.address, owner, modified if named.permanent_id else 0.0)
+            self._plan.add_labelled_name(named.address, owner, modified if named.permanent_id else 0.0)
 
 
 def _names_as_deleted(record: CatalogueRecord, key: str, modified: float) -> bool:

@@ -59,6 +59,10 @@ _MAILBOX_STATEMENT: Final = """
 INSERT INTO boxes VALUES (?, ?, ?, ?, ?, ?, ?)
     ON CONFLICT DO UPDATE SET uid_next = max(uid_next, excluded.uid_next), modseq = max(modseq, excluded.modseq)
 """
+_LAST_RECORDED_HOLDER_STATEMENT: Final = """
+SELECT owner, n.at FROM names AS n JOIN accounts USING (owner)
+ WHERE address = ? AND NOT is_deleted AND NOT is_released ORDER BY n.at DESC LIMIT 1
+"""
 # The first row of each account has its latest primary address.
 _NAMES_STATEMENT: Final = """
 SELECT owner, address, is_last_holder, at
@@ -151,6 +155,18 @@ class RebuildPlan:
         """Record that an account had an address at some time. One that it had released yields to any other holder."""
         released = find_released_address(address)
         self._database.execute(_NAME_STATEMENT, (released or address, owner, at, is_primary, released is not None))
+
+    def add_labelled_name(self, address: str, owner: PermanentId, at: float) -> None:
+        """Add the address in a label. If that takes it from another account of the catalogue, it counts as given up.
+
+        An old copy of the database writes new labels with old addresses, so only the operator can tell who is right.
+        """
+        last = self._database.execute(_LAST_RECORDED_HOLDER_STATEMENT, (address,)).fetchone()
+        if last is not None and last[0] != owner and last[1] <= at and (record := self.find_account(owner)) is not None:
+            given_up = tuple(sorted({*record.settings.given_up_addresses, address}))
+            record = attrs.evolve(record, settings=attrs.evolve(record.settings, given_up_addresses=given_up))
+            self._database.execute("UPDATE accounts SET record = ? WHERE owner = ?", (encode_record(record), owner))
+        self.add_name(address, owner, at)
 
     def add_gone(self, marks: Sequence[tuple[str, float]]) -> None:
         """Record accounts that were deleted for good, each with the time of its mark, before any account is added."""

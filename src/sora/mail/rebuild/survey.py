@@ -172,13 +172,7 @@ class ObjectSurvey:
         self._span = CatalogueSpan(
             self.findings.since, until, is_complete, tuple(self._lost_times), self.findings.is_final, oldest_database
         )
-        self._labels = LabelReader(
-            self._plan,
-            self._span,
-            self.findings.source,
-            self._gaps,
-            has_old_addresses=listing.may_have_labels_of_old_copy(),
-        )
+        self._labels = LabelReader(self._plan, self._span, self.findings.source, self._gaps)
         for name in (*(others or databases), *listing.list_unrecorded()):
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in iterate_object_pages(self._objects):
