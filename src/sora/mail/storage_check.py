@@ -202,6 +202,9 @@ class StorageCheck:
                 slot = find_slot(ref.object_key)
                 named.add(ref.object_key if slot is None else slot.pack)
         old = [key for key, _, modified in listed if key in sizes and key not in named and modified < before]
+        if old and self._origins is not None and (await self._origins.identify_database()).needs_review:
+            # The operator has not yet seen what the database lacks, and the review needs the former catalogue.
+            old = []
         known_keys: Deferred[set[str]] | None = self._audit.find_known_keys(old) if old else None
         for key in sorted(set(old) - (await known_keys if known_keys is not None else set())):
             findings.append(CheckFinding("object-orphan", key, f"no body names this object of {sizes[key]} octets"))
@@ -216,9 +219,6 @@ class StorageCheck:
         if key == catalogue.make_mark_key(match[1]):
             return True
         self._origin = self._origin or await self._origins.identify_database()
-        if self._origin.needs_review:
-            # Only a former catalogue knows the last addresses.
-            return True
         lost = self._origin.lost_time
         # All objects of a former catalogue become orphans together, because a rebuild refuses one with gaps.
         return lost is None or match[1] == self._origin.name or lost.until >= self._now() - ORPHAN_AGE

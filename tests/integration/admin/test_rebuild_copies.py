@@ -13,7 +13,7 @@ from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.mail import catalogue_writer
-from sora.mail.catalogue import PREFIX
+from sora.mail.catalogue import PREFIX, make_account_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import LostMailbox, MailboxImporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
@@ -74,15 +74,42 @@ class SupplementCase(OwnerCase):
 
 
 class RebuildCopyTests(SupplementCase):
-    async def test_address_is_given_up_if_a_label_and_a_record_name_different_holders(self) -> None:
+    async def label_bob_as_anna(self) -> None:
+        """Let a label give Bob the address that the catalogue and an older label have for Anna."""
+        await self.deliver(make_message(1), self.account)
+        await self.upload()
         await self.catalogue()
         for old, new in ((ANNA, "free@example.org"), (BOB, ANNA)):
             self.sql(f"UPDATE addresses SET address = '{new}' WHERE address = '{old}'")  # noqa: S608  all are constants
         await self.deliver(SECRET, self.bob)
         await self.upload()
+
+    async def test_address_is_given_up_if_a_label_and_a_record_name_different_holders(self) -> None:
+        await self.label_bob_as_anna()
         self.assertIn(f"{ANNA} may have passed", " ".join(await self.lose_and_rebuild()))
-        self.assertEqual(len(self.sql(PLACES)), 1)
+        self.assertEqual(len(self.sql(PLACES)), 2)
         self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), [ANNA])
+
+    async def test_account_that_was_made_in_advance_with_a_disputed_address_inherits_no_mail(self) -> None:
+        await self.label_bob_as_anna()
+        self.lose_database()
+        await self.store.accounts.create(ANNA, "hash", [NewMailbox("INBOX")])
+        await self.rebuild()
+        self.assertEqual([place.partition("-")[0] for (place,) in self.sql(PLACES)], ["recovered"] * 2)
+
+    async def lose_record_and_rebuild(self, account: AccountId) -> list[str]:
+        """Return the addresses that are given up afterwards."""
+        await self.label_bob_as_anna()
+        await self.objects.delete([make_account_key((await self.store.catalogue.identify_database()).name, account)])
+        self.lose_database()
+        await self.rebuild(accepts_missing_parts=True)
+        return await self.store.accounts.list_given_up_addresses(limit=9)
+
+    async def test_address_of_two_labels_is_given_up_if_the_record_of_the_first_holder_is_lost(self) -> None:
+        self.assertEqual(await self.lose_record_and_rebuild(self.account), [ANNA])
+
+    async def test_address_of_two_labels_is_given_up_if_the_record_of_the_second_holder_is_lost(self) -> None:
+        self.assertEqual(await self.lose_record_and_rebuild(self.bob), [ANNA])
 
     async def test_copy_from_a_time_in_which_the_database_wrote_no_records_comes_back(self) -> None:
         await self.deliver(SECRET, self.account)

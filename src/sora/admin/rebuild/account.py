@@ -5,6 +5,8 @@ from contextlib import suppress
 from datetime import datetime
 from typing import Final
 
+import attrs
+
 from sora.admin.migration.batches import is_fatal
 from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.rebuild.mailboxes import PROGRESS_ENTRY, MailboxRebuilder, MessagePlace
@@ -222,8 +224,9 @@ class AccountRebuild:
         return row
 
     async def _may_inherit(self, row: AccountRow, record: CatalogueRecord | None) -> bool:
-        """Tell whether a new account may be the person of a record. After a restore, that needs a proof."""
-        needs_proof = self._tools.lost_time is not None
+        """Tell whether a new account may be the person of a record. A restore or a given-up address asks for proof."""
+        is_given_up = self._planned.address in self._planned.list_given_up_addresses(record)
+        needs_proof = is_given_up or self._tools.lost_time is not None
         if record is None:
             return not needs_proof
         present, former = await read_settings(self._tools.store, row), record.settings
@@ -263,6 +266,7 @@ class AccountRebuild:
         if is_suspended or is_parked:
             await store.accounts.set_status(row.id, AccountStatus.SUSPENDED)
         settings = AccountSettings() if record is None else record.settings
+        settings = attrs.evolve(settings, given_up_addresses=self._planned.list_given_up_addresses(record))
         aliases = [alias for alias in self._planned.aliases if alias != row.address]
         if record is not None and tools.lost_time is not None and not is_parked:
             # An empty account of the backup may have been renamed since.

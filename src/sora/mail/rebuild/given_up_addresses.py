@@ -39,7 +39,7 @@ class GivenUpAddressMarker:
             if record is not None and not record.permanent_id:
                 # The holder of its address may be the same account.
                 continue
-            given_up = () if record is None else record.settings.given_up_addresses
+            given_up = planned.list_given_up_addresses(record)
             for address in planned.last_addresses:
                 try:
                     notices += await self.mark_holder(planned, address, is_undecided=address in given_up)

@@ -26,6 +26,7 @@ CREATE INDEX purges_owner ON purges (owner);
 CREATE TABLE names (address TEXT, owner TEXT, at REAL, is_primary INTEGER, is_released INTEGER,
                     PRIMARY KEY (address, owner));
 CREATE INDEX names_owner ON names (owner);
+CREATE TABLE disputed (address TEXT PRIMARY KEY);
 CREATE TABLE boxes (owner TEXT, uid_validity INTEGER, name TEXT, special_use TEXT, uid_next INTEGER, modseq INTEGER,
                     id INTEGER, PRIMARY KEY (owner, uid_validity));
 CREATE INDEX boxes_validity ON boxes (uid_validity);
@@ -63,6 +64,11 @@ _LAST_RECORDED_HOLDER_STATEMENT: Final = """
 SELECT owner, n.at FROM names AS n JOIN accounts USING (owner)
  WHERE address = ? AND NOT is_deleted AND NOT is_released ORDER BY n.at DESC LIMIT 1
 """
+_DISPUTE_SHARED_STATEMENT: Final = """
+INSERT OR IGNORE INTO disputed
+SELECT address FROM names LEFT JOIN accounts USING (owner)
+ WHERE NOT coalesce(is_deleted, false) AND NOT is_released GROUP BY address HAVING count(*) > 1
+"""
 # The first row of each account has its latest primary address.
 _NAMES_STATEMENT: Final = """
 SELECT owner, address, is_last_holder, at
@@ -90,6 +96,12 @@ class PlannedAccount:
     """False if another account has had that address since."""
     at: float
     """When it was last seen with that address, in seconds since 1970."""
+    disputed_addresses: tuple[str, ...] = ()
+    """Those of its last addresses that another account may have had after it."""
+
+    def list_given_up_addresses(self, record: CatalogueRecord | None) -> list[str]:
+        """Return the addresses about which the operator must decide. `record` is that of the account."""
+        return sorted({*self.disputed_addresses, *(() if record is None else record.settings.given_up_addresses)})
 
     @property
     def last_addresses(self) -> tuple[str, ...]:
@@ -157,16 +169,18 @@ class RebuildPlan:
         self._database.execute(_NAME_STATEMENT, (released or address, owner, at, is_primary, released is not None))
 
     def add_labelled_name(self, address: str, owner: PermanentId, at: float) -> None:
-        """Add the address in a label. If that takes it from another account of the catalogue, it counts as given up.
+        """Add the address in a label. If that takes it from another account of the catalogue, it is disputed.
 
         An old copy of the database writes new labels with old addresses, so only the operator can tell who is right.
         """
         last = self._database.execute(_LAST_RECORDED_HOLDER_STATEMENT, (address,)).fetchone()
-        if last is not None and last[0] != owner and last[1] <= at and (record := self.find_account(owner)) is not None:
-            given_up = tuple(sorted({*record.settings.given_up_addresses, address}))
-            record = attrs.evolve(record, settings=attrs.evolve(record.settings, given_up_addresses=given_up))
-            self._database.execute("UPDATE accounts SET record = ? WHERE owner = ?", (encode_record(record), owner))
+        if last is not None and last[0] != owner and last[1] <= at and self.find_account(owner) is not None:
+            self._database.execute("INSERT OR IGNORE INTO disputed VALUES (?)", (address,))
         self.add_name(address, owner, at)
+
+    def dispute_shared_addresses(self) -> None:
+        """Dispute each address that several accounts have had, because the records that would decide it are lost."""
+        self._database.execute(_DISPUTE_SHARED_STATEMENT)
 
     def add_gone(self, marks: Sequence[tuple[str, float]]) -> None:
         """Record accounts that were deleted for good, each with the time of its mark, before any account is added."""
@@ -336,6 +350,10 @@ class RebuildPlan:
         planned = [
             PlannedAccount(owner, address, tuple(alias for alias, is_own, _ in others if is_own), is_own, at)
             for owner, ((address, is_own, at), *others) in accounts.items()
+        ]
+        disputed = set(self._list_column("SELECT address FROM disputed"))
+        planned = [
+            attrs.evolve(one, disputed_addresses=tuple(disputed.intersection(one.last_addresses))) for one in planned
         ]
         return sorted(planned, key=lambda account: account.address)
 

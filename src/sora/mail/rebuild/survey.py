@@ -177,6 +177,8 @@ class ObjectSurvey:
             await self._read_supplements(name, ends.get(name, 0.0))
         async for page in iterate_object_pages(self._objects):
             await self._survey_page(page)
+        if self.findings.absent_records or self.findings.has_unreadable_account:
+            await self._run_in_thread(self._plan.dispute_shared_addresses)
         if self._lost_time is None and not others:
             await self._report_missing_catalogue()
         return self.findings
