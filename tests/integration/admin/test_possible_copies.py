@@ -259,6 +259,11 @@ class PossibleCopyTests(LaterMailCase):
         await self.run_command("import-s3")
         await self.run_command(*suspend)
 
+    async def test_command_discards_no_orphans_of_an_old_copy_that_no_server_has_seen(self) -> None:
+        await self.objects.put(make_mark_key(await self.write_catalogue()), b"99999999999.0")
+        server().execute(self.name, AGE_MARK)
+        self.assertIn("import-s3", await self.run_command("check", "--repair", "--discard-orphans", code=75))
+
     def check_addresses_without_objects(self, error: ConfigurationInvalid) -> "Deferred[None]":
         open_objects = mock.Mock(side_effect=error)
         lookup = OwnUnreviewedLookup(self.store, open_objects, reactor, needs_mark=True, is_serving=False)

@@ -96,6 +96,15 @@ class RebuildCopyTests(SupplementCase):
         await self.store.accounts.create(ANNA, "hash", [NewMailbox("INBOX")])
         await self.rebuild()
         self.assertEqual([place.partition("-")[0] for (place,) in self.sql(PLACES)], ["recovered"] * 2)
+        self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), [ANNA])
+
+    async def test_disputed_address_that_a_restored_account_gets_as_a_later_one_is_given_up(self) -> None:
+        await self.label_bob_as_anna()
+        self.sql("UPDATE addresses SET address = 'earlier@example.org' WHERE address = 'anna@example.org'")
+        self.sql("DELETE FROM messages; DELETE FROM bodies; UPDATE accounts SET created_at = '2000-01-01'")
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time() - 3_600})
+        await self.rebuild()
+        self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), [ANNA])
 
     async def lose_record_and_rebuild(self, account: AccountId) -> list[str]:
         """Return the addresses that are given up afterwards."""

@@ -129,7 +129,7 @@ class AccountRebuild:
             return
         for address in await add_later_addresses(tools.store.accounts, self._planned, record, row):
             self._report.remarks.append(f"it has the later address {address} as an alias")
-            if address in record.settings.given_up_addresses:
+            if address in self._planned.list_given_up_addresses(record):
                 self._report.add_problem(row.address, describe_given_up_address(address))
         await self._write_progress(tools.source)
 

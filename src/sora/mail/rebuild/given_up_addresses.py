@@ -46,10 +46,22 @@ class GivenUpAddressMarker:
                 except ConfigurationInvalid as error:
                     notices.append(f"{address} was last {planned.address}'s, but another cell has it now: {error}")
             notices += await self._mark_own_addresses(planned, given_up)
+        for address in sorted(address for planned in accounts for address in planned.disputed_addresses):
+            notices += await self._mark_disputed_address(address)
         # Those whose next holder is known have a notice with that name by now.
         if self.lost_time is not None:
             notices += await self._mark_lost_addresses(accounts, self.lost_time.since, lacks_records=lacks_records)
         return notices
+
+    async def _mark_disputed_address(self, address: str) -> list[str]:
+        """Mark it for whoever has it now, since a review or the operator has given it without knowing the dispute."""
+        try:
+            holder = await self.accounts.read_account(address)
+        except (AccountElsewhere, NoSuchAccount):
+            return []
+        if address in holder.given_up_addresses or not await self.accounts.mark_given_up(holder.id, address):
+            return []
+        return [f"{holder.address}: {describe_given_up_address(address)}"]
 
     async def _mark_lost_addresses(
         self, accounts: Sequence[PlannedAccount], since: float, *, lacks_records: bool

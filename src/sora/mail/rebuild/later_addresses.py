@@ -10,7 +10,7 @@ from sora.storage.interfaces.accounts import AccountRow, AccountStatus, AccountS
 
 def list_later_addresses(planned: PlannedAccount, record: CatalogueRecord, row: AccountRow) -> list[str]:
     """Return the last addresses of an account that it lacks in the database."""
-    lacking = {record.address, *record.aliases} - {row.address, *row.aliases}
+    lacking = {record.address, *record.aliases, *planned.disputed_addresses} - {row.address, *row.aliases}
     return [address for address in planned.last_addresses if address in lacking]
 
 
@@ -26,6 +26,6 @@ async def add_later_addresses(
         with suppress(AccountExists):
             await accounts.add_alias(row.id, address)
             added.append(address)
-            if address in record.settings.given_up_addresses:
+            if address in planned.list_given_up_addresses(record):
                 await accounts.mark_given_up(row.id, address)
     return added

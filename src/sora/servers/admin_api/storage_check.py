@@ -104,6 +104,9 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
 @OPERATIONS.add("POST", "/check", in_domain=False)
 async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> CheckedPart:
     """Check one part, and repair what can be repaired."""
+    if command.discard_orphans:
+        # To an old copy or an empty database, all later mail looks like orphans.
+        await caller.services.store.accounts.check_addresses()
     check = make_storage_check(caller, contents=command.contents)
     findings, position = await _check_part(caller, check, command)
     mended = [(finding, await check.repair(finding, discard_orphans=command.discard_orphans)) for finding in findings]
