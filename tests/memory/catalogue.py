@@ -39,7 +39,7 @@ class MemoryCatalogue:
         if name != self._origin.name:
             return None
         if found > self._mark:
-            lost = LostTime(self._mark, self._state.seconds(), name)
+            lost = LostTime(self._mark, self._state.seconds(), name, self._mark)
             self._origin = CatalogueOrigin(secrets.token_hex(16), self._origin.since, lost, needs_review=True)
             self._noted.clear()
             return None

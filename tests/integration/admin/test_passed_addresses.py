@@ -1,5 +1,6 @@
 """After a restore, mail does not reach somebody whose address had passed to another account."""
 
+import time
 from unittest import skipIf
 
 import attrs
@@ -22,6 +23,7 @@ from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.seal import SealingKeyMissing
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_backup import ANN
@@ -224,6 +226,16 @@ class PassedAddressTests(LaterMailCase):
         await accounts.make_primary(abe, LATER)
         await self.replace_database()
         self.assertEqual((await self.store.accounts.read_account(ABE)).aliases, (LATER,))
+
+    async def test_empty_account_from_after_a_restore_without_later_mail_gets_no_later_quota_in_the_next(self) -> None:
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time() - 3_600})
+        await self.store.catalogue.finish_review([])
+        abe = await self.store.accounts.create(ABE, "hash", [NewMailbox("INBOX")])
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        await self.store.quotas.update_limits(abe, {"messages": 7})
+        await self.replace_database()
+        self.assertEqual(await self.store.quotas.read_own_limits(abe), {})
 
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_repeated_import_does_not_add_a_later_address_again(self) -> None:

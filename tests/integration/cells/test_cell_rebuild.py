@@ -1,6 +1,7 @@
 """`sora-admin import-s3` in a cell whose catalogue has accounts that have moved or were lost."""
 
 import time
+from collections.abc import Sequence
 from typing import Any
 
 import attrs
@@ -18,6 +19,7 @@ from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.filing_decision import DeliveryTarget
 from sora.mail.rebuild.address_review import AddressReview
+from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.moves.copier import RowCopier
@@ -161,11 +163,13 @@ class CellRebuildTests(RestoredCellCase):
         await self.move("two")
         await self.assert_served_by("two")
 
-    async def restore_both_cells_after_a_later_alias(self) -> None:
+    async def restore_both_cells_after_a_later_alias(self, *, given_up: Sequence[str] = ()) -> None:
         """Let `one` lose an account that had the alias, while `two` has an older copy of it."""
         await self.move("two")
         await self.move("one")
         await self.one.accounts.add_alias(self.account, LATER)
+        for address in given_up:
+            await self.one.accounts.mark_given_up(self.account, address)
         await self.write_catalogue("one")
         self.restore_copies("two")
         self.note_restore("two")
@@ -188,6 +192,29 @@ class CellRebuildTests(RestoredCellCase):
         self.assertEqual([await self.cells.directory.find_reservation(one) for one in (ADDRESS, LATER)], ["two", "one"])
         await self.import_objects("one")
         self.assertIn(LATER, (await self.two.accounts.read_account(ADDRESS)).aliases)
+
+    async def test_undecided_addresses_of_a_lost_account_are_given_up_for_its_copy_in_another_cell(self) -> None:
+        await self.restore_both_cells_after_a_later_alias(given_up=[ADDRESS, LATER])
+        await self.cells.compare_cells()
+        problems = (await self.import_objects("one")).problems
+        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), sorted([ADDRESS, LATER]))
+        self.assertIn(f"{LATER} may have passed", str(problems))
+
+    async def test_disputed_address_is_given_up_for_a_newer_account_of_another_cell(self) -> None:
+        await self.one.accounts.add_alias(self.account, LATER)
+        await self.write_catalogue("one")
+        await self.one.accounts.remove_alias(self.account, LATER)
+        await self.cells.directory.release_addresses("one", [LATER], checked=0.0)
+        await self.set_back("one")
+        await self.two.accounts.add_alias(await self.two.accounts.create("eve@two.example", HASH, FIRST), LATER)
+        list_accounts = RebuildPlan.list_accounts
+        self.patch(
+            RebuildPlan,
+            "list_accounts",
+            lambda plan: [attrs.evolve(one, disputed_addresses=(LATER,)) for one in list_accounts(plan)],
+        )
+        self.assertIn(f"{LATER} may have passed", str((await self.import_objects("one")).notices))
+        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [LATER])
 
     async def test_copy_in_another_restored_cell_does_not_get_a_later_alias_that_has_passed_on_since(self) -> None:
         await self.restore_both_cells_after_a_later_alias()

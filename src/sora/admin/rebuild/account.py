@@ -118,7 +118,7 @@ class AccountRebuild:
             return True
         if is_unfinished(row):
             return False
-        return lost is not None and (row.created_at.timestamp() <= lost.since or row.messages > 0)
+        return lost is not None and (row.created_at.timestamp() <= lost.restored_moment or row.messages > 0)
 
     async def _add_later_addresses(self, record: CatalogueRecord | None) -> None:
         """Add the addresses that the account got after the backup. That is done once, so later changes stay."""

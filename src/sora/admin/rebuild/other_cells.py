@@ -4,18 +4,16 @@ They have moved away, or their source has brought them back after this cell had 
 has the mail that they got here.
 """
 
-from contextlib import suppress
-
 import attrs
 
 from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.rebuild.tools import RebuildTools
 from sora.app.wiring.storage import OpenStorage
-from sora.core.errors import AccountExists
 from sora.core.ids import PermanentId
 from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
+from sora.mail.rebuild.later_addresses import add_later_address
 from sora.mail.rebuild.plan import PlannedAccount
-from sora.storage.interfaces.accounts import AccountStatus, AccountStore
+from sora.storage.interfaces.accounts import AccountStatus, AccountStore, describe_given_up_address
 
 
 class OtherCellFinder:
@@ -47,7 +45,7 @@ class OtherCellFinder:
     async def pass_awaited_addresses(self, planned: PlannedAccount, other: RebuildTools) -> list[str]:
         """Give an account in another cell the addresses that this cell has kept for it. Its copy there is older.
 
-        Returns what the operator must know of former holders in that cell.
+        Returns what the operator must know of former holders in that cell, and of given-up addresses.
         """
         if self._cells is None or self._own is None or not other.other_cell or other.lost_time is None:
             return []
@@ -56,14 +54,17 @@ class OtherCellFinder:
         if row is None or row.status is AccountStatus.DELETED:
             return []
         marker, notices = GivenUpAddressMarker(accounts, other.plan, other.run_in_plan_thread, other.lost_time), []
+        given_up = planned.list_given_up_addresses(
+            await other.run_in_plan_thread(other.plan.find_account, planned.owner)
+        )
         for address in sorted(set(planned.last_addresses) - {row.address, *row.aliases}):
             location = await directory.locate_address(address)
             if location is None or location.permanent_id != planned.owner:
                 continue
             if await directory.find_reservation(address) == self._own.name:
-                notices += await marker.mark_holder(planned, address)
+                is_given_up = address in given_up
+                notices += await marker.mark_holder(planned, address, is_undecided=is_given_up)
                 await directory.release_addresses(self._own.name, [address], checked=0.0)
-                # A former holder keeps it until the operator decides.
-                with suppress(AccountExists):
-                    await accounts.add_alias(row.id, address)
+                if await add_later_address(accounts, row, address, is_given_up=is_given_up) and is_given_up:
+                    notices.append(describe_given_up_address(address))
         return notices

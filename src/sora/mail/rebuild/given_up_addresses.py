@@ -1,6 +1,7 @@
 """Finds the addresses that a restore has given back to an account, although another account had them last."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
 from datetime import UTC, datetime
 
 import attrs
@@ -45,7 +46,9 @@ class GivenUpAddressMarker:
                     notices += await self.mark_holder(planned, address, is_undecided=address in given_up)
                 except ConfigurationInvalid as error:
                     notices.append(f"{address} was last {planned.address}'s, but another cell has it now: {error}")
-            notices += await self._mark_own_addresses(planned, given_up)
+            # The rebuild of the account reports a cell that this host cannot open.
+            with suppress(ConfigurationInvalid):
+                notices += await self._mark_own_addresses(planned, given_up)
         for address in sorted(address for planned in accounts for address in planned.disputed_addresses):
             notices += await self._mark_disputed_address(address)
         # Those whose next holder is known have a notice with that name by now.
@@ -56,10 +59,12 @@ class GivenUpAddressMarker:
     async def _mark_disputed_address(self, address: str) -> list[str]:
         """Mark it for whoever has it now, since a review or the operator has given it without knowing the dispute."""
         try:
-            holder = await self.accounts.read_account(address)
-        except (AccountElsewhere, NoSuchAccount):
+            accounts, holder = await self._find_holder(address)
+        except ConfigurationInvalid as error:
+            return [f"{address} may have passed to another account, but another cell has it now: {error}"]
+        if holder is None or address in holder.given_up_addresses:
             return []
-        if address in holder.given_up_addresses or not await self.accounts.mark_given_up(holder.id, address):
+        if not await accounts.mark_given_up(holder.id, address):
             return []
         return [f"{holder.address}: {describe_given_up_address(address)}"]
 
@@ -95,17 +100,21 @@ class GivenUpAddressMarker:
 
     async def _mark_own_addresses(self, planned: PlannedAccount, addresses: Sequence[str]) -> list[str]:
         """Mark addresses whose last holders the catalogue lacks, such as those that an earlier restore had marked."""
-        row = await self.accounts.find_account(planned.owner) if addresses else None
+        if not addresses:
+            return []
+        accounts = self.accounts if self.find_cell_accounts is None else await self.find_cell_accounts(planned.owner)
+        row = await accounts.find_account(planned.owner)
         return [
             f"{row.address}: {describe_given_up_address(address)}"
             for address in addresses
-            if row is not None and await _mark_address(self.accounts, row, address, planned)
+            if row is not None and await _mark_address(accounts, row, address, planned)
         ]
 
     async def mark_holder(self, planned: PlannedAccount, address: str, *, is_undecided: bool = False) -> list[str]:
         """Do as `mark_addresses` for one address. `is_undecided`: the planned account had it only as a given-up one."""
         accounts, holder = await self._find_holder(address)
-        if holder is None or holder.permanent_id == planned.owner:
+        is_from_backup = self.lost_time is not None or accounts is not self.accounts
+        if holder is None or holder.permanent_id == planned.owner or not is_from_backup:
             return []
         if not await _mark_address(accounts, holder, address, planned):
             return []
@@ -124,9 +133,9 @@ class GivenUpAddressMarker:
         return [notice]
 
     async def _find_holder(self, address: str) -> tuple[AccountStore, AccountRow | None]:
-        """Return the account that has an address, if it may be from a backup, and the store of its cell."""
+        """Return the account that has an address, and the store of its cell."""
         try:
-            holder = await self.accounts.read_account(address)
+            return self.accounts, await self.accounts.read_account(address)
         except AccountElsewhere:
             if self.find_cell_accounts is None or (location := await self.accounts.locate_address(address)) is None:
                 return self.accounts, None
@@ -134,7 +143,6 @@ class GivenUpAddressMarker:
             return accounts, await accounts.find_account(location.permanent_id)
         except NoSuchAccount:
             return self.accounts, None
-        return self.accounts, None if self.lost_time is None else holder
 
 
 async def _mark_address(accounts: AccountStore, holder: AccountRow, address: str, planned: PlannedAccount) -> bool:

@@ -1,7 +1,5 @@
 """Gives a restored account its addresses from after the backup. Their mail would bounce, or reach a catch-all."""
 
-from contextlib import suppress
-
 from sora.core.errors import AccountExists
 from sora.mail.catalogue import CatalogueRecord
 from sora.mail.rebuild.plan import PlannedAccount
@@ -20,12 +18,20 @@ async def add_later_addresses(
     """Add such addresses as aliases, and return those that were added. One that was given up stays so."""
     if row.status is AccountStatus.DELETED:
         return []
-    added = []
-    for address in list_later_addresses(planned, record, row):
-        # A former holder that has it back keeps it until the operator decides.
-        with suppress(AccountExists):
-            await accounts.add_alias(row.id, address)
-            added.append(address)
-            if address in planned.list_given_up_addresses(record):
-                await accounts.mark_given_up(row.id, address)
-    return added
+    given_up = planned.list_given_up_addresses(record)
+    return [
+        address
+        for address in list_later_addresses(planned, record, row)
+        if await add_later_address(accounts, row, address, is_given_up=address in given_up)
+    ]
+
+
+async def add_later_address(accounts: AccountStore, row: AccountRow, address: str, *, is_given_up: bool) -> bool:
+    """Add one alias. Returns false if a former holder has it back, which keeps it until the operator decides."""
+    try:
+        await accounts.add_alias(row.id, address)
+    except AccountExists:
+        return False
+    if is_given_up:
+        await accounts.mark_given_up(row.id, address)
+    return True

@@ -62,6 +62,8 @@ class LostTime:
     until: float
     former_name: str
     """The name of its catalogue at the moment to which it was set back."""
+    restored_moment: float
+    """That moment. It is after `since` if the database still lacked the time of an earlier restore."""
 
 
 @attrs.frozen

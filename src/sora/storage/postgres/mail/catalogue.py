@@ -84,7 +84,8 @@ _ORIGIN: Final = SqlStatement(f"""
 SELECT state ->> 'name', (SELECT extract(epoch FROM min(applied_at)) FROM schema_version),
        (SELECT last_value + is_called::integer FROM email_ids), coalesce((state ->> 'mark')::float8, 0),
        state {_NEEDS_REVIEW},
-       (state ->> 'since')::float8, (state ->> 'until')::float8, state ->> 'former'
+       (state ->> 'since')::float8, (state ->> 'until')::float8, state ->> 'former',
+       coalesce(state ->> 'moment', state ->> 'since')::float8
   FROM (SELECT {_STATE}) AS present (state)
 """)  # noqa: S608  the piece is a constant
 _WITH_ALL_MAILBOXES: Final = """
