@@ -15,6 +15,7 @@ from sora.mail.rebuild import label_reading
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
 from sora.storage.interfaces.model import NewMailbox
+from sora.storage.seal import SealingKeyMissing
 from tests.contract.mail import message
 from tests.integration.admin.test_rebuild import ANNA, BOB, DATE, HASH, NOBODY, TRACE
 from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
@@ -63,6 +64,23 @@ class IncompleteRebuildTests(OwnerCase):
         totals = [(await self.rebuild(owner=owner))[0] for owner in (None, BOB, None)]
         self.assertEqual([(one.unclaimed, one.recovered) for one in totals], [(1, 0), (0, 1), (0, 0)])
         self.assertIsNone(await self.objects.get(UNCLAIMED_KEY))
+
+    async def test_rebuild_names_bodies_whose_key_is_lost_if_that_is_accepted_and_gets_them_with_the_key(self) -> None:
+        await self.give_mail_to_anna()
+        await self.catalogue()
+        get, name = self.objects.get, blake3(LARGE).hexdigest()
+        loss = self.patch(
+            self.objects, "get", lambda key: fail(SealingKeyMissing("no key")) if name in key else get(key)
+        )
+        self.lose_database()
+        with self.assertRaisesRegex(SealingKeyMissing, "--accept-missing-parts"):
+            await self.rebuild()
+        total, _ = await self.rebuild(accepts_missing_parts=True)
+        self.assertRegex(" ".join(total.problems), f"no key.*{name}")
+        self.assertEqual((total.complete, await self.count_messages()), (False, {ANNA: 1, BOB: 0}))
+        loss.restore()
+        total, _ = await self.rebuild()
+        self.assertEqual((total.complete, await self.count_messages()), (True, {ANNA: 2, BOB: 0}))
 
     async def test_repeated_rebuild_brings_the_mail_of_a_part_or_body_that_has_become_readable(self) -> None:
         await self.give_mail_to_anna()

@@ -18,7 +18,7 @@ from sora.jobs.address_review import AddressReviewer
 from sora.mail.catalogue import PREFIX, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
-from sora.mail.rebuild.survey import ObjectSurvey
+from sora.mail.rebuild.catalogue_survey import CatalogueSurvey
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
@@ -262,7 +262,7 @@ class PassedAddressTests(LaterMailCase):
 
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_without_later_mail_lets_mail_wait_if_it_cannot_read_the_catalogue(self) -> None:
-        self.patch(ObjectSurvey, "_read_catalogue", lambda *_: fail(SealingKeyMissing("no such key")))
+        self.patch(CatalogueSurvey, "_read_catalogue", lambda *_: fail(SealingKeyMissing("no such key")))
         result = await self.replace_database(with_later_mail=False)
         self.assertRegex("".join(result.warnings), "new mail waits until it can: no such key")
         self.assertTrue((await self.store.catalogue.identify_database()).needs_review)

@@ -23,8 +23,10 @@ from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.rebuild.address_review import RECORD_ADVICE, AddressReview, finish_review
 from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.mail.rebuild.heirs import read_heir
+from sora.mail.rebuild.lost_keys import LostKeyObjectStore
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
-from sora.mail.rebuild.survey import ObjectSurvey, SurveyFindings
+from sora.mail.rebuild.survey import ObjectSurvey
+from sora.mail.rebuild.survey_findings import SurveyFindings
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
@@ -135,11 +137,12 @@ async def _survey_and_rebuild(
     """`is_new`: the database is empty, and has replaced a lost one."""
     origin = await cataloguer.read_origin()
     storage, plan, alone = run.storage, RebuildPlan(), FileThreads(run.clock, 1, "plan")
+    objects = LostKeyObjectStore(storage.objects) if options.accepts_missing_parts else storage.objects
     try:
         with terminal.TerminalProgress("looking at objects") as looking:
             survey = ObjectSurvey(
                 plan,
-                storage.objects,
+                objects,
                 storage.store,
                 alone.run,
                 origin=origin,
@@ -158,10 +161,10 @@ async def _survey_and_rebuild(
             await cataloguer.confirm_origin()
         if not (options.dry_run or survey.late_objects.has_list):
             # A repetition skips the mailboxes that this run finishes, also if the run is killed or incomplete.
-            await survey.late_objects.write_list(storage.objects)
+            await survey.late_objects.write_list(objects)
         tools = RebuildTools(
             store=storage.store,
-            objects=storage.objects,
+            objects=objects,
             appender=run.make_appender(),
             plan=plan,
             # The progress of an earlier rebuild may have come back with the database.
@@ -185,7 +188,7 @@ async def _survey_and_rebuild(
         if total.complete and is_whole_run:
             await _keep_unclaimed(tools, survey_result, unclaimed)
             if survey.late_objects.has_list:
-                await survey.late_objects.write_list(storage.objects)
+                await survey.late_objects.write_list(objects)
             writes = origin.lost_time is None or run.configuration.catalogue.enabled
             await _renew_catalogue(tools, cataloguer, survey_result, writes=writes)
             if origin.lost_time is not None:
@@ -383,8 +386,8 @@ async def _renew_catalogue(
     tools: RebuildTools, cataloguer: CatalogueWriter, findings: SurveyFindings, *, writes: bool
 ) -> None:
     """Write the catalogue of this database, and delete those of lost databases. What was deleted there stays so."""
-    lost = findings.replaced
-    if not lost and not (tools.lost_time and findings.databases):
+    lost = findings.listing.list_replaced()
+    if not lost and not (tools.lost_time and findings.listing.list_catalogued()):
         return
     if writes:
         cataloguer.assume_no_lost_time()

@@ -11,10 +11,11 @@ import attrs
 from sora.aio import Reactor
 from sora.core.errors import ObjectStoreUnavailable
 from sora.mail.catalogue_writer import is_unfinished
+from sora.mail.rebuild.catalogue_survey import CatalogueSurvey
 from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.mail.rebuild.later_addresses import add_later_addresses
+from sora.mail.rebuild.lost_keys import LostKeyObjectStore
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
-from sora.mail.rebuild.survey import ObjectSurvey
 from sora.storage.disk.file_threads import BlockingRunner, FileThreads
 from sora.storage.interfaces.catalogue import LostTime
 from sora.storage.interfaces.mail_store import MailStore
@@ -52,16 +53,17 @@ class AddressReview:
         origin = await self.store.catalogue.identify_database()
         if origin.lost_time is None or not origin.needs_review:
             return []
+        objects = LostKeyObjectStore(self.objects) if accepts_missing_parts else self.objects
         plan, thread = RebuildPlan(), FileThreads(self.reactor, 1, "plan")
         try:
-            survey = ObjectSurvey(
-                plan, self.objects, self.store, thread.run, origin=origin, accepts_missing_parts=accepts_missing_parts
+            survey = CatalogueSurvey(
+                plan, objects, self.store, thread.run, origin=origin, accepts_missing_parts=accepts_missing_parts
             )
             try:
                 findings = await survey.survey_accounts()
             except SealingKeyMissing as error:
                 raise RecordsUnreadable(f"{error}. {RECORD_ADVICE}") from None
-            obstacles = [*findings.unreadable, *findings.absent_records]
+            obstacles = [*findings.unreadable, *findings.listing.describe_absent_records()]
             if obstacles and not accepts_missing_parts:
                 raise RecordsUnreadable(f"{_summarize_obstacles(obstacles)}. {RECORD_ADVICE}")
             accounts = await thread.run(plan.list_accounts)

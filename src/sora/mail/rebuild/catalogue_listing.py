@@ -12,7 +12,7 @@ from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 
 @attrs.define
 class ListedDatabase:
-    """What the object store has of one database."""
+    """The catalogue objects that one database has written."""
 
     is_whole: bool = False
     """Whether its catalogue describes every account."""
@@ -51,6 +51,14 @@ class CatalogueListing:
     def earlier(self) -> dict[str, ListedDatabase]:
         """The other databases whose objects count."""
         return {name: one for name, one in self.databases.items() if name != self.present and not one.is_retired}
+
+    def list_catalogued(self) -> list[str]:
+        """Return the databases whose catalogue counts, including the present one."""
+        return [
+            name
+            for name, one in self.databases.items()
+            if one.has_catalogue and (name == self.present or not one.is_retired)
+        ]
 
     def list_sources(self) -> list[str]:
         """Return the earlier databases that have a catalogue."""
