@@ -3,6 +3,7 @@
 import time
 from collections.abc import Sequence
 from typing import Any
+from unittest import mock
 
 import attrs
 from blake3 import blake3
@@ -10,8 +11,9 @@ from twisted.internet.defer import fail, succeed
 
 from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
+from sora.admin.rebuild.other_cells import OtherCellFinder
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
-from sora.core.errors import AccountMoved, AddressPassesOn, Impossible, ObjectStoreUnavailable
+from sora.core.errors import AccountMoved, AddressPassesOn, ConfigurationInvalid, Impossible, ObjectStoreUnavailable
 from sora.mail.append import Appender
 from sora.mail.catalogue import make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
@@ -176,6 +178,25 @@ class CellRebuildTests(RestoredCellCase):
         self.sql("one", "DELETE FROM accounts WHERE id > 0")
         await self.set_back("one", is_reviewed=False)
         await self.review_addresses("one")
+
+    async def test_import_is_incomplete_until_it_can_open_the_cell_of_a_former_holder(self) -> None:
+        address = "eve@two.example"
+        holder = await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.two.accounts.add_alias(await self.two.accounts.create("new@two.example", HASH, FIRST), address)
+        await self.write_catalogue("two")
+        self.lose_accounts()
+        await self.set_back("two")
+        self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
+        await self.cells.compare_cells()
+        await self.one.accounts.add_alias(holder, address)
+        self.sql("one", "UPDATE addresses SET given_at = NULL")
+        fault = self.patch(OtherCellFinder, "find_accounts", mock.Mock(side_effect=ConfigurationInvalid(["no pool"])))
+        total = await self.import_objects("two")
+        self.assertRegex(str(total.problems), f"{address}: a former holder in another cell .*no pool")
+        self.assertFalse(total.complete)
+        fault.restore()
+        self.assertTrue((await self.import_objects("two")).complete)
+        self.assertEqual(await self.one.accounts.list_given_up_addresses(limit=9), [address])
 
     async def test_former_holder_in_another_restored_cell_has_given_up_the_later_alias_of_a_lost_account(self) -> None:
         holder = await self.two.accounts.create("eve@two.example", HASH, FIRST)

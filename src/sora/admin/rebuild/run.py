@@ -259,6 +259,8 @@ async def _rebuild_all(
         tools.store.accounts, tools.plan, tools.run_in_plan_thread, tools.lost_time, cells.find_accounts
     )
     total.notices += [] if options.dry_run or tools.is_database_intact else await marker.mark_addresses(planned)
+    add_problems(*marker.unchecked.values())
+    total.complete = total.complete and not marker.unchecked
 
     def add_report(report: AccountReport) -> None:
         tools.progress.clear_line()

@@ -26,6 +26,8 @@ class GivenUpAddressMarker:
     """None if the database is not from a backup. Other cells may still be."""
     find_cell_accounts: Callable[[PermanentId], Awaitable[AccountStore]] | None = None
     """Returns the accounts of the cell that has an account."""
+    unchecked: dict[str, str] = attrs.Factory(dict)
+    """The addresses whose holders are in a cell that this host cannot open, each with a sentence for the operator."""
 
     async def mark_addresses(self, accounts: Sequence[PlannedAccount], *, lacks_records: bool = False) -> list[str]:
         """Keep mail and sign-ins from such addresses, and return what the operator must know.
@@ -42,10 +44,7 @@ class GivenUpAddressMarker:
                 continue
             given_up = planned.list_given_up_addresses(record)
             for address in planned.last_addresses:
-                try:
-                    notices += await self.mark_holder(planned, address, is_undecided=address in given_up)
-                except ConfigurationInvalid as error:
-                    notices.append(f"{address} was last {planned.address}'s, but another cell has it now: {error}")
+                notices += await self.mark_holder(planned, address, is_undecided=address in given_up)
             # The rebuild of the account reports a cell that this host cannot open.
             with suppress(ConfigurationInvalid):
                 notices += await self._mark_own_addresses(planned, given_up)
@@ -58,10 +57,7 @@ class GivenUpAddressMarker:
 
     async def _mark_disputed_address(self, address: str) -> list[str]:
         """Mark it for whoever has it now, since a review or the operator has given it without knowing the dispute."""
-        try:
-            accounts, holder = await self._find_holder(address)
-        except ConfigurationInvalid as error:
-            return [f"{address} may have passed to another account, but another cell has it now: {error}"]
+        accounts, holder = await self._find_holder(address)
         if holder is None or address in holder.given_up_addresses:
             return []
         if not await accounts.mark_given_up(holder.id, address):
@@ -139,7 +135,11 @@ class GivenUpAddressMarker:
         except AccountElsewhere:
             if self.find_cell_accounts is None or (location := await self.accounts.locate_address(address)) is None:
                 return self.accounts, None
-            accounts = await self.find_cell_accounts(location.permanent_id)
+            try:
+                accounts = await self.find_cell_accounts(location.permanent_id)
+            except ConfigurationInvalid as error:
+                self.unchecked[address] = f"{address}: a former holder in another cell may get its mail: {error}"
+                return self.accounts, None
             return accounts, await accounts.find_account(location.permanent_id)
         except NoSuchAccount:
             return self.accounts, None
