@@ -212,6 +212,17 @@ class CellRoutingTests(CellTests):
         await in_thread(self.call_api, "DELETE", f"/accounts/{other}")
         self.assertEqual((await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [other]}))[0], 200)
 
+    @returns_deferred
+    async def test_addresses_of_a_deleted_account_can_become_aliases_in_the_cell_that_it_has_left(self) -> None:
+        gone, alias = "gone@a.example", "alias@a.example"
+        await in_thread(self.call_api, "POST", "/profiles", {"email": gone, "aliases": [alias]})
+        await in_thread(self.call_api, "DELETE", f"/accounts/{gone}")
+        await AccountMover(self.cells, await find_subject(self.cells, gone), "two", get_reactor()).move()
+        self.assertEqual((await in_thread(self.call_api, "PUT", f"/accounts/{ANN}/aliases/{alias}"))[0], 200)
+        status, profile = await in_thread(self.call_api, "PATCH", f"/profiles/{ANN}", {"aliases": [gone]})
+        self.assertEqual(status, 200, profile)
+        self.assertEqual((await in_thread(self.call_api, "GET", f"/accounts/{ANN}"))[1]["aliases"], [alias, gone])
+
     @skipIf(SKIP_LONG, SKIP_LONG)
     @returns_deferred
     async def test_joining_a_list_with_the_former_address_of_a_member_in_another_cell_keeps_that_member(self) -> None:

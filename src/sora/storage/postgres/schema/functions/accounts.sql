@@ -4,10 +4,12 @@ CREATE OR REPLACE FUNCTION release_addresses(names text[]) RETURNS SETOF text LA
     UPDATE addresses AS a SET address = format('(deleted-%s)%s', a.account_id, a.address)
       FROM accounts AS x
      WHERE a.address = ANY (names) AND x.id = a.account_id AND x.status = 'deleted' AND NOT starts_with(a.address, '(deleted-')
+       AND NOT EXISTS (SELECT FROM move_marks AS k WHERE k.account_id = x.id AND k.settled_at IS NOT NULL)
     RETURNING a.address
 $$;
 COMMENT ON FUNCTION release_addresses IS
-    'Rename these addresses of deleted accounts, so that other accounts can have them. Returns the new names.';
+    'Rename these addresses of deleted accounts, so that other accounts can have them. Returns the new names. The rows '
+    'that a move has left behind stay: see `free_absent_address`.';
 
 CREATE OR REPLACE FUNCTION make_address_primary(account bigint, wanted text) RETURNS boolean LANGUAGE plpgsql AS $$
 BEGIN
