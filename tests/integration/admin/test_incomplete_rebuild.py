@@ -82,6 +82,13 @@ class IncompleteRebuildTests(OwnerCase):
         total, _ = await self.rebuild()
         self.assertEqual((total.complete, await self.count_messages()), (True, {ANNA: 2, BOB: 0}))
 
+    async def test_rebuild_names_the_record_of_an_heir_that_cannot_be_read(self) -> None:
+        await self.catalogue_and_lose_database()
+        get = self.objects.get
+        self.patch(self.objects, "get", lambda key: fail(Corrupt("damaged")) if "/heirs/" in key else get(key))
+        total, _ = await self.rebuild()
+        self.assertIn("damaged (object catalogue/heirs/", " ".join(total.problems))
+
     async def test_repeated_rebuild_brings_the_mail_of_a_part_or_body_that_has_become_readable(self) -> None:
         await self.give_mail_to_anna()
         await self.catalogue()

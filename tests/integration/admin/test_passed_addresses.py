@@ -237,6 +237,15 @@ class PassedAddressTests(LaterMailCase):
         await self.replace_database()
         self.assertEqual(await self.store.quotas.read_own_limits(abe), {})
 
+    async def test_empty_account_that_is_newer_than_the_restored_moment_gets_its_quota(self) -> None:
+        abe = await self.store.accounts.create(ABE, "hash", [NewMailbox("INBOX")])
+        await self.store.quotas.update_limits(abe, {"messages": 7})
+        await self.write_catalogue()
+        await self.store.quotas.set_limits(abe, None)
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time() - 3_600})
+        await self.import_objects()
+        self.assertEqual(await self.store.quotas.read_own_limits(abe), {"messages": 7})
+
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_repeated_import_does_not_add_a_later_address_again(self) -> None:
         await self.store.accounts.add_alias(self.account, LATER)

@@ -22,7 +22,7 @@ from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
-from sora.mail.rebuild.address_review import finish_review
+from sora.mail.rebuild.address_review import AddressReview, finish_review
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
@@ -263,6 +263,25 @@ class PossibleCopyTests(LaterMailCase):
         await self.objects.put(make_mark_key(await self.write_catalogue()), b"99999999999.0")
         server().execute(self.name, AGE_MARK)
         self.assertIn("import-s3", await self.run_command("check", "--repair", "--discard-orphans", code=75))
+        await self.run_command("check", "--repair")
+
+    async def test_orphans_are_discarded_after_a_set_back_only_if_its_mail_is_imported_or_declined(self) -> None:
+        discard, former = ("check", "--repair", "--discard-orphans"), await self.write_catalogue()
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": None})
+        review = AddressReview(self.store, PackingObjectStore(self.objects), reactor)
+        await review.review_addresses(expects_later_mail=False)
+        await self.run_command(*discard)
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": None})
+        await review.review_addresses()
+        self.assertRegex(await self.run_command(*discard, code=1), f"import-s3.*catalogue/{former}/")
+        await self.run_command("import-s3")
+        await self.run_command(*discard)
+
+    async def test_account_that_is_made_before_the_rebuild_does_not_allow_orphans_to_be_discarded(self) -> None:
+        await self.start_on_empty_database()
+        await self.store.accounts.create(BOB, "hash", [NewMailbox("INBOX")])
+        await self.write_catalogue()
+        self.assertIn("import-s3", await self.run_command("check", "--repair", "--discard-orphans", code=1))
 
     def check_addresses_without_objects(self, error: ConfigurationInvalid) -> "Deferred[None]":
         open_objects = mock.Mock(side_effect=error)

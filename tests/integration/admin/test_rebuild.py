@@ -26,7 +26,7 @@ from sora.mail.body_reader import CachedBodyReader
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import MailboxExporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.rebuild import label_reading, survey
+from sora.mail.rebuild import catalogue_survey, label_reading, survey
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, NewMessage
@@ -64,7 +64,8 @@ class RebuildCase(DatabaseTests):
     async def _set_up(self) -> None:
         await super()._set_up()
         # So that a few objects need several rounds of requests.
-        self.patch(survey, "REQUESTS_AT_ONCE", 4)
+        for module in (catalogue_survey, survey):
+            self.patch(module, "REQUESTS_AT_ONCE", 4)
         # Tests share their table of keys, and a database that was set back has its name there.
         self.addCleanup(self.sql, "DELETE FROM keys WHERE name = 'catalogue state'")
         self.objects: Any = await self.make_objects()

@@ -11,6 +11,7 @@ from twisted.internet.task import Clock
 from sora import aio
 from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
+from sora.jobs import upload
 from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.mail import catalogue_writer
 from sora.mail.catalogue import PREFIX, make_account_key
@@ -22,6 +23,7 @@ from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore
 from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
+from sora.storage.seal import SealingKeyMissing
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message
 from tests.integration.admin.test_rebuild_owners import LARGE, SECRET, OwnerCase
@@ -103,8 +105,29 @@ class RebuildCopyTests(SupplementCase):
         self.sql("UPDATE addresses SET address = 'earlier@example.org' WHERE address = 'anna@example.org'")
         self.sql("DELETE FROM messages; DELETE FROM bodies; UPDATE accounts SET created_at = '2000-01-01'")
         await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time() - 3_600})
-        await self.rebuild()
+        total, _ = await self.rebuild()
+        self.assertIn(f"{ANNA} may have passed", " ".join(total.problems))
         self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), [ANNA])
+
+    async def test_rebuild_names_a_pack_whose_key_is_lost_if_that_is_accepted(self) -> None:
+        self.patch(upload, "PACK_MIN", 1)
+        await self.deliver(SECRET, self.account)
+        await self.upload()
+        await self.catalogue()
+        self.lose_database()
+        self.patch(self.objects, "list_packed_bodies", lambda _: fail(SealingKeyMissing("no key")))
+        total, _ = await self.rebuild(accepts_missing_parts=True)
+        self.assertRegex(" ".join(total.problems), "pack.*: no key")
+        self.assertFalse(total.complete)
+
+    async def test_older_account_of_a_database_that_is_no_backup_keeps_an_address_of_the_catalogue(self) -> None:
+        await self.catalogue()
+        self.lose_database()
+        await self.store.accounts.create("cy@example.org", "hash", [NewMailbox("INBOX")], aliases=["a@example.org"])
+        self.sql("UPDATE addresses SET given_at = 'epoch'")
+        total, _ = await self.rebuild()
+        self.assertIn("a@example.org", " ".join(total.problems))
+        self.assertEqual(await self.store.accounts.list_given_up_addresses(limit=9), [])
 
     async def lose_record_and_rebuild(self, account: AccountId) -> list[str]:
         """Return the addresses that are given up afterwards."""

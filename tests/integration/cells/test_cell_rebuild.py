@@ -182,21 +182,23 @@ class CellRebuildTests(RestoredCellCase):
     async def test_import_is_incomplete_until_it_can_open_the_cell_of_a_former_holder(self) -> None:
         address = "eve@two.example"
         holder = await self.one.accounts.create(BOB, HASH, FIRST)
-        await self.two.accounts.add_alias(await self.two.accounts.create("new@two.example", HASH, FIRST), address)
+        await self.two.accounts.create(address, HASH, FIRST)
         await self.write_catalogue("two")
         self.lose_accounts()
         await self.set_back("two")
         self.sql("directory", "UPDATE addresses SET reserved_at = 'epoch'")
         await self.cells.compare_cells()
         await self.one.accounts.add_alias(holder, address)
+        await self.one.accounts.make_primary(holder, address)
         self.sql("one", "UPDATE addresses SET given_at = NULL")
         fault = self.patch(OtherCellFinder, "find_accounts", mock.Mock(side_effect=ConfigurationInvalid(["no pool"])))
         total = await self.import_objects("two")
-        self.assertRegex(str(total.problems), f"{address}: a former holder in another cell .*no pool")
+        self.assertRegex(str(total.problems), f"{address}: the account that has it in another cell .*no pool")
         self.assertFalse(total.complete)
         fault.restore()
         self.assertTrue((await self.import_objects("two")).complete)
         self.assertEqual(await self.one.accounts.list_given_up_addresses(limit=9), [address])
+        self.assertIs((await self.one.accounts.read_account(address)).status, AccountStatus.SUSPENDED)
 
     async def test_former_holder_in_another_restored_cell_has_given_up_the_later_alias_of_a_lost_account(self) -> None:
         holder = await self.two.accounts.create("eve@two.example", HASH, FIRST)
@@ -211,12 +213,15 @@ class CellRebuildTests(RestoredCellCase):
         await self.restore_both_cells_after_a_later_alias()
         self.assertEqual(await self.cells.compare_cells(), [])
         self.assertEqual([await self.cells.directory.find_reservation(one) for one in (ADDRESS, LATER)], ["two", "one"])
-        await self.import_objects("one")
+        self.assertEqual((await self.import_objects("one")).problems, [])
         self.assertIn(LATER, (await self.two.accounts.read_account(ADDRESS)).aliases)
 
     async def test_undecided_addresses_of_a_lost_account_are_given_up_for_its_copy_in_another_cell(self) -> None:
         await self.restore_both_cells_after_a_later_alias(given_up=[ADDRESS, LATER])
         await self.cells.compare_cells()
+        fault = self.patch(OtherCellFinder, "find_tools", mock.Mock(side_effect=ConfigurationInvalid(["no pool"])))
+        self.assertFalse((await self.import_objects("one")).complete)
+        fault.restore()
         problems = (await self.import_objects("one")).problems
         self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), sorted([ADDRESS, LATER]))
         self.assertIn(f"{LATER} may have passed", str(problems))
@@ -236,6 +241,8 @@ class CellRebuildTests(RestoredCellCase):
         )
         self.assertIn(f"{LATER} may have passed", str((await self.import_objects("one")).notices))
         self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [LATER])
+        await self.set_back("one")
+        self.assertNotIn("eve@two.example", str((await self.import_objects("one")).notices))
 
     async def test_copy_in_another_restored_cell_does_not_get_a_later_alias_that_has_passed_on_since(self) -> None:
         await self.restore_both_cells_after_a_later_alias()

@@ -125,5 +125,7 @@ async def leave_later_mail(storage: CommandStorage, reactor: Reactor, step: str,
         warnings = await review.review_addresses(expects_later_mail=is_expected)
     except ObjectStoreUnavailable as error:
         warnings = [f"the catalogue cannot be read, and new mail waits until it can: {error}"]
-    fate = f"its objects stay until `sora-admin check --repair --discard-orphans`; {step} brings it in"
+    fate = f"{step} brings it in"
+    if not is_expected:
+        fate = f"its objects stay until `sora-admin check --repair --discard-orphans`; {fate}"
     return LaterMail(0, warnings, ["all changes after the backup", f"the mail that arrived since ({fate})"])

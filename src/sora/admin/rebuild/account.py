@@ -179,7 +179,7 @@ class AccountRebuild:
         address = planned.address
         if not planned.has_address or not await self._try_address(address, record):
             # Its next holder may be another person, so the operator decides.
-            address = _make_parking_address(planned)
+            address = planned.parking_address
             await self._create_account(address, record)
             report.add_problem(planned.address, f"another account has this address, so its mail is in {address}")
         report.remarks.append("it is new here")
@@ -262,7 +262,7 @@ class AccountRebuild:
         if await self._has_progress(tools.source, tools.source + _LACKS_CONTACTS):
             return
         is_suspended = record is not None and record.status == AccountStatus.SUSPENDED.value
-        is_parked = row.address == _make_parking_address(self._planned)
+        is_parked = row.address == self._planned.parking_address
         if is_suspended or is_parked:
             await store.accounts.set_status(row.id, AccountStatus.SUSPENDED)
         settings = AccountSettings() if record is None else record.settings
@@ -322,10 +322,6 @@ class AccountRebuild:
             except Corrupt as error:
                 self._report.add_problem("contacts", f"{error} (object {key})")
                 self._tools.unfinished.add(self._planned.owner)
-
-
-def _make_parking_address(planned: PlannedAccount) -> str:
-    return f"recovered-{planned.owner[:8]}@{planned.address.rpartition('@')[2]}"
 
 
 def _is_same_person(present: AccountSettings, former: AccountSettings) -> bool:

@@ -1,7 +1,8 @@
 """Rebuilds the mailboxes of an account with their former UIDs, and their messages in batches.
 
 The progress is stored as a private annotation of each mailbox. So an interrupted run can continue, and messages that
-the user has deleted since are not restored when the command is repeated.
+the user has deleted since are not restored when the command is repeated. No progress is stored while an object that
+names messages cannot be read.
 """
 
 import json

@@ -74,7 +74,10 @@ class AddressReview:
         finally:
             thread.stop()
             plan.close()
-        await finish_review(self.store, accounts if expects_later_mail else ())
+        if expects_later_mail:
+            await finish_review(self.store, accounts)
+        else:
+            await self.store.catalogue.finish_review((), declines_later_mail=True)
         if obstacles:
             text = "new mail no longer waits, so give the accounts of lost records their later addresses by hand"
             warnings.append(f"{text}: {_summarize_obstacles(obstacles)}")

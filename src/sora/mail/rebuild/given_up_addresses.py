@@ -120,7 +120,8 @@ class GivenUpAddressMarker:
         if is_undecided:
             # This holder may be the one to which it had passed, or a still earlier one.
             return [f"{holder.address}: {describe_given_up_address(address)}"]
-        is_newcomer = await self.accounts.find_account(planned.owner) is None
+        row = await self.accounts.find_account(planned.owner)
+        is_newcomer = row is None or row.address == planned.parking_address
         last_holder = "a newer account" if is_newcomer and address == planned.address else planned.address
         notice = f"{holder.address}: {describe_given_up_address(address, last_holder)}"
         if is_newcomer and address == planned.address == holder.address and holder.status is AccountStatus.ACTIVE:
@@ -138,7 +139,9 @@ class GivenUpAddressMarker:
             try:
                 accounts = await self.find_cell_accounts(location.permanent_id)
             except ConfigurationInvalid as error:
-                self.unchecked[address] = f"{address}: a former holder in another cell may get its mail: {error}"
+                self.unchecked[address] = (
+                    f"{address}: the account that has it in another cell cannot be checked: {error}"
+                )
                 return self.accounts, None
             return accounts, await accounts.find_account(location.permanent_id)
         except NoSuchAccount:

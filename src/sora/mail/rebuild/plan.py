@@ -104,6 +104,11 @@ class PlannedAccount:
         return sorted({*self.disputed_addresses, *(() if record is None else record.settings.given_up_addresses)})
 
     @property
+    def parking_address(self) -> str:
+        """The address under which it is rebuilt if another account has its own."""
+        return f"recovered-{self.owner[:8]}@{self.address.rpartition('@')[2]}"
+
+    @property
     def last_addresses(self) -> tuple[str, ...]:
         """The addresses that no other account has had after it."""
         return (self.address, *self.aliases) if self.has_address else self.aliases

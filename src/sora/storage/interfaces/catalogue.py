@@ -82,6 +82,8 @@ class CatalogueOrigin:
     """The latest mark that the database knows."""
     needs_review: bool = attrs.field(default=False, eq=False)
     """Whether it was set back, and its addresses have not been compared with those of the lost time."""
+    declines_later_mail: bool = attrs.field(default=False, eq=False)
+    """Whether the operator has chosen to go on without the mail of the lost time."""
 
 
 @attrs.frozen
@@ -119,7 +121,7 @@ class CatalogueStore(Protocol):
     def forget_lost_time(self) -> "Deferred[None]":
         """Record that the mail of the lost time is here. No address is awaited any longer."""
 
-    def finish_review(self, awaited: Collection[str]) -> "Deferred[None]":
+    def finish_review(self, awaited: Collection[str], *, declines_later_mail: bool = False) -> "Deferred[None]":
         """End `CatalogueOrigin.needs_review`. Mail for an `awaited` address waits while no account has it."""
 
     def set_awaited_addresses(self, addresses: Collection[str]) -> "Deferred[None]":
