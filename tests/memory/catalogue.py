@@ -48,12 +48,18 @@ class MemoryCatalogue:
 
     @returns_fired_deferred
     def forget_lost_time(self) -> None:
-        self._origin = attrs.evolve(self._origin, lost_time=None, needs_review=False, declines_later_mail=False)
+        self._origin = attrs.evolve(self._origin, lost_time=None, needs_review=False)
         self._awaited = set()
 
     @returns_fired_deferred
-    def finish_review(self, awaited: Collection[str], *, declines_later_mail: bool = False) -> None:
-        self._origin = attrs.evolve(self._origin, needs_review=False, declines_later_mail=declines_later_mail)
+    def set_later_mail_declined(self, *, is_declined: bool) -> None:
+        if (lost := self._origin.lost_time) is not None:
+            lost = attrs.evolve(lost, declined_since=lost.restored_moment if is_declined else None)
+            self._origin = attrs.evolve(self._origin, lost_time=lost)
+
+    @returns_fired_deferred
+    def finish_review(self, awaited: Collection[str]) -> None:
+        self._origin = attrs.evolve(self._origin, needs_review=False)
         self._awaited = set(awaited)
 
     @returns_fired_deferred

@@ -22,6 +22,14 @@ class MarkMissing(ObjectStoreUnavailable):
     """The object store lacks the mark of a database that may be a copy."""
 
 
+async def read_mark(objects: ObjectStore, database: str) -> float | None:
+    """Return the mark of a database; None if it is absent, or damaged, which proves as little."""
+    with suppress(Corrupt):
+        if (data := await objects.get(make_mark_key(database))) is not None and _WHOLE_MARK.fullmatch(data):
+            return float(data)
+    return None
+
+
 @attrs.frozen
 class CatalogueMark:
     """The mark of one database. Methods raise the errors of the stores."""
@@ -75,14 +83,11 @@ class CatalogueMark:
         return mark is not None
 
     async def _read(self, origin: CatalogueOrigin) -> float | None:
-        key = make_mark_key(origin.name)
-        # A damaged mark proves as little as an absent one.
-        with suppress(Corrupt):
-            if (data := await self.objects.get(key)) is not None and _WHOLE_MARK.fullmatch(data):
-                return float(data)
+        if (mark := await read_mark(self.objects, origin.name)) is not None:
+            return mark
         if self.needs_mark and origin.mark and await self.store.catalogue.may_be_copy():
             raise MarkMissing(
-                f"the object store lacks {key}: mount it, or wait until it is copied."
+                f"the object store lacks {make_mark_key(origin.name)}: mount it, or wait until it is copied."
                 " If its catalogue is lost for good, run `sora-admin import-s3 --accept-missing-parts`"
             )
         return None

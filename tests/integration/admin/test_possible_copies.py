@@ -265,14 +265,10 @@ class PossibleCopyTests(LaterMailCase):
         self.assertIn("import-s3", await self.run_command("check", "--repair", "--discard-orphans", code=75))
         await self.run_command("check", "--repair")
 
-    async def test_orphans_are_discarded_after_a_set_back_only_if_its_mail_is_imported_or_declined(self) -> None:
+    async def test_command_discards_orphans_of_a_reviewed_old_copy_only_after_the_import(self) -> None:
         discard, former = ("check", "--repair", "--discard-orphans"), await self.write_catalogue()
         await self.store.database.change(RENAME_CATALOGUE, {"moment": None})
-        review = AddressReview(self.store, PackingObjectStore(self.objects), reactor)
-        await review.review_addresses(expects_later_mail=False)
-        await self.run_command(*discard)
-        await self.store.database.change(RENAME_CATALOGUE, {"moment": None})
-        await review.review_addresses()
+        await AddressReview(self.store, PackingObjectStore(self.objects), reactor).review_addresses()
         self.assertRegex(await self.run_command(*discard, code=1), f"import-s3.*catalogue/{former}/")
         await self.run_command("import-s3")
         await self.run_command(*discard)

@@ -11,6 +11,7 @@ from twisted.internet.defer import fail, succeed
 
 from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
+from sora.admin.rebuild import run as rebuild_run
 from sora.admin.rebuild.other_cells import OtherCellFinder
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
 from sora.core.errors import AccountMoved, AddressPassesOn, ConfigurationInvalid, Impossible, ObjectStoreUnavailable
@@ -196,9 +197,23 @@ class CellRebuildTests(RestoredCellCase):
         self.assertRegex(str(total.problems), f"{address}: the account that has it in another cell .*no pool")
         self.assertFalse(total.complete)
         fault.restore()
-        self.assertTrue((await self.import_objects("two")).complete)
+        # The next run does not end the rebuild either.
+        fault = self.patch(rebuild_run, "_renew_catalogue", mock.Mock(side_effect=InterruptedError))
+        with self.assertRaises(InterruptedError):
+            await self.import_objects("two")
         self.assertEqual(await self.one.accounts.list_given_up_addresses(limit=9), [address])
         self.assertIs((await self.one.accounts.read_account(address)).status, AccountStatus.SUSPENDED)
+        fault.restore()
+        await self.one.accounts.set_status(holder, AccountStatus.ACTIVE)
+        self.assertTrue((await self.import_objects("two")).complete)
+        self.assertIs((await self.one.accounts.read_account(address)).status, AccountStatus.ACTIVE)
+
+    async def test_deleted_account_that_is_moving_in_releases_no_address_yet(self) -> None:
+        async def release() -> None:
+            await self.assert_fails(AccountMoved, self.two.accounts.release_addresses([ADDRESS]))
+
+        await self.one.accounts.set_status(self.account, AccountStatus.DELETED)
+        await self.move_with_step(RowCopier, "copy_round", release)
 
     async def test_former_holder_in_another_restored_cell_has_given_up_the_later_alias_of_a_lost_account(self) -> None:
         holder = await self.two.accounts.create("eve@two.example", HASH, FIRST)

@@ -120,9 +120,10 @@ async def bring_later_mail(
 
 async def leave_later_mail(storage: CommandStorage, reactor: Reactor, step: str, *, is_expected: bool) -> LaterMail:
     """Leave the later mail in the object store, and only review the addresses. `step` says what gets the mail."""
+    await storage.store.catalogue.set_later_mail_declined(is_declined=not is_expected)
     review = AddressReview(storage.store, storage.objects, reactor)
     try:
-        warnings = await review.review_addresses(expects_later_mail=is_expected)
+        warnings = await review.review_addresses()
     except ObjectStoreUnavailable as error:
         warnings = [f"the catalogue cannot be read, and new mail waits until it can: {error}"]
     fate = f"{step} brings it in"

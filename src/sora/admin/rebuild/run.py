@@ -109,6 +109,8 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         is_new = uses_mark and await mark.has_replaced_lost_database(await cataloguer.read_origin())
         if uses_mark and not is_new:
             await cataloguer.confirm_origin()
+        if not (options.dry_run or options.only):
+            await _expect_later_mail(store)
         if options.accepts_missing_parts and not options.dry_run:
             # This comes first, so that new mail flows again even if no later mail can be read.
             warnings += await AddressReview(store, objects, run.clock).review_addresses(accepts_missing_parts=True)
@@ -122,6 +124,13 @@ async def run_rebuild(run: BulkRun, options: RebuildOptions) -> RebuildTotals:
         raise
     total.notices = list(dict.fromkeys([*warnings, *total.notices]))
     return total
+
+
+async def _expect_later_mail(store: MailStore) -> None:
+    """Take back the choice of `--without-later-mail`, so that the mail is kept until this import is complete."""
+    lost = (await store.catalogue.identify_database()).lost_time
+    if lost is not None and lost.declined_since is not None:
+        await store.catalogue.set_later_mail_declined(is_declined=False)
 
 
 async def _advise_on_missing_key(store: MailStore) -> str:

@@ -41,12 +41,10 @@ class AddressReview:
     objects: PackStore
     reactor: Reactor
 
-    async def review_addresses(
-        self, *, expects_later_mail: bool = True, accepts_missing_parts: bool = False
-    ) -> list[str]:
+    async def review_addresses(self, *, accepts_missing_parts: bool = False) -> list[str]:
         """Mark the given-up addresses, unless that is done, and return warnings. Raises the errors of the stores.
 
-        `expects_later_mail`: also give accounts their later addresses, and let the mail of later accounts wait.
+        Unless the later mail is declined, accounts get their later addresses, and the mail of later accounts waits.
         `accepts_missing_parts`: end the review without the records that cannot be read, instead of raising
         `RecordsUnreadable`.
         """
@@ -69,15 +67,13 @@ class AddressReview:
             accounts = await thread.run(plan.list_accounts)
             marker = GivenUpAddressMarker(self.store.accounts, plan, thread.run, origin.lost_time)
             warnings = await marker.mark_addresses(accounts, lacks_records=bool(obstacles))
-            for planned in accounts if expects_later_mail else ():
+            expected = accounts if origin.lost_time.declined_since is None else []
+            for planned in expected:
                 await self._add_later_addresses(planned, plan, thread.run, origin.lost_time)
         finally:
             thread.stop()
             plan.close()
-        if expects_later_mail:
-            await finish_review(self.store, accounts)
-        else:
-            await self.store.catalogue.finish_review((), declines_later_mail=True)
+        await finish_review(self.store, expected)
         if obstacles:
             text = "new mail no longer waits, so give the accounts of lost records their later addresses by hand"
             warnings.append(f"{text}: {_summarize_obstacles(obstacles)}")

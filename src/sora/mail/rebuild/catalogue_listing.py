@@ -90,16 +90,3 @@ async def list_catalogue(objects: ObjectStore, present: str) -> CatalogueListing
             name = key.removeprefix(catalogue.PREFIX).partition("/")[0]
             databases[name].add_key(name, key)
     return CatalogueListing(present, dict(databases))
-
-
-async def find_earlier_catalogue(objects: ObjectStore, present: str) -> str | None:
-    """Return another database than `present` whose records or parts are left. It needs few requests for each."""
-    after = ""
-    while page := await objects.list_keys(prefix=catalogue.PREFIX, after=after, limit=1):
-        name = page[0][0].removeprefix(catalogue.PREFIX).partition("/")[0]
-        for kind in ("accounts", "messages") if name != present else ():
-            if await objects.list_keys(prefix=f"{catalogue.PREFIX}{name}/{kind}/", limit=1):
-                return name
-        # "0" is the character after "/", so this skips the other keys of that name.
-        after = f"{catalogue.PREFIX}{name}0"
-    return None

@@ -124,7 +124,11 @@ class GivenUpAddressMarker:
         is_newcomer = row is None or row.address == planned.parking_address
         last_holder = "a newer account" if is_newcomer and address == planned.address else planned.address
         notice = f"{holder.address}: {describe_given_up_address(address, last_holder)}"
-        if is_newcomer and address == planned.address == holder.address and holder.status is AccountStatus.ACTIVE:
+        # After an earlier run, the operator may have activated it on purpose.
+        is_unhandled = holder.status is AccountStatus.ACTIVE and (
+            row is None or address not in holder.given_up_addresses
+        )
+        if is_newcomer and address == planned.address == holder.address and is_unhandled:
             await accounts.set_status(holder.id, AccountStatus.SUSPENDED)
             return [notice, f"{address}: it is suspended: rename or delete it again, and pass the address on at once"]
         return [notice]

@@ -105,28 +105,13 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
 async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> CheckedPart:
     """Check one part, and repair what can be repaired."""
     if command.discard_orphans:
-        await _check_no_import_is_due(caller)
+        from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited
+
+        await check_no_mail_is_awaited(caller.services.store, caller.services.storage.objects)
     check = make_storage_check(caller, contents=command.contents)
     findings, position = await _check_part(caller, check, command)
     mended = [(finding, await check.repair(finding, discard_orphans=command.discard_orphans)) for finding in findings]
     return _make_part_answer(check, mended, position)
-
-
-async def _check_no_import_is_due(caller: AdministrationCaller) -> None:
-    """Refuse to go on in a new database or an old copy, to which the mail that it lacks looks like orphans."""
-    from sora.mail.catalogue import PREFIX
-    from sora.mail.rebuild.catalogue_listing import find_earlier_catalogue
-
-    store = caller.services.store
-    await store.accounts.check_addresses()
-    origin = await store.catalogue.identify_database()
-    if origin.declines_later_mail:
-        return
-    if name := await find_earlier_catalogue(caller.services.storage.objects, origin.name):
-        raise Impossible(
-            "the orphans may be mail that this database lacks: run `sora-admin import-s3` until it is complete. "
-            f"To give that mail up instead, delete the objects below {PREFIX}{name}/"
-        )
 
 
 def _make_part_answer(

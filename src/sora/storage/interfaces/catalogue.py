@@ -64,6 +64,8 @@ class LostTime:
     """The name of its catalogue at the moment to which it was set back."""
     restored_moment: float
     """That moment. It is after `since` if the database still lacked the time of an earlier restore."""
+    declined_since: float | None = attrs.field(default=None, eq=False)
+    """Set if the operator goes on without the mail that has arrived since this moment."""
 
 
 @attrs.frozen
@@ -82,8 +84,6 @@ class CatalogueOrigin:
     """The latest mark that the database knows."""
     needs_review: bool = attrs.field(default=False, eq=False)
     """Whether it was set back, and its addresses have not been compared with those of the lost time."""
-    declines_later_mail: bool = attrs.field(default=False, eq=False)
-    """Whether the operator has chosen to go on without the mail of the lost time."""
 
 
 @attrs.frozen
@@ -121,7 +121,10 @@ class CatalogueStore(Protocol):
     def forget_lost_time(self) -> "Deferred[None]":
         """Record that the mail of the lost time is here. No address is awaited any longer."""
 
-    def finish_review(self, awaited: Collection[str], *, declines_later_mail: bool = False) -> "Deferred[None]":
+    def set_later_mail_declined(self, *, is_declined: bool) -> "Deferred[None]":
+        """Set or clear `LostTime.declined_since`. If the restored backup had it set, that moment counts."""
+
+    def finish_review(self, awaited: Collection[str]) -> "Deferred[None]":
         """End `CatalogueOrigin.needs_review`. Mail for an `awaited` address waits while no account has it."""
 
     def set_awaited_addresses(self, addresses: Collection[str]) -> "Deferred[None]":

@@ -48,6 +48,7 @@ _RENAMED: Final = """
 jsonb_build_object(
     'name', encode(uuid_send(gen_random_uuid()), 'hex'), 'former', state -> 'name', 'until', extract(epoch FROM now()),
     'needs_review', true, 'moment', coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0),
+    'declined_before', state -> 'declined',
     'since', least((state ->> 'since')::float8, coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0)))
 """
 RENAME_CATALOGUE: Final = _CHANGE_STATE.format(new=_RENAMED, state=_STATE)
@@ -62,10 +63,13 @@ _SET_MARK: Final = _CHANGE_STATE.format(
     new=f"{_KEPT_STATE} || jsonb_build_object('mark', %(mark)s::float8)", state=_STATE
 )
 _RULE_OUT_COPY: Final = _CHANGE_STATE.format(new=_KEPT_STATE, state=_STATE)
-_FORGET_LOST_TIME: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'since' - 'until' - 'declined'", state=_STATE)
-_FINISH_REVIEW: Final = _CHANGE_STATE.format(
-    new=f"({_KEPT_STATE} - 'needs_review') || jsonb_build_object('declined', %(declined)s::boolean)", state=_STATE
-)
+_FORGET_LOST_TIME: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'since' - 'until'", state=_STATE)
+_FINISH_REVIEW: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'needs_review'", state=_STATE)
+_DECLINED: Final = """
+jsonb_build_object('declined',
+    CASE WHEN %(is_declined)s::boolean THEN coalesce(state ->> 'declined_before', state ->> 'moment')::float8 END)
+"""
+_SET_DECLINED: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} || {_DECLINED}", state=_STATE)
 _REQUEST_CELL_COMPARISON: Final = "SELECT record_comparison(false) FROM cell_comparison WHERE written_by = xmin::text"
 _FORGET_AWAITED: Final = "DELETE FROM awaited_addresses"
 _AWAIT: Final = "INSERT INTO awaited_addresses SELECT DISTINCT unnest(%(addresses)s::text[])"
@@ -85,9 +89,9 @@ SELECT state ->> 'name', coalesce((state ->> 'mark')::float8, 0), extract(epoch 
 _ORIGIN: Final = SqlStatement(f"""
 SELECT state ->> 'name', (SELECT extract(epoch FROM min(applied_at)) FROM schema_version),
        (SELECT last_value + is_called::integer FROM email_ids), coalesce((state ->> 'mark')::float8, 0),
-       state {_NEEDS_REVIEW}, coalesce((state ->> 'declined')::boolean, false),
+       state {_NEEDS_REVIEW},
        (state ->> 'since')::float8, (state ->> 'until')::float8, state ->> 'former',
-       coalesce(state ->> 'moment', state ->> 'since')::float8
+       coalesce(state ->> 'moment', state ->> 'since')::float8, (state ->> 'declined')::float8
   FROM (SELECT {_STATE}) AS present (state)
 """)  # noqa: S608  the piece is a constant
 _WITH_ALL_MAILBOXES: Final = """
@@ -164,9 +168,9 @@ class PostgresCatalogue(SqlStore):
 
     @returns_deferred
     async def identify_database(self) -> CatalogueOrigin:
-        name, since, arrivals, mark, needs_review, declines_later_mail, *lost = (await self._database.fetch(_ORIGIN))[0]
+        name, since, arrivals, mark, needs_review, *lost = (await self._database.fetch(_ORIGIN))[0]
         lost_time = None if lost[0] is None else LostTime(*lost)
-        return CatalogueOrigin(name, float(since), lost_time, arrivals, mark, needs_review, declines_later_mail)
+        return CatalogueOrigin(name, float(since), lost_time, arrivals, mark, needs_review)
 
     @returns_deferred
     async def may_be_copy(self) -> bool:
@@ -211,10 +215,18 @@ class PostgresCatalogue(SqlStore):
         await self._database.transact(forget)
 
     @returns_deferred
-    async def finish_review(self, awaited: Collection[str], *, declines_later_mail: bool = False) -> None:
+    async def set_later_mail_declined(self, *, is_declined: bool) -> None:
+        async def record(transaction: DatabaseTransaction) -> None:
+            await transaction.fetch(_LOCK_STATE)
+            await transaction.fetch(_SET_DECLINED, {"is_declined": is_declined})
+
+        await self._database.transact(record)
+
+    @returns_deferred
+    async def finish_review(self, awaited: Collection[str]) -> None:
         async def finish(transaction: DatabaseTransaction) -> None:
             await transaction.fetch(_LOCK_STATE)
-            await transaction.fetch(_FINISH_REVIEW, {"declined": declines_later_mail})
+            await transaction.fetch(_FINISH_REVIEW)
             await transaction.fetch(_FORGET_AWAITED)
             await transaction.fetch(_AWAIT_IN_LOST_TIME, {"addresses": list(awaited)})
 

@@ -1,0 +1,48 @@
+"""Tells whether the object store has mail that waits for `import-s3`. To the database, such mail looks like orphans."""
+
+from collections.abc import AsyncIterator
+from typing import Final
+
+from sora.core.errors import Impossible
+from sora.mail.catalogue import MISSING_PREFIX, PREFIX
+from sora.mail.catalogue_mark import read_mark
+from sora.storage.interfaces.catalogue import CatalogueOrigin
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.objects import ObjectStore
+
+_REFUSAL: Final = (
+    "the orphans may be mail that this database lacks: run `sora-admin import-s3` until it is complete."
+    " To give that mail up instead, delete the objects below "
+)
+
+
+async def check_no_mail_is_awaited(store: MailStore, objects: ObjectStore) -> None:
+    """Raise `Impossible` if mail waits, and a temporary error if the database may be an old copy."""
+    await store.accounts.check_addresses()
+    origin = await store.catalogue.identify_database()
+    async for name in _iterate_catalogues(objects):
+        if name != origin.name and not await _is_declined(objects, name, origin):
+            raise Impossible(f"{_REFUSAL}{PREFIX}{name}/accounts/ and {PREFIX}{name}/messages/")
+    if await objects.list_keys(prefix=MISSING_PREFIX, limit=1):
+        raise Impossible(_REFUSAL + MISSING_PREFIX)
+
+
+async def _iterate_catalogues(objects: ObjectStore) -> AsyncIterator[str]:
+    """Yield the names of the databases that have records or parts, with a few requests for each."""
+    after = ""
+    while page := await objects.list_keys(prefix=PREFIX, after=after, limit=1):
+        name = page[0][0].removeprefix(PREFIX).partition("/")[0]
+        prefixes = (f"{PREFIX}{name}/{kind}/" for kind in ("accounts", "messages"))
+        if any([await objects.list_keys(prefix=prefix, limit=1) for prefix in prefixes]):
+            yield name
+        # "0" is the character after "/", so this skips the other keys of that name.
+        after = f"{PREFIX}{name}0"
+
+
+async def _is_declined(objects: ObjectStore, name: str, origin: CatalogueOrigin) -> bool:
+    """Tell whether a catalogue is from the time that the operator has left out, and not from an earlier loss."""
+    lost = origin.lost_time
+    if lost is None or lost.declined_since is None:
+        return False
+    # Marks are whole seconds.
+    return name == lost.former_name or (await read_mark(objects, name) or 0.0) >= int(lost.declined_since)
