@@ -60,7 +60,7 @@ class AwaitedMailTests(LaterMailCase):
 
     async def test_later_mail_is_awaited_unless_the_last_restore_has_declined_it(self) -> None:
         former = await self.write_catalogue()
-        await self.set_back(age=-60)
+        await self.set_back(age=60)
         self.assertEqual(await self.find_refusal(), "")
         await self.set_back(is_expected=True)
         self.assertIn(former, await self.find_refusal())
@@ -73,9 +73,15 @@ class AwaitedMailTests(LaterMailCase):
         await self.add_catalogue(LAST_NAME, age=900)
         self.assertIn(LAST_NAME, await self.find_refusal())
 
+    async def test_restore_declines_no_mail_that_its_backup_has_lacked_already(self) -> None:
+        former = await self.write_catalogue()
+        await self.add_catalogue(former, age=300)
+        await self.set_back(age=60)
+        self.assertIn(former, await self.find_refusal())
+
     async def test_declined_mail_is_awaited_again_once_an_import_of_all_accounts_has_begun(self) -> None:
         former = await self.write_catalogue()
-        await self.set_back()
+        await self.set_back(age=60)
         self.patch(rebuild_run, "_rebuild_all", mock.Mock(side_effect=InterruptedError))
         for options in ({"dry_run": True}, {"only": frozenset([BOB])}, {}):
             with self.assertRaises(InterruptedError):

@@ -1,7 +1,6 @@
 """Tells whether the object store has mail that waits for `import-s3`. To the database, such mail looks like orphans."""
 
 from collections.abc import AsyncIterator
-from typing import Final
 
 from sora.core.errors import Impossible
 from sora.mail.catalogue import MISSING_PREFIX, PREFIX
@@ -10,11 +9,6 @@ from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
 
-_REFUSAL: Final = (
-    "the orphans may be mail that this database lacks: run `sora-admin import-s3` until it is complete."
-    " To give that mail up instead, delete the objects below "
-)
-
 
 async def check_no_mail_is_awaited(store: MailStore, objects: ObjectStore) -> None:
     """Raise `Impossible` if mail waits, and a temporary error if the database may be an old copy."""
@@ -22,9 +16,15 @@ async def check_no_mail_is_awaited(store: MailStore, objects: ObjectStore) -> No
     origin = await store.catalogue.identify_database()
     async for name in _iterate_catalogues(objects):
         if name != origin.name and not await _is_declined(objects, name, origin):
-            raise Impossible(f"{_REFUSAL}{PREFIX}{name}/accounts/ and {PREFIX}{name}/messages/")
+            raise Impossible(
+                "the orphans may be mail that this database lacks: run `sora-admin import-s3` until it is complete. To"
+                f" give that mail up, delete the objects below {PREFIX}{name}/accounts/ and {PREFIX}{name}/messages/"
+            )
     if await objects.list_keys(prefix=MISSING_PREFIX, limit=1):
-        raise Impossible(_REFUSAL + MISSING_PREFIX)
+        raise Impossible(
+            "the orphans may be bodies that a rebuild has lacked: put them all back, and run `sora-admin import-s3`."
+            f" To give that mail up, delete the objects below {MISSING_PREFIX}"
+        )
 
 
 async def _iterate_catalogues(objects: ObjectStore) -> AsyncIterator[str]:
@@ -44,5 +44,5 @@ async def _is_declined(objects: ObjectStore, name: str, origin: CatalogueOrigin)
     lost = origin.lost_time
     if lost is None or lost.declined_since is None:
         return False
-    # Marks are whole seconds.
-    return name == lost.former_name or (await read_mark(objects, name) or 0.0) >= int(lost.declined_since)
+    # Marks are whole seconds. The backup's own catalogue is no exception: it may have been made of an old copy.
+    return (await read_mark(objects, name) or 0.0) >= int(lost.declined_since)

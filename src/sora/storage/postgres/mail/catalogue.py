@@ -48,7 +48,7 @@ _RENAMED: Final = """
 jsonb_build_object(
     'name', encode(uuid_send(gen_random_uuid()), 'hex'), 'former', state -> 'name', 'until', extract(epoch FROM now()),
     'needs_review', true, 'moment', coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0),
-    'declined_before', state -> 'declined',
+    'declined_before', state -> 'declined_since',
     'since', least((state ->> 'since')::float8, coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0)))
 """
 RENAME_CATALOGUE: Final = _CHANGE_STATE.format(new=_RENAMED, state=_STATE)
@@ -66,7 +66,7 @@ _RULE_OUT_COPY: Final = _CHANGE_STATE.format(new=_KEPT_STATE, state=_STATE)
 _FORGET_LOST_TIME: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'since' - 'until'", state=_STATE)
 _FINISH_REVIEW: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} - 'needs_review'", state=_STATE)
 _DECLINED: Final = """
-jsonb_build_object('declined',
+jsonb_build_object('declined_since',
     CASE WHEN %(is_declined)s::boolean THEN coalesce(state ->> 'declined_before', state ->> 'moment')::float8 END)
 """
 _SET_DECLINED: Final = _CHANGE_STATE.format(new=f"{_KEPT_STATE} || {_DECLINED}", state=_STATE)
@@ -91,7 +91,7 @@ SELECT state ->> 'name', (SELECT extract(epoch FROM min(applied_at)) FROM schema
        (SELECT last_value + is_called::integer FROM email_ids), coalesce((state ->> 'mark')::float8, 0),
        state {_NEEDS_REVIEW},
        (state ->> 'since')::float8, (state ->> 'until')::float8, state ->> 'former',
-       coalesce(state ->> 'moment', state ->> 'since')::float8, (state ->> 'declined')::float8
+       coalesce(state ->> 'moment', state ->> 'since')::float8, (state ->> 'declined_since')::float8
   FROM (SELECT {_STATE}) AS present (state)
 """)  # noqa: S608  the piece is a constant
 _WITH_ALL_MAILBOXES: Final = """
