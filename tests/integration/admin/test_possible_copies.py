@@ -259,6 +259,15 @@ class PossibleCopyTests(LaterMailCase):
         await self.run_command("import-s3")
         await self.run_command(*suspend)
 
+    async def test_backup_notices_an_old_copy_first_or_warns_that_it_cannot(self) -> None:
+        key, backup = make_mark_key(await self.write_catalogue()), ("backup", "--to", str(self.directory / "copies"))
+        await self.objects.delete([key])
+        server().execute(self.name, AGE_MARK)
+        self.assertIn("the database may be an old copy", await self.run_command(*backup))
+        await self.objects.put(key, b"99999999999.0")
+        self.assertNotIn("old copy", await self.run_command(*backup))
+        self.assertIsNotNone((await self.store.catalogue.identify_database()).lost_time)
+
     async def test_command_discards_no_orphans_of_an_old_copy_that_no_server_has_seen(self) -> None:
         await self.objects.put(make_mark_key(await self.write_catalogue()), b"99999999999.0")
         server().execute(self.name, AGE_MARK)

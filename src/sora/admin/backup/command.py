@@ -88,6 +88,7 @@ async def _make_backup(
     from sora.admin.backup.create import BackupRun, BackupSource, run_alone
     from sora.admin.backup.database_dump import pin_primary, read_history
     from sora.admin.backup.host_files import collect_host_files
+    from sora.admin.backup.later_mail import note_set_back
     from sora.admin.backup.restore import report_damages
     from sora.app.wiring.storage import open_for_administration
     from sora.storage.interfaces.backups import BackupRecord
@@ -107,6 +108,7 @@ async def _make_backup(
     if had_backups and await repository.is_empty():
         raise explain_emptied_place(location)
     objects = open_mail_objects(configuration, reactor, closers)
+    warnings = await note_set_back(storage) if configuration.catalogue.enabled else []
     files = collect_host_files(configuration, config) if repository.is_encrypted and config is not None else None
     source = BackupSource(
         database=database,
@@ -138,7 +140,7 @@ async def _make_backup(
         "backups_deleted": outcome.deleted,
         "missing": missing,
         "missing_on_server": await report_damages(outcome.only_in_backup, database, reactor),
-        "warnings": outcome.warnings + (files.warnings if files else []),
+        "warnings": warnings + outcome.warnings + (files.warnings if files else []),
     }
 
 

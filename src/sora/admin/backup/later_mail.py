@@ -17,7 +17,7 @@ from sora.app.wiring.database import check_and_migrate
 from sora.app.wiring.storage import OpenStorage, open_database
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
-from sora.core.errors import ObjectStoreUnavailable, SoraError
+from sora.core.errors import ObjectStoreUnavailable, SoraError, Temporary
 from sora.core.ids import BodyId
 from sora.mail.catalogue_mark import CatalogueMark, MarkMissing
 from sora.mail.catalogue_writer import CatalogueWriter
@@ -52,6 +52,19 @@ async def open_storage(
         yield OpenStorage(store, configuration, settings, reactor, closers, examined)
     finally:
         await close_all(closers)
+
+
+async def note_set_back(storage: CommandStorage) -> list[str]:
+    """Let an old copy learn its lost time before a backup, whose restore would take that mail for deleted.
+
+    Returns a warning if that is not possible.
+    """
+    try:
+        if await storage.store.catalogue.may_be_copy():
+            await CatalogueMark(storage.store, storage.objects, needs_mark=True).detect_set_back()
+    except Temporary as error:
+        return [f"the database may be an old copy, so make another backup when this is corrected: {error}"]
+    return []
 
 
 async def review_replaced_database(storage: CommandStorage, reactor: Reactor, *, needs_all: bool) -> None:
