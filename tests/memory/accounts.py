@@ -514,6 +514,11 @@ class MemoryAccounts:
         self._announce_change(owner)
 
     @returns_fired_deferred
+    def restart_grace_period(self, account: AccountId) -> None:
+        if (owner := self._state.get_account(account)).deleted_at:
+            owner.deleted_at = self._state.seconds()
+
+    @returns_fired_deferred
     def release_addresses(self, addresses: Sequence[str]) -> list[str]:
         names = []
         for address in addresses:

@@ -18,6 +18,7 @@ from sora.jobs.address_review import AddressReviewer
 from sora.mail.catalogue import PREFIX, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.catalogue_survey import CatalogueSurvey
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
@@ -236,6 +237,31 @@ class PassedAddressTests(LaterMailCase):
         await self.store.quotas.update_limits(abe, {"messages": 7})
         await self.replace_database()
         self.assertEqual(await self.store.quotas.read_own_limits(abe), {})
+
+    async def test_account_that_a_restore_deletes_again_gets_a_new_grace_period(self) -> None:
+        accounts, inbox = self.store.accounts, [NewMailbox("INBOX")]
+        abe, gone = [await accounts.create(address, "hash", inbox) for address in (ABE, GONE)]
+        await accounts.set_status(gone, AccountStatus.DELETED)
+        await self.write_catalogue()
+        await accounts.set_status(abe, AccountStatus.DELETED)
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time() - 3_600})
+        review = AddressReview(self.store, PackingObjectStore(self.objects), reactor)
+        kept = "SELECT id FROM accounts WHERE deleted_at > now() - interval '1 day'"
+        for is_import in (False, True):
+            server().execute(self.name, "UPDATE accounts SET deleted_at = '2000-01-01' WHERE status = 'deleted'")
+            warnings = (await self.import_objects()).notices if is_import else await review.review_addresses()
+            self.assertEqual([warning.partition(",")[0] for warning in warnings], [f"{ABE}: it is deleted again"])
+            self.assertEqual(await self.store.database.fetch(kept), [(abe,)])
+
+    async def test_later_mail_of_an_account_that_is_deleted_in_the_backup_is_no_failure_of_the_import(self) -> None:
+        await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        await self.store.accounts.set_status(self.account, AccountStatus.ACTIVE)
+        await self.append("later")
+        await self.replace_database(with_later_mail=False)
+        total = await self.import_objects()
+        self.assertEqual((total.problems, total.messages, total.complete), ([], 1, True))
 
     async def test_empty_account_that_is_newer_than_the_restored_moment_gets_its_quota(self) -> None:
         abe = await self.store.accounts.create(ABE, "hash", [NewMailbox("INBOX")])

@@ -114,6 +114,8 @@ def _predict_restore(world: World, cell: str) -> SystemModel:
     for name, person in present.people.items():
         if person.cell != cell or name not in restored.people:
             restored.people[name] = copy.deepcopy(person)
+        if restored.people[name].is_deleted and not person.is_deleted:
+            restored.people[name].deleted_on = present.day
         if person.cell == cell and (name not in earlier or earlier[name].cell != cell) and name in world.departures:
             # It has arrived since. Its former cell serves it again, as it was then (move-accounts.md).
             day, departed = world.departures[name]
@@ -193,6 +195,7 @@ def restore_everything(world: World) -> None:
     if world.installation.is_newest:
         _confirm_given_up_addresses(world, present)
         _remove_later_addresses(world, {} if is_exact else present.people)
+        _undelete_again(world, present)
     for name, (day, departed) in world.departures.items():
         if departed.cell == cell and name in backup.people and backup.people[name].cell == cell:
             # The copy that the move has left is now that of the backup (cell-rules.md).
@@ -215,6 +218,15 @@ def restore_everything(world: World) -> None:
             needed = Counter(number for number in later if number not in expired and now and not now.is_deleted)
             _adopt_mail(world, person, fixed, needed, most)
     _set_missing_passwords(world)
+
+
+def _undelete_again(world: World, before: SystemModel) -> None:
+    """Follow the warning about an account that is deleted in the backup, but was in use later."""
+    for person in world.model.people.values():
+        now = before.people.get(person.name)
+        is_deleted_again = person.is_deleted and now is not None and not now.is_deleted
+        if is_deleted_again and now.addresses == person.addresses and not person.has_lost_address:
+            people.undelete_person(world, person)
 
 
 def _expect_deferral(world: World, address: str, reason: str) -> None:

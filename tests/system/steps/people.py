@@ -173,7 +173,10 @@ def _can_be_restored(person: Person) -> bool:
 
 @step(2)
 def restore_account(world: World) -> None:
-    person = world.pick(one for one in world.model.people.values() if _can_be_restored(one))
+    undelete_person(world, world.pick(one for one in world.model.people.values() if _can_be_restored(one)))
+
+
+def undelete_person(world: World, person: Person) -> None:
     world.operate(person, "accounts restore --email {email}", "POST /accounts/{email}/restore")
     person.deleted_on, person.is_suspended = None, False
 

@@ -137,7 +137,8 @@ class AccountRebuild:
         account = self._account
         finder = MissingMailFinder(self._tools, self._planned, account, self._make_mailbox_rebuilder())
         await self._rebuild_mailboxes(record, await finder.list_incomplete_mailboxes(boxes), finder.known)
-        if account.status is AccountStatus.DELETED and self._report.messages:
+        # In this cell, `keep_undeleted_accounts` has warned of that.
+        if self._tools.other_cell and account.status is AccountStatus.DELETED and self._report.messages:
             self._report.add_problem(account.address, "it is deleted again: `accounts restore` brings it back")
 
     async def _is_deleted_in_directory(self) -> bool:

@@ -430,6 +430,9 @@ class AccountStore(AddressLookup, SignInStore, Protocol):
         if none is left, and `NoSuchAccount`.
         """
 
+    def restart_grace_period(self, account: AccountId) -> "Deferred[None]":
+        """Let a deleted account count as deleted now, unless it is purged."""
+
     def purge(self, account: AccountId) -> "Deferred[None]":
         """Let the collector remove a deleted account at its next step, with everything deleted earlier.
 
