@@ -514,8 +514,8 @@ class MemoryAccounts:
         self._announce_change(owner)
 
     @returns_fired_deferred
-    def restart_grace_period(self, account: AccountId) -> None:
-        if (owner := self._state.get_account(account)).deleted_at:
+    def restart_grace_period(self, account: AccountId, *, deleted_before: float) -> None:
+        if 0 < ((owner := self._state.get_account(account)).deleted_at or 0) < deleted_before:
             owner.deleted_at = self._state.seconds()
 
     @returns_fired_deferred

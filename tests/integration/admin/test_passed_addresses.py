@@ -250,8 +250,16 @@ class PassedAddressTests(LaterMailCase):
         for is_import in (False, True):
             server().execute(self.name, "UPDATE accounts SET deleted_at = '2000-01-01' WHERE status = 'deleted'")
             warnings = (await self.import_objects()).notices if is_import else await review.review_addresses()
-            self.assertEqual([warning.partition(",")[0] for warning in warnings], [f"{ABE}: it is deleted again"])
+            self.assertEqual([warning.partition(",")[0] for warning in warnings], [f"{ABE}: it is deleted"])
             self.assertEqual(await self.store.database.fetch(kept), [(abe,)])
+
+    async def test_import_keeps_the_date_of_an_account_that_was_deleted_after_the_restore(self) -> None:
+        await self.write_catalogue()
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": time.time() - 3_600})
+        await self.store.accounts.set_status(self.account, AccountStatus.DELETED)
+        dates = await self.store.database.fetch(query := "SELECT deleted_at FROM accounts WHERE id > 0")
+        self.assertIn(f"{ANN}: it is deleted", str((await self.import_objects()).notices))
+        self.assertEqual(await self.store.database.fetch(query), dates)
 
     async def test_later_mail_of_an_account_that_is_deleted_in_the_backup_is_no_failure_of_the_import(self) -> None:
         await self.store.accounts.set_status(self.account, AccountStatus.DELETED)

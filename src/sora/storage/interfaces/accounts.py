@@ -430,8 +430,8 @@ class AccountStore(AddressLookup, SignInStore, Protocol):
         if none is left, and `NoSuchAccount`.
         """
 
-    def restart_grace_period(self, account: AccountId) -> "Deferred[None]":
-        """Let a deleted account count as deleted now, unless it is purged."""
+    def restart_grace_period(self, account: AccountId, *, deleted_before: float) -> "Deferred[None]":
+        """Let an account count as deleted now, if it was deleted before a time (seconds since 1970) and not purged."""
 
     def purge(self, account: AccountId) -> "Deferred[None]":
         """Let the collector remove a deleted account at its next step, with everything deleted earlier.

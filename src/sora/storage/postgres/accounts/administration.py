@@ -158,9 +158,10 @@ _REMOVE_ALIAS: Final = SqlStatement("""
 WITH due AS (UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = %(account)s)
 DELETE FROM addresses WHERE address = %(address)s AND account_id = %(account)s AND NOT is_primary RETURNING address
 """)
-_RESTART_GRACE_PERIOD: Final = SqlStatement(
-    "UPDATE accounts SET deleted_at = now() WHERE id = %(account)s AND deleted_at > 'epoch'"
-)
+_RESTART_GRACE_PERIOD: Final = SqlStatement("""
+UPDATE accounts SET deleted_at = now()
+ WHERE id = %(account)s AND deleted_at > 'epoch' AND deleted_at < to_timestamp(%(before)s::float8)
+""")
 _GIVEN_UP: Final = SqlStatement(f"""
 SELECT address FROM addresses JOIN accounts AS x ON x.id = account_id
  WHERE is_given_up AND x.status <> 'deleted' AND {_IS_HERE} ORDER BY address LIMIT %(limit)s
@@ -438,8 +439,8 @@ class PostgresAccounts(PostgresSignIns):
             raise AccountExists(f"{lacking} belongs to another account now")
 
     @returns_deferred
-    async def restart_grace_period(self, account: AccountId) -> None:
-        await self._database.change(_RESTART_GRACE_PERIOD, {"account": account})
+    async def restart_grace_period(self, account: AccountId, *, deleted_before: float) -> None:
+        await self._database.change(_RESTART_GRACE_PERIOD, {"account": account, "before": deleted_before})
 
     @returns_deferred
     async def purge(self, account: AccountId) -> None:
