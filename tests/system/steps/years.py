@@ -177,6 +177,8 @@ def refuse_uploads(world: World) -> None:
         reply = world.send_letter(person.address, number)
     expect(reply[0] == "2", f"mail is refused: {person.address}: {reply}")
     world.model.deliver(person.address, number)
+    # For some seconds after many failures the server writes nothing, so it would refuse the upload of a next step.
+    wait_for_uploads(world, person.cell)
 
 
 @step(0.9)
