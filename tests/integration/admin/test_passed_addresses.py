@@ -271,6 +271,23 @@ class PassedAddressTests(LaterMailCase):
         total = await self.import_objects()
         self.assertEqual((total.problems, total.messages, total.complete), ([], 1, True))
 
+    async def test_address_that_its_last_holder_has_freed_at_its_deletion_returns_to_the_holder_in_the_backup(
+        self,
+    ) -> None:
+        accounts = self.store.accounts
+        abe = await accounts.create(ABE, "hash", [NewMailbox("INBOX")])
+        for alias in (HELP, SALES):
+            await accounts.add_alias(self.account, alias)
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        for alias in (HELP, SALES):
+            await accounts.remove_alias(self.account, alias)
+            await accounts.add_alias(abe, alias)
+        await accounts.set_status(abe, AccountStatus.DELETED)
+        await accounts.release_addresses([SALES])
+        await self.replace_database()
+        await self.assert_given_up(HELP)
+
     async def test_empty_account_that_is_newer_than_the_restored_moment_gets_its_quota(self) -> None:
         abe = await self.store.accounts.create(ABE, "hash", [NewMailbox("INBOX")])
         await self.store.quotas.update_limits(abe, {"messages": 7})

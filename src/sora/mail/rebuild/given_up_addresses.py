@@ -6,6 +6,7 @@ from datetime import UTC, datetime
 
 import attrs
 
+from sora.core.address import find_released_address
 from sora.core.errors import AccountElsewhere, ConfigurationInvalid, NoSuchAccount
 from sora.core.ids import PermanentId
 from sora.mail.catalogue import CatalogueRecord
@@ -43,7 +44,7 @@ class GivenUpAddressMarker:
                 # The holder of its address may be the same account.
                 continue
             given_up = planned.list_given_up_addresses(record)
-            for address in planned.last_addresses:
+            for address in _list_held_addresses(planned, record):
                 notices += await self.mark_holder(planned, address, is_undecided=address in given_up)
             # The rebuild of the account reports a cell that this host cannot open.
             with suppress(ConfigurationInvalid):
@@ -150,6 +151,12 @@ class GivenUpAddressMarker:
             return accounts, await accounts.find_account(location.permanent_id)
         except NoSuchAccount:
             return self.accounts, None
+
+
+def _list_held_addresses(planned: PlannedAccount, record: CatalogueRecord | None) -> list[str]:
+    """Return the last addresses of an account, without those that it had released when it was deleted."""
+    released = set() if record is None else set(map(find_released_address, (record.address, *record.aliases)))
+    return [address for address in planned.last_addresses if address not in released]
 
 
 async def _mark_address(accounts: AccountStore, holder: AccountRow, address: str, planned: PlannedAccount) -> bool:
