@@ -108,6 +108,16 @@ class UnreadableRecordTests(UnreadableRecordCase):
         self.assertEqual(await self.run_review(), "")
         self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
 
+    async def test_account_that_an_import_has_found_in_another_cell_does_not_count_as_unrecorded(self) -> None:
+        await self.set_database_back()
+        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
+        writer = CatalogueWriter(self.store, self.objects)
+        await self.objects.delete([self.key])
+        await writer.delete_objects(self.key.replace("accounts", "messages") + "/")
+        await writer.outdate_labels((await self.store.accounts.read_account(BOB)).permanent_id)
+        self.assertEqual(await self.run_review(), "")
+        self.assertEqual(await self.list_waiting_addresses(), [HELP])
+
     async def test_missing_key_of_a_record_is_reported_with_what_to_do(self) -> None:
         await self.set_database_back()
         get = self.objects.get

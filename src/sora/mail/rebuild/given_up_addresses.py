@@ -85,7 +85,10 @@ class GivenUpAddressMarker:
         """Tell whether the catalogue has no trace of an account that the database had at a time."""
 
         def is_any_unrecorded(owners: Sequence[PermanentId]) -> bool:
-            return any(not self.plan.is_gone(owner) and self.plan.find_account(owner) is None for owner in owners)
+            plan = self.plan
+            # An account that an import has found in another cell has only the time of a purge here.
+            unmarked = (owner for owner in owners if not (plan.is_gone(owner) or plan.was_purged_after(owner, since)))
+            return any(plan.find_account(owner) is None for owner in unmarked)
 
         after = ""
         while rows := await self.accounts.list_accounts(after=after):
