@@ -14,7 +14,7 @@ from sora.admin.rebuild import run as rebuild_run
 from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.core.errors import AddressPassesOn, Corrupt, ObjectStoreUnavailable
 from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
+from sora.mail.catalogue import decode_record, make_account_key, make_completion_key, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.storage_check import StorageCheck
@@ -116,6 +116,16 @@ class UnreadableRecordTests(UnreadableRecordCase):
         await writer.delete_objects(self.key.replace("accounts", "messages") + "/")
         await writer.outdate_labels((await self.store.accounts.read_account(BOB)).permanent_id)
         self.assertEqual(await self.run_review(), "")
+        self.assertEqual(await self.list_waiting_addresses(), [HELP])
+
+    async def test_account_that_has_left_before_its_first_record_is_not_missed_in_a_final_catalogue(self) -> None:
+        await self.set_database_back()
+        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
+        await self.objects.delete([self.key])
+        await CatalogueWriter(self.store, self.objects).delete_objects(self.key.replace("accounts", "messages") + "/")
+        await self.objects.put(make_completion_key(self.key.split("/")[1]), str(time.time()).encode())
+        self.assertEqual(await self.run_review(), "")
+        await self.import_objects()
         self.assertEqual(await self.list_waiting_addresses(), [HELP])
 
     async def test_missing_key_of_a_record_is_reported_with_what_to_do(self) -> None:

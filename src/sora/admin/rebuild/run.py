@@ -266,7 +266,12 @@ async def _rebuild_all(
 
     cells = OtherCellFinder(run, tools)
     marker = GivenUpAddressMarker(
-        tools.store.accounts, tools.plan, tools.run_in_plan_thread, tools.lost_time, cells.find_accounts
+        tools.store.accounts,
+        tools.plan,
+        tools.run_in_plan_thread,
+        tools.lost_time,
+        cells.find_accounts,
+        findings.is_final,
     )
     total.notices += [] if options.dry_run else await _review_accounts(tools, marker, planned)
     add_problems(*marker.unchecked.values())

@@ -66,7 +66,9 @@ class AddressReview:
             if obstacles and not accepts_missing_parts:
                 raise RecordsUnreadable(f"{_summarize_obstacles(obstacles)}. {RECORD_ADVICE}")
             accounts = await thread.run(plan.list_accounts)
-            marker = GivenUpAddressMarker(self.store.accounts, plan, thread.run, origin.lost_time)
+            marker = GivenUpAddressMarker(
+                self.store.accounts, plan, thread.run, origin.lost_time, is_catalogue_final=findings.is_final
+            )
             warnings = await marker.mark_addresses(accounts, lacks_records=bool(obstacles))
             warnings += await keep_undeleted_accounts(self.store.accounts, accounts, origin.lost_time)
             expected = accounts if origin.lost_time.declined_since is None else []

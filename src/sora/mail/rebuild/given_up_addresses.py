@@ -27,6 +27,8 @@ class GivenUpAddressMarker:
     """None if the database is not from a backup. Other cells may still be."""
     find_cell_accounts: Callable[[PermanentId], Awaitable[AccountStore]] | None = None
     """Returns the accounts of the cell that has an account."""
+    is_catalogue_final: bool = False
+    """Whether a restore has written all accounts of the replaced database. Those without a record had left it."""
     unchecked: dict[str, str] = attrs.Factory(dict)
     """The addresses whose holders are in a cell that this host cannot open, each with a sentence for the operator."""
 
@@ -70,7 +72,8 @@ class GivenUpAddressMarker:
     ) -> list[str]:
         """Mark the addresses that accounts have lost, if the catalogue may not know their next holders."""
         later, notices = [planned for planned in accounts if planned.at > since], []
-        lacks_records = lacks_records or (bool(later) and await self._has_unrecorded_account(since))
+        if later and not (lacks_records or self.is_catalogue_final):
+            lacks_records = await self._has_unrecorded_account(since)
         for planned in later:
             record: CatalogueRecord | None = await self.run_in_plan_thread(self.plan.find_account, planned.owner)
             # In a user directory, the next holder may have no account yet.

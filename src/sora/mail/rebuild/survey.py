@@ -85,7 +85,7 @@ class ObjectSurvey:
         if self.findings.refusals:
             return self.findings
         listing = self.findings.listing
-        ends = {name: await self._read_end(name) for name in listing.list_sources()}
+        ends = await self._catalogue.read_ends()
         self._span = await self._read_span(names, ends)
         self._labels = LabelReader(self._plan, self._span, self.findings.source, self._catalogue.gaps)
         for name in (*names, *listing.list_unrecorded()):
@@ -99,13 +99,12 @@ class ObjectSurvey:
         return self.findings
 
     async def _read_span(self, names: Sequence[str], ends: Mapping[str, float]) -> CatalogueSpan:
-        """Return the time whose mail the catalogues of some databases have. `ends` are those of `_read_end`."""
+        """Return the time whose mail the catalogues of some databases have. `ends` are those of `read_ends`."""
         findings, oldest_database = self.findings, self.findings.since
         with suppress(ValueError, Corrupt):
             findings.since = min(findings.since, float(await self._objects.get(catalogue.SINCE_KEY) or "inf"))
         latest = await self._run_in_thread(self._plan.find_latest_time)
         until = max([latest - 2 * self._interval - label_reading.UPLOAD_MARGIN, *ends.values()])
-        findings.is_final = bool(ends) and all(ends.values())
         is_complete = bool(names) and all(findings.listing.databases[name].is_whole for name in names)
         try:
             await self.late_objects.read_list(self._objects, findings.source, until)
@@ -131,14 +130,6 @@ class ObjectSurvey:
         await self._survey_bodies(singles, {}, late)
         for start in range(0, len(held), REQUESTS_AT_ONCE):
             await self._survey_packs(held[start : start + REQUESTS_AT_ONCE], late)
-
-    async def _read_end(self, database: str) -> float:
-        """Return when a database's final catalogue was written; 0 if it has none."""
-        try:
-            end = await self._objects.get(catalogue.make_completion_key(database))
-            return float(end or 0)
-        except (ValueError, Corrupt):
-            return 0.0
 
     async def _survey_packs(self, page: Sequence[ListedObject], late_packs: Container[str]) -> None:
         """Read the lists of bodies in packs, with their labels."""
