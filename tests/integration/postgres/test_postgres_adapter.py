@@ -401,6 +401,18 @@ class OpeningTests(DatabaseTests):
             opening.pop().errback(DatabaseUnavailable("gone"))
         self.assertEqual([kind for kind, _ in stopped], [DatabaseUnavailable])
 
+    async def test_caller_that_is_refused_can_cancel_another_waiting_query(self) -> None:
+        pool = ConnectionPool(server().settings(self.settings.name, socket_dir=None, hosts=("/nowhere",)), reactor)
+        self.patch(pool, "_running", True)
+        self.patch(pool._opener, "start", Deferred)
+        first, second, third = (pool.query("SELECT 1") for _ in range(3))
+        first.addErrback(lambda _: second.cancel())
+        await pool.stop()
+        await first
+        for query, error in ((second, CancelledError), (third, DatabaseUnavailable)):
+            with self.assertRaises(error):
+                await query
+
     async def test_connecting_to_a_missing_database_fails_with_a_clear_error(self) -> None:
         with self.assertRaisesRegex(DatabaseUnavailable, "does not exist"):
             await ConnectionPool(server().settings("nobody_made_this"), reactor).start()

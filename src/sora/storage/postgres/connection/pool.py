@@ -266,7 +266,9 @@ class ConnectionPool:
         if waiting.running is not None:
             waiting.running.cancel()
         else:
-            self._requests.remove(waiting)
+            # `_refuse_requests` may have taken it from the queue already.
+            with contextlib.suppress(ValueError):
+                self._requests.remove(waiting)
 
     def _serve_requests(self) -> None:
         """Serve waiting requests with idle connections, and open more if these are too few."""
@@ -316,9 +318,11 @@ class ConnectionPool:
         self._watch_deadline()
 
     def _refuse_requests(self, error: Callable[[], Exception]) -> None:
-        waiting_count, self._requests = self._requests, deque()
-        for request in waiting_count:
-            request.done.errback(error())
+        refused, self._requests = self._requests, deque()
+        for request in refused:
+            # The caller of an earlier one may have cancelled it.
+            if not request.done.called:
+                request.done.errback(error())
 
     # ------------------------------------------------------------ opening and closing
 
