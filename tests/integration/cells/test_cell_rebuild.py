@@ -91,6 +91,25 @@ class CellRebuildTests(RestoredCellCase):
     async def test_account_of_an_intact_cell_stays_active_if_it_has_got_the_address_of_a_lost_one(self) -> None:
         self.assertEqual(await self.import_newcomer(is_holder_restored=False), (AccountStatus.ACTIVE, ()))
 
+    async def test_record_of_an_account_that_has_moved_away_takes_no_address_from_one_of_another_cell(self) -> None:
+        holder = await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.move("two")
+        await self.write_catalogue("two")
+        await self.move("one")
+        accounts = self.one.accounts
+        await accounts.add_alias(self.account, LATER)
+        await accounts.make_primary(self.account, LATER)
+        await accounts.remove_alias(self.account, ADDRESS)
+        await accounts.add_alias(holder, ADDRESS)
+        await accounts.make_primary(holder, ADDRESS)
+        # A restore that is repeated before `cells sync` writes the record of the backup with a later time.
+        self.sql("one", "UPDATE addresses SET given_at = 'epoch'")
+        await self.set_back("two")
+        await self.cells.compare_cells()
+        await self.import_objects("two")
+        row = await accounts.read_account(ADDRESS)
+        self.assertEqual((row.status, row.given_up_addresses), (AccountStatus.ACTIVE, ()))
+
     async def review_addresses(self, cell: str) -> None:
         storage = await self.cells.open_cell(cell)
         await AddressReview(storage.store, storage.objects, aio.get_reactor()).review_addresses()

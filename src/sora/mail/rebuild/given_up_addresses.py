@@ -119,6 +119,9 @@ class GivenUpAddressMarker:
         is_from_backup = self.lost_time is not None or accounts is not self.accounts
         if holder is None or holder.permanent_id == planned.owner or not is_from_backup:
             return []
+        if accounts is not self.accounts and await self._is_in_other_cell(planned):
+            # This cell's record of it may be outdated, and the cell directory has decided between the other cells.
+            return []
         if not await _mark_address(accounts, holder, address, planned):
             return []
         if holder.status is AccountStatus.DELETED:
@@ -139,6 +142,13 @@ class GivenUpAddressMarker:
             await accounts.set_status(holder.id, AccountStatus.SUSPENDED)
             return [notice, f"{address}: it is suspended: rename or delete it again, and pass the address on at once"]
         return [notice]
+
+    async def _is_in_other_cell(self, planned: PlannedAccount) -> bool:
+        if self.find_cell_accounts is None:
+            return False
+        with suppress(ConfigurationInvalid):
+            return await self.find_cell_accounts(planned.owner) is not self.accounts
+        return True
 
     async def _find_holder(self, address: str) -> tuple[AccountStore, AccountRow | None]:
         """Return the account that has an address, and the store of its cell."""
