@@ -24,6 +24,7 @@ from sora.mail.filing_decision import DeliveryTarget
 from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
+from sora.storage.interfaces.catalogue import LostTime
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.moves.copier import RowCopier
 from tests.contract.base import ADDRESS, FIRST, HASH
@@ -91,10 +92,18 @@ class CellRebuildTests(RestoredCellCase):
     async def test_account_of_an_intact_cell_stays_active_if_it_has_got_the_address_of_a_lost_one(self) -> None:
         self.assertEqual(await self.import_newcomer(is_holder_restored=False), (AccountStatus.ACTIVE, ()))
 
-    async def test_record_of_an_account_that_has_moved_away_takes_no_address_from_one_of_another_cell(self) -> None:
+    async def import_record_of_moved_account(
+        self, *, is_of_restored_copy: bool
+    ) -> tuple[AccountStatus, tuple[str, ...]]:
+        """Describe the account of `one` that has an address which the catalogue of `two` has for another."""
         holder = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two")
-        await self.write_catalogue("two")
+        storage = await self.cells.open_cell("two")
+        writer = CatalogueWriter(storage.store, storage.objects)
+        if is_of_restored_copy:
+            origin = await writer.read_origin()
+            self.patch(writer, "_origin", attrs.evolve(origin, lost_time=LostTime(1.0, 2.0, "former", 1.0)))
+        await writer.write_all_accounts()
         await self.move("one")
         accounts = self.one.accounts
         await accounts.add_alias(self.account, LATER)
@@ -102,13 +111,21 @@ class CellRebuildTests(RestoredCellCase):
         await accounts.remove_alias(self.account, ADDRESS)
         await accounts.add_alias(holder, ADDRESS)
         await accounts.make_primary(holder, ADDRESS)
-        # A restore that is repeated before `cells sync` writes the record of the backup with a later time.
         self.sql("one", "UPDATE addresses SET given_at = 'epoch'")
         await self.set_back("two")
         await self.cells.compare_cells()
         await self.import_objects("two")
         row = await accounts.read_account(ADDRESS)
-        self.assertEqual((row.status, row.given_up_addresses), (AccountStatus.ACTIVE, ()))
+        return row.status, row.given_up_addresses
+
+    async def test_record_of_a_restored_copy_of_a_moved_account_takes_no_address_in_another_cell(self) -> None:
+        # A restore that is repeated before `cells sync` writes the record of the backup with a later time.
+        self.assertEqual(
+            await self.import_record_of_moved_account(is_of_restored_copy=True), (AccountStatus.ACTIVE, ())
+        )
+
+    async def test_other_record_of_a_moved_account_gives_its_address_up_for_an_earlier_holder(self) -> None:
+        self.assertEqual((await self.import_record_of_moved_account(is_of_restored_copy=False))[1], (ADDRESS,))
 
     async def review_addresses(self, cell: str) -> None:
         storage = await self.cells.open_cell(cell)

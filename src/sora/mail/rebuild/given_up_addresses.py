@@ -119,9 +119,8 @@ class GivenUpAddressMarker:
         is_from_backup = self.lost_time is not None or accounts is not self.accounts
         if holder is None or holder.permanent_id == planned.owner or not is_from_backup:
             return []
-        if accounts is not self.accounts and await self._is_in_other_cell(planned):
-            # This cell's record of it may be outdated, and the cell directory has decided between the other cells.
-            return []
+        if accounts is not self.accounts and await self._may_be_outdated(planned):
+            return [f"{holder.address} keeps {address}, which a restored copy of another account had: check that"]
         if not await _mark_address(accounts, holder, address, planned):
             return []
         if holder.status is AccountStatus.DELETED:
@@ -143,8 +142,10 @@ class GivenUpAddressMarker:
             return [notice, f"{address}: it is suspended: rename or delete it again, and pass the address on at once"]
         return [notice]
 
-    async def _is_in_other_cell(self, planned: PlannedAccount) -> bool:
-        if self.find_cell_accounts is None:
+    async def _may_be_outdated(self, planned: PlannedAccount) -> bool:
+        """Tell whether an account is in another cell, and its record here is that of a restored copy."""
+        record: CatalogueRecord | None = await self.run_in_plan_thread(self.plan.find_account, planned.owner)
+        if self.find_cell_accounts is None or record is None or not record.lost_time:
             return False
         with suppress(ConfigurationInvalid):
             return await self.find_cell_accounts(planned.owner) is not self.accounts
