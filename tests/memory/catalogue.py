@@ -35,6 +35,10 @@ class MemoryCatalogue:
         pass
 
     @returns_fired_deferred
+    def record_doubt(self) -> None:
+        pass
+
+    @returns_fired_deferred
     def advance_mark(self, name: str, found: float) -> float | None:
         if name != self._origin.name:
             return None

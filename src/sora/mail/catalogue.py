@@ -5,7 +5,8 @@
     catalogue/DATABASE/messages/ACCOUNT/UIDVALIDITY/PART     messages of `UIDS_PER_PART` UIDs: body, flags, date, trace
     catalogue/DATABASE/messages/ACCOUNT/0/0                  an empty part of an account that had no other
     catalogue/DATABASE/supplements/…                         newer copies of messages: `catalogue_supplements.py`
-    catalogue/DATABASE/whole                                 exists once the catalogue describes every account
+    catalogue/DATABASE/whole                                 exists once the catalogue describes every account;
+                                                             a restore writes the time and all accounts into it
     catalogue/DATABASE/mark                                  a number that the database knows, unless it was set back
     catalogue/DATABASE/retired                               exists while a rebuild deletes this catalogue
     catalogue/gone/PERMANENT-ID                              an account that was deleted for good, and must stay so
@@ -23,7 +24,7 @@ objects change, so a reader sees each as it was at some moment: every object is 
 import json
 import re
 import zlib
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import attrs
@@ -208,6 +209,22 @@ def make_retirement_key(database: str) -> str:
 def make_mark_key(database: str) -> str:
     """Return the key of the object that shows whether a database was set back."""
     return f"{PREFIX}{database}/mark"
+
+
+def encode_final_mark(at: float, accounts: Iterable[AccountId]) -> bytes:
+    """Encode the mark of a complete catalogue after which nothing has changed, with the accounts of its records."""
+    return json.dumps({"at": at, "accounts": sorted(accounts)}).encode()
+
+
+def decode_final_mark(data: bytes) -> tuple[float, set[AccountId] | None]:
+    """Decode such a mark. Earlier programs have written only its time. Raises `Corrupt`."""
+    try:
+        mark = json.loads(data)
+        if not isinstance(mark, dict):
+            return float(mark), None
+        return float(mark["at"]), {AccountId(int(account)) for account in mark["accounts"]}
+    except (ValueError, TypeError, KeyError) as error:
+        raise Corrupt(f"the mark of a final catalogue cannot be read: {error}") from None
 
 
 def encode_record(record: CatalogueRecord) -> bytes:

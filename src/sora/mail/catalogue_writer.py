@@ -4,7 +4,7 @@ import json
 import time
 import zlib
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Mapping, Sequence
+from collections.abc import AsyncIterator, Callable, Container, Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Final
 
@@ -24,6 +24,7 @@ from sora.mail.catalogue import (
     CatalogueRecord,
     decode_record,
     derive_uid_validity,
+    encode_final_mark,
     encode_part,
     encode_record,
     make_account_key,
@@ -88,25 +89,35 @@ class CatalogueWriter:
         self._origin = origin
         return origin
 
-    async def write_all_accounts(self, *, is_final: bool = False) -> None:
-        """Write every account, and mark the catalogue as complete.
+    async def write_all_accounts(self) -> None:
+        """Write every account, and mark the catalogue as complete."""
+        await self._write_accounts(())
+        await self._objects.put(make_completion_key((await self.read_origin()).name), b"")
 
-        `is_final`: no server runs, so it has every message until now. The mark then contains this time.
-        """
+    async def write_final_catalogue(self, left_out: Container[PermanentId] = ()) -> None:
+        """Do as `write_all_accounts` while no server runs, so that the catalogue has every message until now."""
+        await self._write_accounts(left_out)
+        mark = encode_final_mark(self._now(), [account async for account in self._iterate_recorded_accounts()])
+        await self._objects.put(make_completion_key((await self.read_origin()).name), mark)
+
+    async def _write_accounts(self, left_out: Container[PermanentId]) -> None:
         after = ""
         while rows := await self._store.accounts.list_accounts(after=after):
             after = rows[-1].address
             for row in rows:
-                await self.write_account(row.address)
-        until = str(self._now()) if is_final else ""
-        await self._objects.put(make_completion_key((await self.read_origin()).name), until.encode())
+                if row.permanent_id not in left_out:
+                    await self.write_account(row.address)
 
     async def remove_missing_accounts(self) -> None:
         """Delete the records of all accounts that were deleted for good."""
-        async for text in self._list_keys(f"{PREFIX}{(await self.read_origin()).name}/accounts/"):
-            account = key.account if (key := read_key(text)) else None
-            if account is not None and not await self._store.catalogue.identify_accounts([account]):
+        async for account in self._iterate_recorded_accounts():
+            if not await self._store.catalogue.identify_accounts([account]):
                 await self.remove_account(account)
+
+    async def _iterate_recorded_accounts(self) -> AsyncIterator[AccountId]:
+        async for text in self._list_keys(f"{PREFIX}{(await self.read_origin()).name}/accounts/"):
+            if (key := read_key(text)) is not None and key.account is not None:
+                yield key.account
 
     def assume_no_lost_time(self) -> None:
         """Write the following records as those of a database that has the mail of its lost time."""

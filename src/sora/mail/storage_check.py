@@ -72,6 +72,8 @@ class StorageCheck:
         self._contents = contents
         self._page = PAGE_READ if contents else PAGE
         self.counted = CheckedCount()
+        self.orphans: list[tuple[str, int, float]] = []
+        """The orphans of the last page of objects, as the object store has listed them."""
         self._packed: dict[str, str] | None = None
         """The keys of bodies in packs by scope and hash; None before they are listed."""
 
@@ -206,8 +208,10 @@ class StorageCheck:
             # The operator has not yet seen what the database lacks, and the review needs the former catalogue.
             old = []
         known_keys: Deferred[set[str]] | None = self._audit.find_known_keys(old) if old else None
-        for key in sorted(set(old) - (await known_keys if known_keys is not None else set())):
-            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {sizes[key]} octets"))
+        orphaned_keys = set(old) - (await known_keys if known_keys is not None else set())
+        self.orphans = sorted(one for one in listed if one[0] in orphaned_keys)
+        for key, size, _ in self.orphans:
+            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {size} octets"))
         return findings, f"{_OBJECTS}:{last}"
 
     async def _is_in_own_catalogue(self, key: str) -> bool:

@@ -8,7 +8,7 @@ from twisted.internet import reactor
 from sora.admin.backup.later_mail import leave_later_mail
 from sora.admin.rebuild import run as rebuild_run
 from sora.core.errors import Impossible
-from sora.mail.catalogue import MISSING_PREFIX, PREFIX, make_account_key, make_mark_key
+from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, make_account_key, make_mark_key
 from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited
 from sora.storage.interfaces.model import NewMailbox
@@ -57,6 +57,10 @@ class AwaitedMailTests(LaterMailCase):
     async def test_messages_whose_bodies_were_missing_are_awaited(self) -> None:
         await self.objects.put(f"{MISSING_PREFIX}account/1/part", b"a part")
         self.assertIn(MISSING_PREFIX, await self.find_refusal())
+
+    async def test_messages_without_a_known_owner_are_awaited(self) -> None:
+        await self.objects.put(UNCLAIMED_KEY, b"the key of a body")
+        self.assertRegex(await self.find_refusal(), f"--recovery-account.*{UNCLAIMED_KEY}")
 
     async def test_later_mail_is_awaited_unless_the_last_restore_has_declined_it(self) -> None:
         former = await self.write_catalogue()

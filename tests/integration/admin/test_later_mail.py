@@ -406,7 +406,7 @@ class LaterMailTests(LaterMailCase):
         """Rebuild while a message from after the catalogue is not in the bucket; returns its key, body and label."""
         await self.write_catalogue()
         await self.append("late")
-        no_catalogue = self.patch(CatalogueWriter, "write_all_accounts", lambda *_, **__: succeed(None))
+        no_catalogue = self.patch(CatalogueWriter, "write_final_catalogue", lambda *_: succeed(None))
         await save_present_mail(OpenStores(self.store, self.objects))
         no_catalogue.restore()
         raw = message("late")
@@ -546,7 +546,7 @@ class ImportedMailboxTests(LaterMailCase):
 
     async def lose_database_and_restore(self) -> None:
         """Restore the backup into an empty database. The object store has the later mail, but no later record."""
-        self.patch(CatalogueWriter, "write_all_accounts", lambda *_, **__: succeed(None))
+        self.patch(CatalogueWriter, "write_final_catalogue", lambda *_: succeed(None))
         await save_present_mail(OpenStores(self.store, self.objects))
         self.name = self.create_database()
         await self.replace_database(replace=False)

@@ -152,7 +152,7 @@ class PassedAddressTests(LaterMailCase):
 
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_restore_says_that_it_knows_no_later_addresses_if_the_catalogue_is_absent(self) -> None:
-        self.patch(restore_module, "save_present_mail", lambda _: succeed([]))
+        self.patch(restore_module, "save_present_mail", lambda *_: succeed([]))
         self.assertIn(rebuild_run.UNRECORDED_ADDRESSES, (await self.replace_database()).later.not_restored)
 
     @skipIf(SKIP_LONG, SKIP_LONG)
@@ -214,7 +214,7 @@ class PassedAddressTests(LaterMailCase):
     async def upload_without_catalogue(self) -> None:
         await later_mail.save_present_mail(OpenStores(self.store, self.objects))
         await CatalogueWriter(self.store, self.objects).delete_objects(PREFIX)
-        self.patch(restore_module, "save_present_mail", lambda _: succeed([]))
+        self.patch(restore_module, "save_present_mail", lambda *_: succeed([]))
 
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_empty_account_from_after_a_restore_without_later_mail_gets_its_later_name_in_the_next(self) -> None:

@@ -1,12 +1,13 @@
 """A server holds mail while its database may be an old copy, which only the object store can rule out."""
 
+import os
 import time
 from functools import partial
 from unittest import mock
 
 import attrs
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred, fail
+from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.python.monkey import MonkeyPatcher
@@ -18,11 +19,14 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, DatabaseUnav
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.address_review import AddressReviewer
 from sora.mail.address_directory import provide_account
-from sora.mail.catalogue import decode_record, make_account_key, make_mark_key
+from sora.mail.append import make_object_key
+from sora.mail.catalogue import SEEN_KEY, decode_record, make_account_key, make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.rebuild.address_review import AddressReview, finish_review
+from sora.mail.rebuild.late_objects import LateObjectFinder
+from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
@@ -267,6 +271,49 @@ class PossibleCopyTests(LaterMailCase):
         await self.objects.put(key, b"99999999999.0")
         self.assertNotIn("old copy", await self.run_command(*backup))
         self.assertIsNotNone((await self.store.catalogue.identify_database()).lost_time)
+
+    async def test_restored_backup_lacks_the_time_since_its_mark_only_while_it_may_have_been_an_old_copy(self) -> None:
+        key, backup = make_mark_key(await self.write_catalogue()), ("backup", "--to", str(self.directory / "copies"))
+        mark = await self.objects.get(key)
+        moment = float(mark) + 3_600
+        await self.objects.delete([key])
+        server().execute(self.name, AGE_MARK)
+        await self.run_command(*backup)
+        self.assertTrue(await self.store.catalogue.may_be_copy())
+        self.assertEqual(await self.find_lost_times_of_restore(moment), (float(mark), moment))
+        await self.objects.put(key, mark)
+        await self.run_command(*backup)
+        self.assertEqual(await self.find_lost_times_of_restore(moment), (moment, moment))
+
+    async def find_lost_times_of_restore(self, moment: float) -> tuple[float, float]:
+        """Return from when the database would lack mail if it were a restored backup, and the restored moment."""
+        [(state,)] = server().execute(self.name, "SELECT value FROM keys WHERE name = 'catalogue state'")
+        await self.store.database.change(RENAME_CATALOGUE, {"moment": moment})
+        lost = (await self.store.catalogue.identify_database()).lost_time
+        await self.store.database.change(
+            "UPDATE keys SET value = %(state)s WHERE name = 'catalogue state'", {"state": bytes(state)}
+        )
+        return lost.since, lost.restored_moment
+
+    async def test_command_discards_a_body_that_was_copied_after_the_import_only_if_it_is_given_up(self) -> None:
+        discard = ("check", "--repair", "--discard-orphans")
+        seen, late = (make_object_key("example.org", bytes([number]) * 32) for number in (1, 2))
+        name = await self.write_catalogue()
+        plan, run = RebuildPlan(), lambda function, *arguments: succeed(function(*arguments))
+        self.addCleanup(plan.close)
+        finder = LateObjectFinder(plan, self.store, run, name)
+        await finder.find_late([(seen, 1, 1.0)])
+        await finder.write_list(self.objects)
+        for key, code in ((seen, 0), (late, 1)):
+            await self.objects.put(key, b"a body")
+            [path] = (self.directory / "live").rglob(key.rpartition("/")[2])
+            os.utime(path, (time.time() - 2 * 86_400,) * 2)
+            refusal = await self.run_command(*discard, code=code)
+        self.assertRegex(refusal, f"{late}.*import-s3.*{SEEN_KEY}")
+        self.assertEqual(await self.store.checks.find_known_keys([seen, late]), {seen})
+        await self.objects.delete([SEEN_KEY])
+        await self.run_command(*discard)
+        self.assertEqual(await self.store.checks.find_known_keys([late]), {late})
 
     async def test_command_discards_no_orphans_of_an_old_copy_that_no_server_has_seen(self) -> None:
         await self.objects.put(make_mark_key(await self.write_catalogue()), b"99999999999.0")

@@ -312,7 +312,7 @@ class RebuildCopyTests(SupplementCase):
         await self.store.messages.copy(await self.find_box(self.account), [1], await self.find_box(self.bob, "Brief"))
         await self.write_supplements()
         await self.store.mailboxes.delete(self.bob, "Brief", NOBODY)
-        await CatalogueWriter(self.store, self.objects).write_all_accounts(is_final=True)
+        await CatalogueWriter(self.store, self.objects).write_final_catalogue()
         self.assertEqual(await self.rebuild_places(), ["anna INBOX"])
 
     async def test_mail_in_a_mailbox_that_was_deleted_seconds_before_the_last_record_stays_deleted(self) -> None:

@@ -14,7 +14,7 @@ from sora.admin.rebuild import run as rebuild_run
 from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.core.errors import AddressPassesOn, Corrupt, ObjectStoreUnavailable
 from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import decode_record, make_account_key, make_completion_key, make_mark_key
+from sora.mail.catalogue import decode_record, encode_final_mark, make_account_key, make_completion_key, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.storage_check import StorageCheck
@@ -63,6 +63,11 @@ class UnreadableRecordTests(UnreadableRecordCase):
         found = await resolve_recipients(self.store.accounts, addresses := [ANN, SALES, HELP])
         return [address for address, one in zip(addresses, found, strict=True) if isinstance(one, AddressPassesOn)]
 
+    async def lose_all_objects_of_bob(self) -> None:
+        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
+        await self.objects.delete([self.key])
+        await CatalogueWriter(self.store, self.objects).delete_objects(self.key.replace("accounts", "messages") + "/")
+
     async def run_review(self) -> str:
         """Run the server's job, and return why it has left mail waiting."""
         with capturedLogs() as events:
@@ -102,31 +107,44 @@ class UnreadableRecordTests(UnreadableRecordCase):
 
     async def test_address_waits_that_may_have_passed_to_an_account_of_which_no_object_is_left(self) -> None:
         await self.set_database_back()
-        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
-        await self.objects.delete([self.key])
-        await CatalogueWriter(self.store, self.objects).delete_objects(self.key.replace("accounts", "messages") + "/")
+        await self.lose_all_objects_of_bob()
         self.assertEqual(await self.run_review(), "")
         self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
 
     async def test_account_that_an_import_has_found_in_another_cell_does_not_count_as_unrecorded(self) -> None:
         await self.set_database_back()
-        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
+        await self.lose_all_objects_of_bob()
         writer = CatalogueWriter(self.store, self.objects)
-        await self.objects.delete([self.key])
-        await writer.delete_objects(self.key.replace("accounts", "messages") + "/")
         await writer.outdate_labels((await self.store.accounts.read_account(BOB)).permanent_id)
         self.assertEqual(await self.run_review(), "")
         self.assertEqual(await self.list_waiting_addresses(), [HELP])
 
     async def test_account_that_has_left_before_its_first_record_is_not_missed_in_a_final_catalogue(self) -> None:
         await self.set_database_back()
-        server().execute(self.name, "UPDATE accounts SET created_at = '1969-01-01'")
-        await self.objects.delete([self.key])
-        await CatalogueWriter(self.store, self.objects).delete_objects(self.key.replace("accounts", "messages") + "/")
-        await self.objects.put(make_completion_key(self.key.split("/")[1]), str(time.time()).encode())
+        await self.lose_all_objects_of_bob()
+        await self.objects.put(make_completion_key(self.key.split("/")[1]), encode_final_mark(time.time(), []))
         self.assertEqual(await self.run_review(), "")
         await self.import_objects()
         self.assertEqual(await self.list_waiting_addresses(), [HELP])
+
+    async def test_final_catalogue_of_an_earlier_version_does_not_prove_that_an_unrecorded_account_had_left(
+        self,
+    ) -> None:
+        await self.set_database_back()
+        await self.lose_all_objects_of_bob()
+        await self.objects.put(make_completion_key(self.key.split("/")[1]), str(time.time()).encode())
+        self.assertEqual(await self.run_review(), "")
+        self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
+
+    async def test_all_mail_waits_if_a_final_catalogue_has_lost_a_record_with_all_its_parts(self) -> None:
+        write_all = self.patch(CatalogueWriter, "write_all_accounts", CatalogueWriter.write_final_catalogue)
+        await self.set_database_back()
+        write_all.restore()
+        await self.lose_all_objects_of_bob()
+        self.assertRegex(await self.run_review(), f"{self.key}.*--accept-missing-parts")
+        self.assertEqual(await self.list_waiting_addresses(), [ANN, SALES, HELP])
+        await self.import_objects(accepts_missing_parts=True)
+        self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
 
     async def test_missing_key_of_a_record_is_reported_with_what_to_do(self) -> None:
         await self.set_database_back()

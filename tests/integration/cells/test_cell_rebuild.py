@@ -10,13 +10,21 @@ from blake3 import blake3
 from twisted.internet.defer import fail, succeed
 
 from sora import aio
+from sora.admin.backup.restore import RestoreRun
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild import run as rebuild_run
 from sora.admin.rebuild.other_cells import OtherCellFinder
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
-from sora.core.errors import AccountMoved, AddressPassesOn, ConfigurationInvalid, Impossible, ObjectStoreUnavailable
+from sora.core.errors import (
+    AccountMoved,
+    AddressPassesOn,
+    ConfigurationInvalid,
+    DatabaseUnavailable,
+    Impossible,
+    ObjectStoreUnavailable,
+)
 from sora.mail.append import Appender
-from sora.mail.catalogue import make_mark_key
+from sora.mail.catalogue import PREFIX, decode_record, make_mark_key
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
@@ -24,7 +32,7 @@ from sora.mail.filing_decision import DeliveryTarget
 from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
-from sora.storage.interfaces.catalogue import LostTime
+from sora.storage.postgres.cells.directory import PostgresCellDirectory
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.moves.copier import RowCopier
 from tests.contract.base import ADDRESS, FIRST, HASH
@@ -92,18 +100,10 @@ class CellRebuildTests(RestoredCellCase):
     async def test_account_of_an_intact_cell_stays_active_if_it_has_got_the_address_of_a_lost_one(self) -> None:
         self.assertEqual(await self.import_newcomer(is_holder_restored=False), (AccountStatus.ACTIVE, ()))
 
-    async def import_record_of_moved_account(
-        self, *, is_of_restored_copy: bool
-    ) -> tuple[AccountStatus, tuple[str, ...]]:
-        """Describe the account of `one` that has an address which the catalogue of `two` has for another."""
+    async def test_record_of_a_moved_account_gives_its_address_up_for_an_earlier_holder(self) -> None:
         holder = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.move("two")
-        storage = await self.cells.open_cell("two")
-        writer = CatalogueWriter(storage.store, storage.objects)
-        if is_of_restored_copy:
-            origin = await writer.read_origin()
-            self.patch(writer, "_origin", attrs.evolve(origin, lost_time=LostTime(1.0, 2.0, "former", 1.0)))
-        await writer.write_all_accounts()
+        await self.write_catalogue("two")
         await self.move("one")
         accounts = self.one.accounts
         await accounts.add_alias(self.account, LATER)
@@ -115,17 +115,34 @@ class CellRebuildTests(RestoredCellCase):
         await self.set_back("two")
         await self.cells.compare_cells()
         await self.import_objects("two")
-        row = await accounts.read_account(ADDRESS)
-        return row.status, row.given_up_addresses
+        self.assertEqual((await accounts.read_account(ADDRESS)).given_up_addresses, (ADDRESS,))
 
-    async def test_record_of_a_restored_copy_of_a_moved_account_takes_no_address_in_another_cell(self) -> None:
-        # A restore that is repeated before `cells sync` writes the record of the backup with a later time.
-        self.assertEqual(
-            await self.import_record_of_moved_account(is_of_restored_copy=True), (AccountStatus.ACTIVE, ())
+    async def list_accounts_that_a_restore_saves(self) -> list[str]:
+        """Let a restore save the cell `one`, and return the addresses of the records that it has written."""
+        storage = await self.cells.open_cell("one")
+        await CatalogueWriter(storage.store, storage.objects).delete_objects(PREFIX)
+        run = RestoreRun(
+            self.cells.configuration.select_cell("one"), mock.MagicMock(), aio.get_reactor(), lambda *_: None
         )
+        await run._save_replaced_database(storage.database, needs_all=False)
+        keys = [key for key, _, _ in await storage.objects.list_keys(prefix=PREFIX) if "/accounts/" in key]
+        return sorted([decode_record(await storage.objects.get(key)).address for key in keys])
 
-    async def test_other_record_of_a_moved_account_gives_its_address_up_for_an_earlier_holder(self) -> None:
-        self.assertEqual((await self.import_record_of_moved_account(is_of_restored_copy=False))[1], (ADDRESS,))
+    async def restore_copy_of_moved_account(self) -> None:
+        await self.one.accounts.create(BOB, HASH, FIRST)
+        await self.move("two")
+        self.sql("one", "SET sora.is_moving = on; DELETE FROM move_marks")
+        self.note_restore("one")
+        await self.set_back("one")
+
+    async def test_restore_that_is_repeated_before_the_comparison_writes_no_record_of_a_moved_account(self) -> None:
+        await self.restore_copy_of_moved_account()
+        self.assertEqual(await self.list_accounts_that_a_restore_saves(), [BOB])
+
+    async def test_repeated_restore_saves_all_accounts_if_the_directory_does_not_answer(self) -> None:
+        await self.restore_copy_of_moved_account()
+        self.patch(PostgresCellDirectory, "locate_accounts", lambda *_: fail(DatabaseUnavailable("it is away")))
+        self.assertEqual(await self.list_accounts_that_a_restore_saves(), [ADDRESS, BOB])
 
     async def review_addresses(self, cell: str) -> None:
         storage = await self.cells.open_cell(cell)

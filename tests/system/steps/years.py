@@ -1,6 +1,7 @@
 """Days pass, nodes restart or are killed, keys change, and the object store refuses objects."""
 
 import contextlib
+import re
 import time
 from collections.abc import Callable, Iterator
 from functools import partial
@@ -88,6 +89,15 @@ def _expire_trash(world: World) -> None:
         eventually(partial(checks.check_mail, world, person))
 
 
+def _discard_orphans(world: World, cell: str) -> None:
+    """The operator gives up the bodies without an owner, and those that a kill has left soon after a restore."""
+    while refusal := re.search(
+        r"delete the object (\S+)", world.try_command("check --repair --discard-orphans", cell)[1]
+    ):
+        world.record(f"the object {refusal[1]} is deleted")
+        del world.installation.buckets[cell].s3.objects[f"{cell}/{refusal[1]}"]
+
+
 @step(0.4, is_drastic=True)
 def pass_months(world: World) -> None:
     """After all periods of P5, neither a database nor a bucket has a word of mail that is gone for good."""
@@ -99,7 +109,7 @@ def pass_months(world: World) -> None:
     kept |= {number for person in people if person.is_held for number in world.letters}
     for _ in range(12):
         for cell in world.settings.cells if world.has_orphans else ():
-            world.try_command("check --repair --discard-orphans", cell)
+            _discard_orphans(world, cell)
         world.has_orphans = False
         if not (
             left := {number: place for number, place in checks.list_stored_texts(world).items() if number not in kept}

@@ -14,16 +14,20 @@ from sora.admin.rebuild.run import RebuildOptions, run_rebuild
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate
-from sora.app.wiring.storage import OpenStorage, open_database
+from sora.app.wiring.storage import OpenStorage, open_cell_stores, open_database
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
 from sora.core.errors import ObjectStoreUnavailable, SoraError, Temporary
-from sora.core.ids import BodyId
+from sora.core.ids import BodyId, PermanentId
 from sora.mail.catalogue_mark import CatalogueMark, MarkMissing
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import encode_label
 from sora.mail.rebuild.address_review import AddressReview
+from sora.mail.rebuild.late_objects import find_late_object
+from sora.storage.interfaces.objects import iterate_object_pages
+from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.store import PostgresStore
 
 _STAGED_PAGE: Final = 100
 _ACCOUNTS_AT_ONCE: Final = 4
@@ -42,7 +46,7 @@ class LaterMail:
 @asynccontextmanager
 async def open_storage(
     configuration: Configuration, settings: DatabaseSettings, reactor: Reactor
-) -> AsyncIterator[CommandStorage]:
+) -> AsyncIterator[OpenStorage]:
     """Yield a database with an updated schema and its object store, without other cells."""
     closers: Closers = []
     settings = attrs.evolve(settings, silence_max=math.inf)
@@ -57,14 +61,23 @@ async def open_storage(
 async def note_set_back(storage: CommandStorage) -> list[str]:
     """Let an old copy learn its lost time before a backup, whose restore would take that mail for deleted.
 
-    Returns a warning if that is not possible.
+    If that is not possible, the backup counts as one of an old copy, and a warning is returned.
     """
     try:
         if await storage.store.catalogue.may_be_copy():
             await CatalogueMark(storage.store, storage.objects, needs_mark=True).detect_set_back()
     except Temporary as error:
-        return [f"the database may be an old copy, so make another backup when this is corrected: {error}"]
+        await storage.store.catalogue.record_doubt()
+        return [f"the database may be an old copy, so a restore of this backup may bring back deleted mail: {error}"]
     return []
+
+
+async def find_unnoticed_object(storage: CommandStorage, reactor: Reactor, ignored: Container[str]) -> str | None:
+    """Do `find_late_object` for the whole object store, except the `ignored` keys."""
+    with suppress(MarkMissing):
+        await CatalogueWriter(storage.store, storage.objects, needs_mark=True).confirm_origin()
+    pages = ([one for one in page if one[0] not in ignored] async for page in iterate_object_pages(storage.objects))
+    return await find_late_object(storage.store, storage.objects, reactor, pages)
 
 
 async def review_replaced_database(storage: CommandStorage, reactor: Reactor, *, needs_all: bool) -> None:
@@ -79,8 +92,35 @@ async def review_replaced_database(storage: CommandStorage, reactor: Reactor, *,
             raise
 
 
-async def save_present_mail(storage: CommandStorage) -> list[str]:
-    """Put into the object store what only the database has: staged bodies, and places of messages. Returns warnings."""
+async def find_restored_copies(
+    store: PostgresStore, configuration: Configuration, reactor: Reactor
+) -> set[PermanentId]:
+    """Return the accounts of other cells of which a restored cell has copies, until `cells sync` gives these up.
+
+    The result is empty if the directory does not answer, since a restore must not depend on it.
+    """
+    own_cell, copies = OwnCell(store.database), set[PermanentId]()
+    closers: Closers = []
+    try:
+        if (cell := await own_cell.read_identity()) is None or not await own_cell.was_loaded():
+            return copies
+        directory, after = (await open_cell_stores(configuration, reactor, closers)).router.directory, ""
+        while rows := await store.accounts.list_accounts(after=after):
+            after = rows[-1].address
+            locations = await directory.locate_accounts([row.permanent_id for row in rows])
+            copies.update(id for id, location in locations.items() if location.cell != cell.name)
+    except (SoraError, psycopg2.Error):
+        return set()
+    finally:
+        await close_all(closers)
+    return copies
+
+
+async def save_present_mail(storage: CommandStorage, copies: Container[PermanentId] = ()) -> list[str]:
+    """Put into the object store what only the database has: staged bodies, and places of messages. Returns warnings.
+
+    The accounts in `copies` get no record. It would give their addresses of the backup a later time.
+    """
     store, after = storage.store, BodyId(0)
     while waiting := await store.uploads.list_failed(attempts=0, after=after, limit=_STAGED_PAGE):
         ids = [upload.id for upload in waiting]
@@ -98,7 +138,7 @@ async def save_present_mail(storage: CommandStorage) -> list[str]:
     if (await cataloguer.read_origin()).needs_review:
         # Its records would supersede those with the last addresses.
         return [*warnings, "the replaced database was an old copy, so changes that only it had are lost"]
-    await cataloguer.write_all_accounts(is_final=True)
+    await cataloguer.write_final_catalogue(copies)
     return warnings
 
 

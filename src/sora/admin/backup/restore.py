@@ -33,6 +33,8 @@ from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCop
 from sora.admin.backup.later_mail import (
     LaterMail,
     bring_later_mail,
+    find_restored_copies,
+    find_unnoticed_object,
     leave_later_mail,
     open_storage,
     review_replaced_database,
@@ -57,7 +59,6 @@ from sora.embedded.lock import StateInUse
 from sora.mail.append import DescribedBody
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import count_skipped_numbers
-from sora.mail.rebuild.late_objects import find_late_object
 from sora.storage.disk.root_access import open_folder_safely
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -247,7 +248,8 @@ class RestoreRun:
                 if needs_all:
                     await self._check_no_late_objects(storage)
                 await review_replaced_database(storage, self._reactor, needs_all=needs_all)
-                return await save_present_mail(storage)
+                copies = await find_restored_copies(storage.store, self._configuration, self._reactor)
+                return await save_present_mail(storage, copies)
         except BackupFailed:
             raise
         except (SoraError, psycopg2.Error) as error:
@@ -263,7 +265,7 @@ class RestoreRun:
     async def _check_no_late_objects(self, storage: CommandStorage) -> None:
         """Refuse while an object has arrived unnoticed. After the restore, its mail would count as deleted."""
         try:
-            key = await find_late_object(storage.store, storage.objects, self._reactor, self._source.inventory.objects)
+            key = await find_unnoticed_object(storage, self._reactor, self._source.inventory.objects)
         except (SoraError, psycopg2.Error) as error:
             if isinstance(error, SoraError) and error.temporary:
                 raise

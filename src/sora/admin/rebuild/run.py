@@ -27,7 +27,6 @@ from sora.mail.rebuild.lost_keys import LostKeyObjectStore
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.mail.rebuild.survey import ObjectSurvey
 from sora.mail.rebuild.survey_findings import SurveyFindings
-from sora.mail.rebuild.undeleted_accounts import keep_undeleted_accounts
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus
@@ -210,7 +209,7 @@ async def _survey_and_rebuild(
             total.not_restored = list(LATER_CHANGES)
             if survey_result.source in ("", origin.name):
                 total.not_restored.append(UNRECORDED_ADDRESSES)
-        if not survey_result.is_final:
+        if not survey_result.listing.is_final:
             total.not_restored.append(UNCATALOGUED)
         return total
     finally:
@@ -271,9 +270,9 @@ async def _rebuild_all(
         tools.run_in_plan_thread,
         tools.lost_time,
         cells.find_accounts,
-        findings.is_final,
+        findings.listing.are_records_listed,
     )
-    total.notices += [] if options.dry_run else await _review_accounts(tools, marker, planned)
+    total.notices += [] if options.dry_run or tools.is_database_intact else await marker.review_accounts(planned)
     add_problems(*marker.unchecked.values())
     total.complete = total.complete and not marker.unchecked
 
@@ -315,16 +314,6 @@ async def _rebuild_all(
     total.complete = total.complete and not tools.unreadable_bodies and not work.is_quota_full
     add_problems(*report.problems)
     return total, work.unclaimed
-
-
-async def _review_accounts(
-    tools: RebuildTools, marker: GivenUpAddressMarker, planned: Sequence[PlannedAccount]
-) -> list[str]:
-    """Do what must precede all mail, and return notices: give up passed addresses, and keep undeleted accounts."""
-    if tools.is_database_intact:
-        return []
-    notices = await marker.mark_addresses(planned)
-    return notices + await keep_undeleted_accounts(tools.store.accounts, planned, tools.lost_time)
 
 
 async def _complete_lists(tools: RebuildTools) -> list[str]:

@@ -16,7 +16,6 @@ from sora.mail.rebuild.given_up_addresses import GivenUpAddressMarker
 from sora.mail.rebuild.later_addresses import add_later_addresses
 from sora.mail.rebuild.lost_keys import LostKeyObjectStore
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
-from sora.mail.rebuild.undeleted_accounts import keep_undeleted_accounts
 from sora.storage.disk.file_threads import BlockingRunner, FileThreads
 from sora.storage.interfaces.catalogue import LostTime
 from sora.storage.interfaces.mail_store import MailStore
@@ -66,11 +65,11 @@ class AddressReview:
             if obstacles and not accepts_missing_parts:
                 raise RecordsUnreadable(f"{_summarize_obstacles(obstacles)}. {RECORD_ADVICE}")
             accounts = await thread.run(plan.list_accounts)
+            are_listed = findings.listing.are_records_listed
             marker = GivenUpAddressMarker(
-                self.store.accounts, plan, thread.run, origin.lost_time, is_catalogue_final=findings.is_final
+                self.store.accounts, plan, thread.run, origin.lost_time, are_records_listed=are_listed
             )
-            warnings = await marker.mark_addresses(accounts, lacks_records=bool(obstacles))
-            warnings += await keep_undeleted_accounts(self.store.accounts, accounts, origin.lost_time)
+            warnings = await marker.review_accounts(accounts, lacks_records=bool(obstacles))
             expected = accounts if origin.lost_time.declined_since is None else []
             for planned in expected:
                 await self._add_later_addresses(planned, plan, thread.run, origin.lost_time)

@@ -1,10 +1,13 @@
 """Tells whether the object store has mail that waits for `import-s3`. To the database, such mail looks like orphans."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Sequence
 
+from sora.aio import Reactor
 from sora.core.errors import Impossible
-from sora.mail.catalogue import MISSING_PREFIX, PREFIX
+from sora.mail.catalogue import MISSING_PREFIX, PREFIX, SEEN_KEY, UNCLAIMED_KEY
 from sora.mail.catalogue_mark import read_mark
+from sora.mail.rebuild.label_reading import ListedObject
+from sora.mail.rebuild.late_objects import find_late_object
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.objects import ObjectStore
@@ -24,6 +27,26 @@ async def check_no_mail_is_awaited(store: MailStore, objects: ObjectStore) -> No
         raise Impossible(
             "the orphans may be bodies that a rebuild has lacked: put them all back, and run `sora-admin import-s3`."
             f" To give that mail up, delete the objects below {MISSING_PREFIX}"
+        )
+    if await objects.list_keys(prefix=UNCLAIMED_KEY, limit=1):
+        raise Impossible(
+            "the orphans include messages without a known owner: look at them with"
+            f" `sora-admin import-s3 --recovery-account ADDRESS`. To give them up, delete the object {UNCLAIMED_KEY}"
+        )
+
+
+async def check_no_orphan_is_late(
+    store: MailStore, objects: ObjectStore, reactor: Reactor, orphans: Sequence[ListedObject]
+) -> None:
+    """Raise `Impossible` if one of some orphans may be mail that has reached the object store after its import."""
+
+    async def iterate_pages() -> AsyncIterator[Sequence[ListedObject]]:
+        yield orphans
+
+    if orphans and (key := await find_late_object(store, objects, reactor, iterate_pages())) is not None:
+        raise Impossible(
+            f"orphans such as {key} have arrived after the last rebuild or restore, and may be mail that a copy of the"
+            f" bucket has brought: run `sora-admin import-s3` first. To give them up, delete the object {SEEN_KEY}"
         )
 
 

@@ -1,9 +1,11 @@
-"""Tells from the keys of the catalogue which databases have written it, and which records it lacks."""
+"""Tells which databases have written the catalogue, and which records it lacks."""
 
 from collections import defaultdict
+from contextlib import suppress
 
 import attrs
 
+from sora.core.errors import Corrupt
 from sora.core.ids import AccountId
 from sora.mail import catalogue
 from sora.mail.catalogue_supplements import make_supplements_prefix
@@ -21,6 +23,10 @@ class ListedDatabase:
     has_supplements: bool = False
     accounts_with_record: set[AccountId] = attrs.Factory(set)
     accounts_with_parts: set[AccountId] = attrs.Factory(set)
+    final_at: float = 0.0
+    """When a restore has written its final catalogue; 0 if it has none."""
+    final_accounts: set[AccountId] | None = None
+    """The accounts that had a record then. Earlier programs have not listed them."""
 
     @property
     def has_catalogue(self) -> bool:
@@ -52,6 +58,17 @@ class CatalogueListing:
         """The other databases whose objects count."""
         return {name: one for name, one in self.databases.items() if name != self.present and not one.is_retired}
 
+    @property
+    def is_final(self) -> bool:
+        """Whether the catalogue of each replaced database was written after its last change."""
+        sources = self.list_sources()
+        return bool(sources) and all(self.databases[name].final_at for name in sources)
+
+    @property
+    def are_records_listed(self) -> bool:
+        """Whether `describe_absent_records` also knows of a record that was lost with all its parts."""
+        return self.is_final and all(self.databases[name].final_accounts is not None for name in self.list_sources())
+
     def list_catalogued(self) -> list[str]:
         """Return the databases whose catalogue counts, including the present one."""
         return [
@@ -74,11 +91,11 @@ class CatalogueListing:
         return [*self.list_sources(), *self.list_unrecorded(), *retired]
 
     def describe_absent_records(self) -> list[str]:
-        """Return a sentence for each record that an earlier database lacks, although it has parts of that account."""
+        """Return a sentence for each record that an earlier database lacks, although it names that account."""
         return [
             f"the catalogue lacks {catalogue.make_account_key(name, account)}, the record of an account"
             for name, one in self.earlier.items()
-            for account in sorted(one.accounts_with_parts - one.accounts_with_record)
+            for account in sorted(one.accounts_with_parts.union(one.final_accounts or ()) - one.accounts_with_record)
         ]
 
 
@@ -89,4 +106,9 @@ async def list_catalogue(objects: ObjectStore, present: str) -> CatalogueListing
         for key, _, _ in page:
             name = key.removeprefix(catalogue.PREFIX).partition("/")[0]
             databases[name].add_key(name, key)
-    return CatalogueListing(present, dict(databases))
+    listing = CatalogueListing(present, dict(databases))
+    for name, one in listing.earlier.items():
+        with suppress(Corrupt):
+            if one.is_whole and (data := await objects.get(catalogue.make_completion_key(name))):
+                one.final_at, one.final_accounts = catalogue.decode_final_mark(data)
+    return listing

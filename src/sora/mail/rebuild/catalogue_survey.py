@@ -74,7 +74,6 @@ class CatalogueSurvey:
         await self._read_marks()
         for name in self.findings.listing.list_sources():
             await self._read_catalogue(name, "accounts")
-        await self.read_ends()
         return self.findings
 
     async def survey_accounts_and_messages(self) -> list[str]:
@@ -95,20 +94,6 @@ class CatalogueSurvey:
             await self._read_missing_parts()
             await self._report_disputed_accounts()
         return names
-
-    async def read_ends(self) -> dict[str, float]:
-        """Return when each earlier database has written its final catalogue, or 0. That sets `findings.is_final`."""
-        ends = {name: await self._read_end(name) for name in self.findings.listing.list_sources()}
-        self.findings.is_final = bool(ends) and all(ends.values())
-        return ends
-
-    async def _read_end(self, database: str) -> float:
-        """Return when a database's final catalogue was written; 0 if it has none."""
-        try:
-            end = await self._objects.get(catalogue.make_completion_key(database))
-            return float(end or 0)
-        except (ValueError, Corrupt):
-            return 0.0
 
     async def _read_marks(self) -> None:
         """Read which accounts are gone, and when accounts were purged."""

@@ -11,6 +11,7 @@ from sora.core.errors import AccountElsewhere, ConfigurationInvalid, NoSuchAccou
 from sora.core.ids import PermanentId
 from sora.mail.catalogue import CatalogueRecord
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
+from sora.mail.rebuild.undeleted_accounts import keep_undeleted_accounts
 from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, AccountStore, describe_given_up_address
 from sora.storage.interfaces.catalogue import LostTime
@@ -27,13 +28,13 @@ class GivenUpAddressMarker:
     """None if the database is not from a backup. Other cells may still be."""
     find_cell_accounts: Callable[[PermanentId], Awaitable[AccountStore]] | None = None
     """Returns the accounts of the cell that has an account."""
-    is_catalogue_final: bool = False
-    """Whether a restore has written all accounts of the replaced database. Those without a record had left it."""
+    are_records_listed: bool = False
+    """Whether the catalogues name all their records. An account without one had then left the replaced database."""
     unchecked: dict[str, str] = attrs.Factory(dict)
     """The addresses whose holders are in a cell that this host cannot open, each with a sentence for the operator."""
 
-    async def mark_addresses(self, accounts: Sequence[PlannedAccount], *, lacks_records: bool = False) -> list[str]:
-        """Keep mail and sign-ins from such addresses, and return what the operator must know.
+    async def review_accounts(self, accounts: Sequence[PlannedAccount], *, lacks_records: bool = False) -> list[str]:
+        """Keep mail and sign-ins from such addresses, keep undeleted accounts, and return what the operator must know.
 
         `lacks_records`: the plan lacks accounts, which may have got any address that another one has lost.
         """
@@ -56,7 +57,7 @@ class GivenUpAddressMarker:
         # Those whose next holder is known have a notice with that name by now.
         if self.lost_time is not None:
             notices += await self._mark_lost_addresses(accounts, self.lost_time.since, lacks_records=lacks_records)
-        return notices
+        return notices + await keep_undeleted_accounts(self.accounts, accounts, self.lost_time)
 
     async def _mark_disputed_address(self, address: str) -> list[str]:
         """Mark it for whoever has it now, since a review or the operator has given it without knowing the dispute."""
@@ -72,7 +73,7 @@ class GivenUpAddressMarker:
     ) -> list[str]:
         """Mark the addresses that accounts have lost, if the catalogue may not know their next holders."""
         later, notices = [planned for planned in accounts if planned.at > since], []
-        if later and not (lacks_records or self.is_catalogue_final):
+        if later and not (lacks_records or self.are_records_listed):
             lacks_records = await self._has_unrecorded_account(since)
         for planned in later:
             record: CatalogueRecord | None = await self.run_in_plan_thread(self.plan.find_account, planned.owner)
@@ -114,13 +115,11 @@ class GivenUpAddressMarker:
         ]
 
     async def mark_holder(self, planned: PlannedAccount, address: str, *, is_undecided: bool = False) -> list[str]:
-        """Do as `mark_addresses` for one address. `is_undecided`: the planned account had it only as a given-up one."""
+        """Mark the holder of one address. `is_undecided`: the planned account had it only as a given-up one."""
         accounts, holder = await self._find_holder(address)
         is_from_backup = self.lost_time is not None or accounts is not self.accounts
         if holder is None or holder.permanent_id == planned.owner or not is_from_backup:
             return []
-        if accounts is not self.accounts and await self._may_be_outdated(planned):
-            return [f"{holder.address} keeps {address}, which a restored copy of another account had: check that"]
         if not await _mark_address(accounts, holder, address, planned):
             return []
         if holder.status is AccountStatus.DELETED:
@@ -141,15 +140,6 @@ class GivenUpAddressMarker:
             await accounts.set_status(holder.id, AccountStatus.SUSPENDED)
             return [notice, f"{address}: it is suspended: rename or delete it again, and pass the address on at once"]
         return [notice]
-
-    async def _may_be_outdated(self, planned: PlannedAccount) -> bool:
-        """Tell whether an account is in another cell, and its record here is that of a restored copy."""
-        record: CatalogueRecord | None = await self.run_in_plan_thread(self.plan.find_account, planned.owner)
-        if self.find_cell_accounts is None or record is None or not record.lost_time:
-            return False
-        with suppress(ConfigurationInvalid):
-            return await self.find_cell_accounts(planned.owner) is not self.accounts
-        return True
 
     async def _find_holder(self, address: str) -> tuple[AccountStore, AccountRow | None]:
         """Return the account that has an address, and the store of its cell."""

@@ -5,24 +5,23 @@ deleted. So a rebuild records the objects that it has seen, and a later run take
 """
 
 import struct
-from collections.abc import Container, Sequence
-from contextlib import suppress
+from collections.abc import AsyncIterable, Iterator, Sequence
 from typing import Final
 
+import attrs
 from blake3 import blake3
 
+from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
 from sora.mail.catalogue import PREFIX, SEEN_KEY
-from sora.mail.catalogue_mark import MarkMissing
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import LabelledOwner
 from sora.mail.rebuild.heirs import read_heir
 from sora.mail.rebuild.label_reading import ListedObject
 from sora.mail.rebuild.plan import RebuildPlan
-from sora.storage.disk.file_threads import BlockingRunner, FileThreads
+from sora.storage.disk.file_threads import BlockingRunner
 from sora.storage.interfaces.mail_store import MailStore
-from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
+from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import PACK_PREFIX, is_pack_key
 from sora.storage.text_packs import TEXT_PACK_PREFIX
 
@@ -33,8 +32,31 @@ _COPY_TIME_MAX: Final = 30 * 86_400.0
 """Seconds after a run in which an unknown object may come from a copy of the bucket. Later ones are left by crashes."""
 
 
+@attrs.frozen
+class _SeenList:
+    """The object `SEEN_KEY`: a header, and the digests of the keys of objects."""
+
+    database: bytes
+    source: bytes
+    since: float
+    data: bytes
+
+    def iterate_digests(self) -> Iterator[bytes]:
+        return (self.data[at : at + _DIGEST_SIZE] for at in range(_HEADER.size, len(self.data), _DIGEST_SIZE))
+
+
+async def _read_seen_list(objects: ObjectStore) -> _SeenList | None:
+    """Raises `Corrupt`."""
+    if (data := await objects.get(SEEN_KEY)) is None:
+        return None
+    if len(data) < _HEADER.size or len(data) % _DIGEST_SIZE:
+        raise Corrupt("the list of the objects that a rebuild has seen cannot be read")
+    database, source, since = _HEADER.unpack_from(data)
+    return _SeenList(database, source, since, data)
+
+
 class LateObjectFinder:
-    """Reads and writes the object `SEEN_KEY`: a header, and the digests of the keys of objects."""
+    """Finds the late objects in one run of a rebuild, and records what that run has seen."""
 
     def __init__(self, plan: RebuildPlan, store: MailStore, thread: BlockingRunner, database: str) -> None:
         self._database = self._source = _make_digest(database)
@@ -49,26 +71,21 @@ class LateObjectFinder:
     async def read_list(self, objects: ObjectStore, source: str, catalogued_until: float) -> None:
         """Read what earlier runs have seen. `source` names the catalogues of this run. Raises `Corrupt`."""
         self._source, self._since = _make_digest(source), catalogued_until
-        if (data := await objects.get(SEEN_KEY)) is None:
+        if (seen := await _read_seen_list(objects)) is None:
             return
-        if len(data) < _HEADER.size or len(data) % _DIGEST_SIZE:
-            raise Corrupt("the list of the objects that a rebuild has seen cannot be read")
-        database, listed_source, since = _HEADER.unpack_from(data)
-        if database == self._source:
+        if seen.database == self._source:
             # A restore has replaced the rebuilt database, and the copy may keep the times of its objects.
-            self._since = min(self._since, since)
+            self._since = min(self._since, seen.since)
         # A catalogue that has arrived since then judges all objects anew.
-        if database != self._database or self._source not in (listed_source, self._database):
+        if seen.database != self._database or self._source not in (seen.source, self._database):
             return
-        self._source, self._since, self.has_list = listed_source, since, True
-        digests = (data[at : at + _DIGEST_SIZE] for at in range(_HEADER.size, len(data), _DIGEST_SIZE))
-        await self._run_in_thread(self._plan.add_earlier_digests, digests)
+        self._source, self._since, self.has_list = seen.source, seen.since, True
+        await self._run_in_thread(self._plan.add_earlier_digests, seen.iterate_digests())
 
     async def find_late(self, page: Sequence[ListedObject]) -> set[str]:
         """Record the objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
         keys = [key for key, _, modified in page if modified > self._since and may_have_bodies(key)]
-        known_keys = await self._store.checks.find_known_keys(keys) if keys else set()
-        digests = {key: _make_digest(key) for key in keys if key not in known_keys}
+        digests = {key: digest for digest, key in (await _find_unknown_keys(self._store, keys)).items()}
         unseen: set[str] = await self._run_in_thread(self._plan.add_seen_objects, digests)
         return unseen if self.has_list else set()
 
@@ -88,32 +105,40 @@ class LateObjectFinder:
 
 
 async def find_late_object(
-    store: MailStore, objects: ObjectStore, clock: Reactor, ignored: Container[str]
+    store: MailStore, objects: ObjectStore, reactor: Reactor, pages: AsyncIterable[Sequence[ListedObject]]
 ) -> str | None:
-    """Return the key of an object that has arrived soon after the last rebuild or restore, and was never looked at."""
-    cataloguer = CatalogueWriter(store, objects, needs_mark=True)
-    with suppress(MarkMissing):
-        await cataloguer.confirm_origin()
-    origin = await cataloguer.read_origin()
+    """Return a key in `pages` whose object has arrived soon after the last rebuild or restore, and was never seen."""
+    origin = await store.catalogue.identify_database()
     lists = await objects.list_keys(prefix=SEEN_KEY, limit=1)
     # A database that was set back lacks many objects, and its import is still to come.
     if origin.lost_time is not None or not lists:
         return None
-    until = lists[0][2] + _COPY_TIME_MAX
-    plan, thread = RebuildPlan(), FileThreads(clock, 1, "plan")
     try:
-        finder = LateObjectFinder(plan, store, thread.run, origin.name)
-        with suppress(Corrupt):
-            await finder.read_list(objects, origin.name, 0.0)
-        if not finder.has_list:
-            return None
-        async for page in iterate_object_pages(objects):
-            if late := await finder.find_late([one for one in page if one[2] < until and one[0] not in ignored]):
-                return min(late)
+        seen = await _read_seen_list(objects)
+    except Corrupt:
         return None
-    finally:
-        thread.stop()
-        plan.close()
+    if seen is None or seen.database != _make_digest(origin.name):
+        return None
+    until, unknown = lists[0][2] + _COPY_TIME_MAX, dict[bytes, str]()
+    async for page in pages:
+        keys = [key for key, _, modified in page if seen.since < modified < until and may_have_bodies(key)]
+        unknown |= await _find_unknown_keys(store, keys)
+    if not unknown:
+        return None
+    late = await aio.run_in_thread(reactor, reactor.getThreadPool(), _remove_seen_keys, unknown, seen)
+    return min(late, default=None)
+
+
+async def _find_unknown_keys(store: MailStore, keys: Sequence[str]) -> dict[bytes, str]:
+    """Return the keys that the database lacks, by their digests."""
+    known_keys = await store.checks.find_known_keys(keys) if keys else set()
+    return {_make_digest(key): key for key in keys if key not in known_keys}
+
+
+def _remove_seen_keys(keys: dict[bytes, str], seen: _SeenList) -> list[str]:
+    for digest in seen.iterate_digests():
+        keys.pop(digest, None)
+    return list(keys.values())
 
 
 def may_have_bodies(key: str) -> bool:

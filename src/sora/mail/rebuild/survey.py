@@ -85,11 +85,10 @@ class ObjectSurvey:
         if self.findings.refusals:
             return self.findings
         listing = self.findings.listing
-        ends = await self._catalogue.read_ends()
-        self._span = await self._read_span(names, ends)
+        self._span = await self._read_span(names)
         self._labels = LabelReader(self._plan, self._span, self.findings.source, self._catalogue.gaps)
         for name in (*names, *listing.list_unrecorded()):
-            await self._read_supplements(name, ends.get(name, 0.0))
+            await self._read_supplements(name, listing.databases[name].final_at)
         async for page in iterate_object_pages(self._objects):
             await self._survey_page(page)
         if listing.describe_absent_records() or self.findings.has_unreadable_account:
@@ -98,13 +97,14 @@ class ObjectSurvey:
             await self._report_missing_catalogue()
         return self.findings
 
-    async def _read_span(self, names: Sequence[str], ends: Mapping[str, float]) -> CatalogueSpan:
-        """Return the time whose mail the catalogues of some databases have. `ends` are those of `read_ends`."""
+    async def _read_span(self, names: Sequence[str]) -> CatalogueSpan:
+        """Return the time whose mail the catalogues of some databases have."""
         findings, oldest_database = self.findings, self.findings.since
         with suppress(ValueError, Corrupt):
             findings.since = min(findings.since, float(await self._objects.get(catalogue.SINCE_KEY) or "inf"))
         latest = await self._run_in_thread(self._plan.find_latest_time)
-        until = max([latest - 2 * self._interval - label_reading.UPLOAD_MARGIN, *ends.values()])
+        ends = [one.final_at for one in findings.listing.earlier.values() if one.has_catalogue]
+        until = max([latest - 2 * self._interval - label_reading.UPLOAD_MARGIN, *ends])
         is_complete = bool(names) and all(findings.listing.databases[name].is_whole for name in names)
         try:
             await self.late_objects.read_list(self._objects, findings.source, until)
@@ -113,7 +113,7 @@ class ObjectSurvey:
         if self._catalogue.gaps or findings.listing.describe_absent_records():
             until, is_complete = 0.0, False
         lost_times = tuple(self._catalogue.lost_times)
-        return CatalogueSpan(findings.since, until, is_complete, lost_times, findings.is_final, oldest_database)
+        return CatalogueSpan(findings.since, until, is_complete, lost_times, findings.listing.is_final, oldest_database)
 
     async def _report_missing_catalogue(self) -> None:
         """Warn of a rebuild without any record. After a restore that is usual: a backup has no catalogue."""

@@ -1,4 +1,4 @@
-"""What a survey of the object store reports."""
+"""The findings that a survey of the object store reports."""
 
 import attrs
 
@@ -25,7 +25,5 @@ class SurveyFindings:
     """Contradictions between objects, which the operator must settle."""
     since: float = float("inf")
     """The catalogue knows nothing of objects that were stored before this time."""
-    is_final: bool = False
-    """Whether the catalogue of each replaced database was written after its last change."""
     unclaimed: frozenset[str] = frozenset()
     """The bodies for which an earlier rebuild has found no owner."""

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING
 
 import attrs
 
+from sora import aio
 from sora.core.errors import Impossible, NoSuchMessage
 from sora.servers.admin_api.caller import ADDRESS, AdministrationCaller
 from sora.servers.http.operation import OperationList, body, path, query
@@ -104,12 +105,15 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
 @OPERATIONS.add("POST", "/check", in_domain=False)
 async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> CheckedPart:
     """Check one part, and repair what can be repaired."""
-    if command.discard_orphans:
-        from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited
+    from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited, check_no_orphan_is_late
 
-        await check_no_mail_is_awaited(caller.services.store, caller.services.storage.objects)
+    store, objects = caller.services.store, caller.services.storage.objects
+    if command.discard_orphans:
+        await check_no_mail_is_awaited(store, objects)
     check = make_storage_check(caller, contents=command.contents)
     findings, position = await _check_part(caller, check, command)
+    if command.discard_orphans:
+        await check_no_orphan_is_late(store, objects, aio.get_reactor(), check.orphans)
     mended = [(finding, await check.repair(finding, discard_orphans=command.discard_orphans)) for finding in findings]
     return _make_part_answer(check, mended, position)
 

@@ -111,6 +111,9 @@ class CatalogueStore(Protocol):
     def rule_out_copy(self, compared: CatalogueOrigin) -> "Deferred[None]":
         """Let `may_be_copy` be false, unless the database is older than the one whose mark was `compared`."""
 
+    def record_doubt(self) -> "Deferred[None]":
+        """If the database may be a copy, let each backup until the next comparison lack the time since its mark."""
+
     def advance_mark(self, name: str, found: float) -> "Deferred[float | None]":
         """Store a higher mark for the catalogue `name`, and return it. `found` is the mark in the object store.
 

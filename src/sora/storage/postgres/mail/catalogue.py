@@ -34,7 +34,7 @@ _PLACE: Final = """
 """
 _CHANGE_STATE: Final = f"""
 INSERT INTO keys (name, value)
-SELECT 'catalogue state', convert_to((({{new}}) - 'written_by'
+SELECT 'catalogue state', convert_to((({{new}}) - 'written_by' - 'is_in_doubt'
        || jsonb_build_object('checked_by', pg_current_xact_id()::xid::text || {_PLACE}))::text, 'UTF8')
   FROM (SELECT {{state}}) AS present (state)
     ON CONFLICT (name) DO UPDATE SET value = excluded.value
@@ -44,15 +44,27 @@ IS_ORIGINAL: Final = f"""
 """  # noqa: S608  the pieces are constants
 """Whether the database is the one that has last read or written its mark; NULL if it has never done so."""
 _MAY_BE_COPY: Final = f"SELECT {IS_ORIGINAL} IS NOT TRUE"
+_RECORD_DOUBT: Final = f"""
+INSERT INTO keys AS k (name, value)
+SELECT 'catalogue state', convert_to(jsonb_build_object('is_in_doubt', true)::text, 'UTF8') WHERE ({_MAY_BE_COPY})
+    ON CONFLICT (name) DO UPDATE
+   SET value = convert_to((convert_from(k.value, 'UTF8')::jsonb || convert_from(excluded.value, 'UTF8')::jsonb)::text,
+                          'UTF8')
+"""  # noqa: S608  the piece is a constant
 _RENAMED: Final = """
 jsonb_build_object(
     'name', encode(uuid_send(gen_random_uuid()), 'hex'), 'former', state -> 'name', 'until', extract(epoch FROM now()),
     'needs_review', true, 'moment', coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0),
     'declined_before', state -> 'declined_since',
-    'since', least((state ->> 'since')::float8, coalesce(%(moment)s::float8, (state ->> 'mark')::float8, 0)))
+    'since', least((state ->> 'since')::float8, %(moment)s::float8,
+                   CASE WHEN %(moment)s::float8 IS NULL OR state ? 'is_in_doubt'
+                        THEN coalesce((state ->> 'mark')::float8, 0) END))
 """
 RENAME_CATALOGUE: Final = _CHANGE_STATE.format(new=_RENAMED, state=_STATE)
-"""Gives a database that was set back to `moment` a catalogue of its own. Without a moment, its last mark counts."""
+"""Gives a database that was set back to `moment` a catalogue of its own.
+
+Its lost time begins at its last mark if there is no moment, or if it may have been an old copy at that moment.
+"""
 READ_RESTORED_MOMENT: Final = f"SELECT coalesce((({_STATE}) ->> 'moment')::float8, 0)"
 """The moment to which the database was last set back, in seconds since 1970; 0 if none is known."""
 _NEEDS_REVIEW: Final = "?& ARRAY['since', 'needs_review']"
@@ -205,32 +217,29 @@ class PostgresCatalogue(SqlStore):
 
         return await self._database.transact(advance)
 
+    async def _change_state(self, *statements: str, **values: object) -> None:
+        async def change(transaction: DatabaseTransaction) -> None:
+            await transaction.fetch(_LOCK_STATE)
+            for statement in statements:
+                await transaction.fetch(statement, values)
+
+        await self._database.transact(change)
+
+    @returns_deferred
+    async def record_doubt(self) -> None:
+        await self._change_state(_RECORD_DOUBT)
+
     @returns_deferred
     async def forget_lost_time(self) -> None:
-        async def forget(transaction: DatabaseTransaction) -> None:
-            await transaction.fetch(_LOCK_STATE)
-            await transaction.fetch(_FORGET_LOST_TIME)
-            await transaction.fetch(_FORGET_AWAITED)
-
-        await self._database.transact(forget)
+        await self._change_state(_FORGET_LOST_TIME, _FORGET_AWAITED)
 
     @returns_deferred
     async def set_later_mail_declined(self, *, is_declined: bool) -> None:
-        async def record(transaction: DatabaseTransaction) -> None:
-            await transaction.fetch(_LOCK_STATE)
-            await transaction.fetch(_SET_DECLINED, {"is_declined": is_declined})
-
-        await self._database.transact(record)
+        await self._change_state(_SET_DECLINED, is_declined=is_declined)
 
     @returns_deferred
     async def finish_review(self, awaited: Collection[str]) -> None:
-        async def finish(transaction: DatabaseTransaction) -> None:
-            await transaction.fetch(_LOCK_STATE)
-            await transaction.fetch(_FINISH_REVIEW)
-            await transaction.fetch(_FORGET_AWAITED)
-            await transaction.fetch(_AWAIT_IN_LOST_TIME, {"addresses": list(awaited)})
-
-        await self._database.transact(finish)
+        await self._change_state(_FINISH_REVIEW, _FORGET_AWAITED, _AWAIT_IN_LOST_TIME, addresses=list(awaited))
 
     @returns_deferred
     async def set_awaited_addresses(self, addresses: Collection[str]) -> None:
