@@ -1,5 +1,6 @@
 """Orphans may be discarded only if no mail waits for `import-s3`."""
 
+import re
 import time
 from unittest import mock
 
@@ -9,6 +10,7 @@ from sora.admin.backup.later_mail import leave_later_mail
 from sora.admin.rebuild import run as rebuild_run
 from sora.core.errors import Impossible
 from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, make_account_key, make_mark_key
+from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited
 from sora.storage.interfaces.model import NewMailbox
@@ -53,6 +55,16 @@ class AwaitedMailTests(LaterMailCase):
         self.assertIn(f"{PREFIX}{LAST_NAME}/messages/", await self.find_refusal())
         await self.objects.delete([f"{PREFIX}{LAST_NAME}/messages/1/1/0"])
         self.assertEqual(await self.find_refusal(), "")
+
+    async def test_final_catalogue_is_given_up_when_all_objects_that_the_error_names_are_deleted(self) -> None:
+        writer = CatalogueWriter(self.store, self.objects)
+        await writer.write_final_catalogue()
+        await self.set_back(is_expected=True)
+        for prefix in re.findall(rf"{PREFIX}[a-z0-9/]+", await self.find_refusal()):
+            self.assertNotEqual(await self.find_refusal(), "")
+            await writer.delete_objects(prefix)
+        self.assertEqual(await self.find_refusal(), "")
+        self.assertTrue((await self.import_objects()).complete)
 
     async def test_messages_whose_bodies_were_missing_are_awaited(self) -> None:
         await self.objects.put(f"{MISSING_PREFIX}account/1/part", b"a part")

@@ -15,7 +15,13 @@ from twisted.python.monkey import MonkeyPatcher
 from sora.admin.rebuild import account as account_rebuild
 from sora.app.wiring.state_directory import NothingKept
 from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, hold_mail_until_review
-from sora.core.errors import AddressPassesOn, ConfigurationInvalid, DatabaseUnavailable, ObjectStoreUnavailable
+from sora.core.errors import (
+    AddressPassesOn,
+    ConfigurationInvalid,
+    DatabaseUnavailable,
+    Impossible,
+    ObjectStoreUnavailable,
+)
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.address_review import AddressReviewer
 from sora.mail.address_directory import provide_account
@@ -25,6 +31,7 @@ from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.rebuild.address_review import AddressReview, finish_review
+from sora.mail.rebuild.awaited_mail import check_no_orphan_is_late
 from sora.mail.rebuild.late_objects import LateObjectFinder
 from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
@@ -283,6 +290,8 @@ class PossibleCopyTests(LaterMailCase):
         self.assertEqual(await self.find_lost_times_of_restore(moment), (float(mark), moment))
         await self.objects.put(key, mark)
         await self.run_command(*backup)
+        # A server may have compared the mark since the backup failed to.
+        await self.store.catalogue.record_doubt()
         self.assertEqual(await self.find_lost_times_of_restore(moment), (moment, moment))
 
     async def find_lost_times_of_restore(self, moment: float) -> tuple[float, float]:
@@ -311,9 +320,20 @@ class PossibleCopyTests(LaterMailCase):
             refusal = await self.run_command(*discard, code=code)
         self.assertRegex(refusal, f"{late}.*import-s3.*{SEEN_KEY}")
         self.assertEqual(await self.store.checks.find_known_keys([seen, late]), {seen})
+        self.assertNotIn(SEEN_KEY, await self.run_command("check", "--repair", code=1))
         await self.objects.delete([SEEN_KEY])
         await self.run_command(*discard)
         self.assertEqual(await self.store.checks.find_known_keys([late]), {late})
+
+    async def test_list_of_the_objects_that_another_database_has_seen_makes_no_orphan_late(self) -> None:
+        plan, run = RebuildPlan(), lambda function, *arguments: succeed(function(*arguments))
+        self.addCleanup(plan.close)
+        await LateObjectFinder(plan, self.store, run, "another").write_list(self.objects)
+        orphans = [(make_object_key("example.org", bytes(32)), 1, time.time())]
+        await check_no_orphan_is_late(self.store, self.objects, reactor, orphans)
+        await LateObjectFinder(plan, self.store, run, await self.write_catalogue()).write_list(self.objects)
+        with self.assertRaises(Impossible):
+            await check_no_orphan_is_late(self.store, self.objects, reactor, orphans)
 
     async def test_command_discards_no_orphans_of_an_old_copy_that_no_server_has_seen(self) -> None:
         await self.objects.put(make_mark_key(await self.write_catalogue()), b"99999999999.0")

@@ -135,6 +135,10 @@ class UnreadableRecordTests(UnreadableRecordCase):
         await self.objects.put(make_completion_key(self.key.split("/")[1]), str(time.time()).encode())
         self.assertEqual(await self.run_review(), "")
         self.assertEqual(await self.list_waiting_addresses(), [SALES, HELP])
+        server().execute(self.name, "UPDATE addresses SET is_given_up = false")
+        total = await self.import_objects()
+        self.assertIn(f"{SALES} may have passed", " ".join(total.notices))
+        self.assertNotIn(rebuild_run.UNCATALOGUED, total.not_restored)
 
     async def test_all_mail_waits_if_a_final_catalogue_has_lost_a_record_with_all_its_parts(self) -> None:
         write_all = self.patch(CatalogueWriter, "write_all_accounts", CatalogueWriter.write_final_catalogue)

@@ -124,7 +124,7 @@ class CellRebuildTests(RestoredCellCase):
         run = RestoreRun(
             self.cells.configuration.select_cell("one"), mock.MagicMock(), aio.get_reactor(), lambda *_: None
         )
-        await run._save_replaced_database(storage.database, needs_all=False)
+        self.warnings = await run._save_replaced_database(storage.database, needs_all=False)
         keys = [key for key, _, _ in await storage.objects.list_keys(prefix=PREFIX) if "/accounts/" in key]
         return sorted([decode_record(await storage.objects.get(key)).address for key in keys])
 
@@ -138,11 +138,18 @@ class CellRebuildTests(RestoredCellCase):
     async def test_restore_that_is_repeated_before_the_comparison_writes_no_record_of_a_moved_account(self) -> None:
         await self.restore_copy_of_moved_account()
         self.assertEqual(await self.list_accounts_that_a_restore_saves(), [BOB])
+        self.assertEqual(self.warnings, [])
 
-    async def test_repeated_restore_saves_all_accounts_if_the_directory_does_not_answer(self) -> None:
+    async def test_restore_saves_all_accounts_of_a_compared_cell_whatever_the_directory_says(self) -> None:
+        await self.restore_copy_of_moved_account()
+        await OwnCell(self.one.database).mark_compared()
+        self.assertEqual(await self.list_accounts_that_a_restore_saves(), [ADDRESS, BOB])
+
+    async def test_repeated_restore_saves_all_accounts_and_warns_if_the_directory_does_not_answer(self) -> None:
         await self.restore_copy_of_moved_account()
         self.patch(PostgresCellDirectory, "locate_accounts", lambda *_: fail(DatabaseUnavailable("it is away")))
         self.assertEqual(await self.list_accounts_that_a_restore_saves(), [ADDRESS, BOB])
+        self.assertIn("may give up addresses in other cells", self.warnings[0])
 
     async def review_addresses(self, cell: str) -> None:
         storage = await self.cells.open_cell(cell)

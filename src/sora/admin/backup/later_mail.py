@@ -94,23 +94,27 @@ async def review_replaced_database(storage: CommandStorage, reactor: Reactor, *,
 
 async def find_restored_copies(
     store: PostgresStore, configuration: Configuration, reactor: Reactor
-) -> set[PermanentId]:
+) -> set[PermanentId] | None:
     """Return the accounts of other cells of which a restored cell has copies, until `cells sync` gives these up.
 
-    The result is empty if the directory does not answer, since a restore must not depend on it.
+    Returns None if the directory does not answer, since a restore must not depend on it.
     """
     own_cell, copies = OwnCell(store.database), set[PermanentId]()
-    closers: Closers = []
     try:
         if (cell := await own_cell.read_identity()) is None or not await own_cell.was_loaded():
             return copies
+    except (SoraError, psycopg2.Error):
+        # The mail of a damaged database must still be saved.
+        return copies
+    closers: Closers = []
+    try:
         directory, after = (await open_cell_stores(configuration, reactor, closers)).router.directory, ""
         while rows := await store.accounts.list_accounts(after=after):
             after = rows[-1].address
             locations = await directory.locate_accounts([row.permanent_id for row in rows])
             copies.update(id for id, location in locations.items() if location.cell != cell.name)
     except (SoraError, psycopg2.Error):
-        return set()
+        return None
     finally:
         await close_all(closers)
     return copies

@@ -64,6 +64,11 @@ from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import load_deltas
 
+_NO_DIRECTORY_WARNING: Final = (
+    "the replaced cell had not been compared since its last restore, and the cell directory does not answer."
+    " So `import-s3` may give up addresses in other cells, and suspend their holders, although these are the right"
+    " ones: check each before you pass it on"
+)
 _UNUSED_CHECKS: Final = 20
 _UNUSED_INTERVAL: Final = 0.1
 _CLOCK_ERROR_MAX: Final = timedelta(days=1)
@@ -249,7 +254,7 @@ class RestoreRun:
                     await self._check_no_late_objects(storage)
                 await review_replaced_database(storage, self._reactor, needs_all=needs_all)
                 copies = await find_restored_copies(storage.store, self._configuration, self._reactor)
-                return await save_present_mail(storage, copies)
+                return await save_present_mail(storage, copies or ()) + [_NO_DIRECTORY_WARNING] * (copies is None)
         except BackupFailed:
             raise
         except (SoraError, psycopg2.Error) as error:

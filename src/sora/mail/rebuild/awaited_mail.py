@@ -4,8 +4,9 @@ from collections.abc import AsyncIterator, Sequence
 
 from sora.aio import Reactor
 from sora.core.errors import Impossible
-from sora.mail.catalogue import MISSING_PREFIX, PREFIX, SEEN_KEY, UNCLAIMED_KEY
+from sora.mail.catalogue import MISSING_PREFIX, PREFIX, SEEN_KEY, UNCLAIMED_KEY, make_completion_key
 from sora.mail.catalogue_mark import read_mark
+from sora.mail.rebuild.catalogue_listing import read_final_mark
 from sora.mail.rebuild.label_reading import ListedObject
 from sora.mail.rebuild.late_objects import find_late_object
 from sora.storage.interfaces.catalogue import CatalogueOrigin
@@ -21,7 +22,8 @@ async def check_no_mail_is_awaited(store: MailStore, objects: ObjectStore) -> No
         if name != origin.name and not await _is_declined(objects, name, origin):
             raise Impossible(
                 "the orphans may be mail that this database lacks: run `sora-admin import-s3` until it is complete. To"
-                f" give that mail up, delete the objects below {PREFIX}{name}/accounts/ and {PREFIX}{name}/messages/"
+                f" give that mail up, delete the objects below {PREFIX}{name}/accounts/ and {PREFIX}{name}/messages/,"
+                f" and {make_completion_key(name)} if it exists"
             )
     if await objects.list_keys(prefix=MISSING_PREFIX, limit=1):
         raise Impossible(
@@ -51,12 +53,13 @@ async def check_no_orphan_is_late(
 
 
 async def _iterate_catalogues(objects: ObjectStore) -> AsyncIterator[str]:
-    """Yield the names of the databases that have records or parts, with a few requests for each."""
+    """Yield the names of the databases that have records, parts or a list of records, with a few requests for each."""
     after = ""
     while page := await objects.list_keys(prefix=PREFIX, after=after, limit=1):
         name = page[0][0].removeprefix(PREFIX).partition("/")[0]
         prefixes = (f"{PREFIX}{name}/{kind}/" for kind in ("accounts", "messages"))
-        if any([await objects.list_keys(prefix=prefix, limit=1) for prefix in prefixes]):
+        has_objects = any([await objects.list_keys(prefix=prefix, limit=1) for prefix in prefixes])
+        if has_objects or (await read_final_mark(objects, name))[1]:
             yield name
         # "0" is the character after "/", so this skips the other keys of that name.
         after = f"{PREFIX}{name}0"

@@ -108,7 +108,14 @@ async def list_catalogue(objects: ObjectStore, present: str) -> CatalogueListing
             databases[name].add_key(name, key)
     listing = CatalogueListing(present, dict(databases))
     for name, one in listing.earlier.items():
-        with suppress(Corrupt):
-            if one.is_whole and (data := await objects.get(catalogue.make_completion_key(name))):
-                one.final_at, one.final_accounts = catalogue.decode_final_mark(data)
+        if one.is_whole:
+            one.final_at, one.final_accounts = await read_final_mark(objects, name)
     return listing
+
+
+async def read_final_mark(objects: ObjectStore, database: str) -> tuple[float, set[AccountId] | None]:
+    """Return the values of `final_at` and `final_accounts`. A damaged mark proves nothing."""
+    with suppress(Corrupt):
+        if data := await objects.get(catalogue.make_completion_key(database)):
+            return catalogue.decode_final_mark(data)
+    return 0.0, None
