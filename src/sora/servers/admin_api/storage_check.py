@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING
 
 import attrs
 
-from sora import aio
 from sora.core.errors import Impossible, NoSuchMessage
 from sora.servers.admin_api.caller import ADDRESS, AdministrationCaller
 from sora.servers.http.operation import OperationList, body, path, query
@@ -105,6 +104,7 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
 @OPERATIONS.add("POST", "/check", in_domain=False)
 async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> CheckedPart:
     """Check one part, and repair what can be repaired."""
+    from sora import aio
     from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited, check_no_orphan_is_late
 
     store, objects = caller.services.store, caller.services.storage.objects
