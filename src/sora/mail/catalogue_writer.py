@@ -33,7 +33,7 @@ from sora.mail.catalogue import (
     read_key,
 )
 from sora.mail.catalogue_mark import CatalogueMark
-from sora.storage.interfaces.accounts import AccountRow, AccountStatus
+from sora.storage.interfaces.accounts import AccountRow, AccountStatus, iterate_account_pages
 from sora.storage.interfaces.catalogue import CatalogueOrigin
 from sora.storage.interfaces.contacts import CARD_TYPE, iterate_card_pages
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
@@ -101,9 +101,7 @@ class CatalogueWriter:
         await self._objects.put(make_completion_key((await self.read_origin()).name), mark)
 
     async def _write_accounts(self, left_out: Container[PermanentId]) -> None:
-        after = ""
-        while rows := await self._store.accounts.list_accounts(after=after):
-            after = rows[-1].address
+        async for rows in iterate_account_pages(self._store.accounts):
             for row in rows:
                 if row.permanent_id not in left_out:
                     await self.write_account(row.address)

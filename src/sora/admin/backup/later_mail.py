@@ -24,6 +24,7 @@ from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import encode_label
 from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.late_objects import find_late_object
+from sora.storage.interfaces.accounts import iterate_account_pages
 from sora.storage.interfaces.objects import iterate_object_pages
 from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.connection.settings import DatabaseSettings
@@ -108,9 +109,8 @@ async def find_restored_copies(
         return copies
     closers: Closers = []
     try:
-        directory, after = (await open_cell_stores(configuration, reactor, closers)).router.directory, ""
-        while rows := await store.accounts.list_accounts(after=after):
-            after = rows[-1].address
+        directory = (await open_cell_stores(configuration, reactor, closers)).router.directory
+        async for rows in iterate_account_pages(store.accounts):
             locations = await directory.locate_accounts([row.permanent_id for row in rows])
             copies.update(id for id, location in locations.items() if location.cell != cell.name)
     except (SoraError, psycopg2.Error):

@@ -60,6 +60,7 @@ from sora.mail.append import DescribedBody
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import count_skipped_numbers
 from sora.storage.disk.root_access import open_folder_safely
+from sora.storage.interfaces.accounts import iterate_account_pages
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import load_deltas
@@ -402,8 +403,5 @@ class RestoreRun:
                     # A body that still waited for its upload is normal in a backup.
                     if finding.kind != "staged-late":
                         findings.append(f"{finding.kind}: {finding.where}: {finding.detail}")
-            accounts, after = 0, ""
-            while rows := await store.accounts.list_accounts(after=after):
-                after = rows[-1].address
-                accounts += len(rows)
+            accounts = sum([len(rows) async for rows in iterate_account_pages(store.accounts)])
         return BackupCheckResult(self._source.backup.name, accounts, self._source.inventory.bodies, findings)

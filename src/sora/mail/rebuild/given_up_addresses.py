@@ -13,7 +13,13 @@ from sora.mail.catalogue import CatalogueRecord
 from sora.mail.rebuild.plan import PlannedAccount, RebuildPlan
 from sora.mail.rebuild.undeleted_accounts import keep_undeleted_accounts
 from sora.storage.disk.file_threads import BlockingRunner
-from sora.storage.interfaces.accounts import AccountRow, AccountStatus, AccountStore, describe_given_up_address
+from sora.storage.interfaces.accounts import (
+    AccountRow,
+    AccountStatus,
+    AccountStore,
+    describe_given_up_address,
+    iterate_account_pages,
+)
 from sora.storage.interfaces.catalogue import LostTime
 
 
@@ -94,9 +100,7 @@ class GivenUpAddressMarker:
             unmarked = (owner for owner in owners if not (plan.is_gone(owner) or plan.was_purged_after(owner, since)))
             return any(plan.find_account(owner) is None for owner in unmarked)
 
-        after = ""
-        while rows := await self.accounts.list_accounts(after=after):
-            after = rows[-1].address
+        async for rows in iterate_account_pages(self.accounts):
             owners = [row.permanent_id for row in rows if row.created_at.timestamp() < since]
             if await self.run_in_plan_thread(is_any_unrecorded, owners):
                 return True

@@ -85,7 +85,7 @@ class LateObjectFinder:
     async def find_late(self, page: Sequence[ListedObject]) -> set[str]:
         """Record the objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
         keys = [key for key, _, modified in page if modified > self._since and may_have_bodies(key)]
-        digests = {key: digest for digest, key in (await _find_unknown_keys(self._store, keys)).items()}
+        digests = {key: _make_digest(key) for key in await _find_unknown_keys(self._store, keys)}
         unseen: set[str] = await self._run_in_thread(self._plan.add_seen_objects, digests)
         return unseen if self.has_list else set()
 
@@ -122,17 +122,17 @@ async def find_late_object(
     until, unknown = lists[0][2] + _COPY_TIME_MAX, dict[bytes, str]()
     async for page in pages:
         keys = [key for key, _, modified in page if seen.since < modified < until and may_have_bodies(key)]
-        unknown |= await _find_unknown_keys(store, keys)
+        unknown |= {_make_digest(key): key for key in await _find_unknown_keys(store, keys)}
     if not unknown:
         return None
     late = await aio.run_in_thread(reactor, reactor.getThreadPool(), _remove_seen_keys, unknown, seen)
     return min(late, default=None)
 
 
-async def _find_unknown_keys(store: MailStore, keys: Sequence[str]) -> dict[bytes, str]:
-    """Return the keys that the database lacks, by their digests."""
+async def _find_unknown_keys(store: MailStore, keys: Sequence[str]) -> list[str]:
+    """Return the keys that the database lacks."""
     known_keys = await store.checks.find_known_keys(keys) if keys else set()
-    return {_make_digest(key): key for key in keys if key not in known_keys}
+    return [key for key in keys if key not in known_keys]
 
 
 def _remove_seen_keys(keys: dict[bytes, str], seen: _SeenList) -> list[str]:

@@ -103,7 +103,7 @@ class ObjectSurvey:
         with suppress(ValueError, Corrupt):
             findings.since = min(findings.since, float(await self._objects.get(catalogue.SINCE_KEY) or "inf"))
         latest = await self._run_in_thread(self._plan.find_latest_time)
-        ends = [one.final_at for one in findings.listing.earlier.values() if one.has_catalogue]
+        ends = [findings.listing.databases[name].final_at for name in findings.listing.list_sources()]
         until = max([latest - 2 * self._interval - label_reading.UPLOAD_MARGIN, *ends])
         is_complete = bool(names) and all(findings.listing.databases[name].is_whole for name in names)
         try:

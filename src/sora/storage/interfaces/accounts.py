@@ -2,7 +2,7 @@
 
 import math
 import shlex
-from collections.abc import Collection, Sequence
+from collections.abc import AsyncIterator, Collection, Sequence
 from datetime import datetime
 from enum import Enum
 from ipaddress import IPv4Network, IPv6Network
@@ -468,3 +468,11 @@ class AccountStore(AddressLookup, SignInStore, Protocol):
         Returns the replacement addresses (`core.address.make_released_name`), under which the deleted accounts can
         still be found.
         """
+
+
+async def iterate_account_pages(accounts: AccountStore) -> AsyncIterator[list[AccountRow]]:
+    """Yield all that `list_accounts` has, page by page."""
+    after = ""
+    while page := await accounts.list_accounts(after=after):
+        yield page
+        after = page[-1].address
