@@ -416,6 +416,18 @@ class LaterMailTests(LaterMailCase):
         await self.lose_and_rebuild_database()
         return key, raw, label
 
+    async def test_object_of_a_body_that_was_staged_in_the_backup_and_packed_since_stops_no_restore(self) -> None:
+        await self.append("staged")
+        self.settings = attrs.evolve(self.settings, name=self.name)
+        await self.back_up(self.repository)
+        # Without a final catalogue, recent objects can be late.
+        self.patch(CatalogueWriter, "write_final_catalogue", lambda writer, _: writer.write_all_accounts())
+        await self.replace_database()
+        # Packing gives the body another key, and does not know of the object that the restore has saved.
+        server().execute(self.name, "UPDATE bodies SET object_key = object_key || '0' WHERE subject ILIKE 'staged'")
+        await self.replace_database()
+        self.assertEqual(self.list_contents(), ["ann inbox old", "ann inbox staged"])
+
     async def test_restore_is_refused_until_a_body_that_arrived_after_a_rebuild_is_imported(self) -> None:
         await self.objects.put(*await self.rebuild_without_body())
         with self.assertRaises(BackupFailed) as refusal:

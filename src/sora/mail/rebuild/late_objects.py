@@ -85,9 +85,10 @@ class LateObjectFinder:
     async def find_late(self, page: Sequence[ListedObject]) -> set[str]:
         """Record the objects with bodies as seen, and return the keys of those that an earlier rebuild has not seen."""
         keys = [key for key, _, modified in page if modified > self._since and may_have_bodies(key)]
-        digests = {key: _make_digest(key) for key in await _find_unknown_keys(self._store, keys)}
+        # Known keys are recorded too: a staged body loses its key when it is packed, and its object may remain.
+        digests = {key: _make_digest(key) for key in keys}
         unseen: set[str] = await self._run_in_thread(self._plan.add_seen_objects, digests)
-        return unseen if self.has_list else set()
+        return set(await _find_unknown_keys(self._store, sorted(unseen))) if self.has_list else set()
 
     async def find_heir(self, objects: ObjectStore, owner: LabelledOwner) -> LabelledOwner:
         """Return the owner of a late body: the one in its label, or the account that a rebuild has put in its place."""
