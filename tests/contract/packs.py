@@ -10,7 +10,7 @@ from sora.core.ids import BodyId
 from sora.jobs.collect import Collector
 from sora.jobs.packing import BodyPacker
 from sora.mail.body_reader import CachedBodyReader
-from sora.mail.storage_check import StorageCheck
+from sora.recovery.storage_check import StorageCheck
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload, FetchWant, NewMailbox
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackMove, find_object_name, find_slot, is_pack_key, make_pack_key

@@ -18,14 +18,14 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.threads import deferToThread
 
 from sora import aio
-from sora.admin.backup import create
-from sora.admin.backup.database_dump import read_facts
-from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.admin.backup.restore import ChosenBackup, choose_backup
 from sora.config.storage import UploaderSection
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
+from sora.recovery.backup import create
+from sora.recovery.backup.database_dump import read_facts
+from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot
 from sora.storage.seal import CHUNK, TAG, compute_sealed_size

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.internet import reactor
 
 from sora import aio
-from sora.mail.storage_check import ORPHAN_AGE, StorageCheck
+from sora.recovery.storage_check import ORPHAN_AGE, StorageCheck
 from sora.storage.postgres.store import PostgresStore
 from tests.faults.clients import NoAnswer
 from tests.faults.database_fault_case import RECOVERY_TIMEOUT, DatabaseFaultCase

@@ -10,7 +10,6 @@ from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 import attrs
 
 from sora import admin
-from sora.admin.backup.account_restore import AccountRestoreResult
 from sora.admin.backup.restore import BackupCheckResult
 from sora.admin.commands.cells import CellReport
 from sora.admin.commands.check import _CheckReport
@@ -24,6 +23,7 @@ from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
 from sora.mail.recovery import RestoredPart
+from sora.recovery.restore.account_restore import AccountRestoreResult
 from sora.servers.admin_api.accounts import Account
 from sora.servers.admin_api.attachments import AttachmentBacklog
 from sora.servers.admin_api.cache import CacheMetric, CachePurged, CacheStats

@@ -5,11 +5,11 @@ from typing import Any
 
 from twisted.internet.task import Clock
 
-from sora.admin.backup.account_restore import AccountRestore
 from sora.core.password_marker import make_marker
 from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.account_settings import read_scripts, read_settings
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
+from sora.recovery.restore.account_restore import AccountRestore
 from sora.storage.interfaces.account_parts import AccountPart, PartFate
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import AddressBookSettings, CardContent

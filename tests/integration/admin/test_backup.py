@@ -16,13 +16,8 @@ from twisted.internet.defer import Deferred, fail
 from twisted.trial import unittest
 
 from sora import aio
-from sora.admin.backup import create
-from sora.admin.backup import repository as repository_module
 from sora.admin.backup import restore as restore_module
 from sora.admin.backup.backup_location import open_place
-from sora.admin.backup.create import BackupRun, BackupSource
-from sora.admin.backup.database_dump import DumpReader, connect_to_database
-from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from sora.app.wiring.closers import Closers, close_all
 from sora.config.load import parse_configuration
@@ -33,6 +28,11 @@ from sora.core.errors import Busy, ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
+from sora.recovery.backup import create
+from sora.recovery.backup import repository as repository_module
+from sora.recovery.backup.create import BackupRun, BackupSource
+from sora.recovery.backup.database_dump import DumpReader, connect_to_database
+from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange, NewMailbox
 from sora.storage.packing import PackingObjectStore

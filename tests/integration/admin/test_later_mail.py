@@ -14,7 +14,6 @@ from twisted.internet.defer import succeed
 from sora.admin.backup import backup_location
 from sora.admin.backup import restore as restore_module
 from sora.admin.backup.later_mail import save_present_mail
-from sora.admin.backup.repository import BackupFailed
 from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_backup
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
@@ -23,12 +22,13 @@ from sora.app.wiring.database import check_and_migrate
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail import storage_check
 from sora.mail.append import Appender
 from sora.mail.catalogue import GONE_PREFIX
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.rebuild import late_objects
-from sora.mail.storage_check import StorageCheck
+from sora.recovery import storage_check
+from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.storage_check import StorageCheck
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, NewMailbox
 from sora.storage.packing import PackingObjectStore

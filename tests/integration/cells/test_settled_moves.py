@@ -5,12 +5,12 @@ from collections.abc import Callable
 
 from twisted.internet.task import Clock
 
-from sora.admin.backup.database_dump import disconnect_other_cells, read_facts
 from sora.admin.move.mover import AccountMover
 from sora.core.errors import AccountExists, AccountMoved, DatabaseUnavailable, Impossible
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.moves import MoveSettler
+from sora.recovery.backup.database_dump import disconnect_other_cells, read_facts
 from sora.storage.interfaces.accounts import AccountStatus, describe_given_up_address
 from sora.storage.interfaces.cells import LostAccounts, OutdatedAccount
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor

@@ -14,7 +14,7 @@ from twisted.trial import unittest
 
 from sora.config.storage import CleanupSection
 from sora.jobs.collect import Collector
-from sora.mail.storage_check import StorageCheck
+from sora.recovery.storage_check import StorageCheck
 from sora.storage.interfaces.model import Actor, NewMailbox
 from sora.storage.postgres.schema.migrate import migrate_database
 from sora.storage.postgres.store import PostgresStore

@@ -8,12 +8,12 @@ from typing import TYPE_CHECKING, Final
 
 import attrs
 
-from sora.admin.backup.repository import BackupFailed, BackupRepository
 from sora.app.wiring.closers import Closers
 from sora.app.wiring.objects import OBJECTS_DIRECTORY, open_stored_objects
 from sora.config.model import Configuration
 from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
+from sora.recovery.backup.repository import BackupFailed, BackupRepository
 from sora.storage.disk.file_writing import inherit_owner
 from sora.storage.disk.object_store import DirectoryObjectStore, find_link_in_store, find_store_owner, hand_over_store
 from sora.storage.disk.root_access import open_folder_safely

@@ -85,12 +85,12 @@ async def _make_backup(
     """Make a backup, and return what the command prints as JSON, and `warnings`."""
     from sora import aio
     from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
-    from sora.admin.backup.create import BackupRun, BackupSource, run_alone
-    from sora.admin.backup.database_dump import pin_primary, read_history
     from sora.admin.backup.host_files import collect_host_files
     from sora.admin.backup.later_mail import note_set_back
     from sora.admin.backup.restore import report_damages
     from sora.app.wiring.storage import open_for_administration
+    from sora.recovery.backup.create import BackupRun, BackupSource, run_alone
+    from sora.recovery.backup.database_dump import pin_primary, read_history
     from sora.storage.interfaces.backups import BackupRecord
 
     configuration, config = invocation.load_configuration(), invocation.find_config()

@@ -16,12 +16,12 @@ from typing import Any, Final
 
 import attrs
 
-from sora.admin.backup.repository import BackupFailed
 from sora.admin.quickstart import sender_rewriting, spam_filter
 from sora.config.kinds import ValueOrigin
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.encoding import decode_file_text
+from sora.recovery.backup.repository import BackupFailed
 from sora.storage.disk.root_access import read_file_safely
 
 SETTINGS_FOLDER: Final = Path("/etc/sora")

@@ -13,7 +13,6 @@ import attrs
 
 from sora.admin.backup.backup_location import PLACE_MARK, open_place
 from sora.admin.backup.host_files import POSTFIX_FILES, SETTINGS_FOLDER, HostFiles, is_beside_postfix
-from sora.admin.backup.repository import BackupFailed
 from sora.admin.backup.saved_settings import (
     DATA_FOLDER,
     PLAIN_PATH,
@@ -34,6 +33,7 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
+from sora.recovery.backup.repository import BackupFailed
 from sora.storage.disk.object_store import STORE_FOLDERS
 from sora.storage.disk.root_access import FileOwner, find_directory_owner, write_file_safely
 

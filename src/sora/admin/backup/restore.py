@@ -15,21 +15,7 @@ import psycopg2
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult, read_receiving_account
 from sora.admin.backup.backup_location import check_mail_directory, open_mail_objects
-from sora.admin.backup.create import run_alone
-from sora.admin.backup.database_dump import (
-    DatabaseFacts,
-    disconnect_other_cells,
-    find_messages,
-    finish_restore,
-    is_restore_unfinished,
-    pin_primary,
-    read_cell_name,
-    read_facts,
-    read_history,
-)
-from sora.admin.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
 from sora.admin.backup.later_mail import (
     LaterMail,
     bring_later_mail,
@@ -40,8 +26,6 @@ from sora.admin.backup.later_mail import (
     review_replaced_database,
     save_present_mail,
 )
-from sora.admin.backup.repository import BackupFailed, BackupRepository, list_all_objects
-from sora.admin.backup.temporary_database import ReadableBackup, Show, load_backup, open_scratch_store
 from sora.admin.invocation import CommandStorage
 from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.mail_files.reading import examine_all
@@ -59,6 +43,22 @@ from sora.embedded.lock import StateInUse
 from sora.mail.append import DescribedBody
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import count_skipped_numbers
+from sora.recovery.backup.create import run_alone
+from sora.recovery.backup.database_dump import (
+    DatabaseFacts,
+    disconnect_other_cells,
+    find_messages,
+    finish_restore,
+    is_restore_unfinished,
+    pin_primary,
+    read_cell_name,
+    read_facts,
+    read_history,
+)
+from sora.recovery.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
+from sora.recovery.backup.repository import BackupFailed, BackupRepository, list_all_objects
+from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult, read_receiving_account
+from sora.recovery.restore.temporary_database import ReadableBackup, Show, load_backup, open_scratch_store
 from sora.storage.disk.root_access import open_folder_safely
 from sora.storage.interfaces.accounts import iterate_account_pages
 from sora.storage.interfaces.objects import ObjectStore

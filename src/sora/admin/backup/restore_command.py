@@ -27,14 +27,14 @@ from sora.config.location import HOST_FILE, has_state
 from sora.core.errors import ConfigurationInvalid, SoraError
 
 if TYPE_CHECKING:
-    from sora.admin.backup.account_restore import AccountRestoreResult
     from sora.admin.backup.host_files import HostFiles
     from sora.admin.backup.new_host import NewHost
-    from sora.admin.backup.repository import Backup, BackupListing, BackupRepository
     from sora.admin.backup.restore import BackupCheckResult, BackupRestoreResult, ChosenBackup, RestoreRun
     from sora.aio import Reactor
     from sora.app.wiring.closers import Closers
     from sora.config.model import Configuration
+    from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository
+    from sora.recovery.restore.account_restore import AccountRestoreResult
 
 T = TypeVar("T")
 
@@ -55,7 +55,7 @@ class _RestoreMode(TypedDict):
 
 
 def _parse_moment_or_name(text: str) -> datetime:
-    from sora.admin.backup.repository import parse_backup_name
+    from sora.recovery.backup.repository import parse_backup_name
 
     return parse_backup_name(text) or parse_moment(text)
 
@@ -157,7 +157,7 @@ class _OpenBackups:
 
     async def read_host_files(self, chosen: "ChosenBackup") -> "HostFiles":
         from sora.admin.backup.host_files import HostFiles
-        from sora.admin.backup.repository import BackupFailed
+        from sora.recovery.backup.repository import BackupFailed
 
         backup = chosen.source.backup
         if backup.files is None or not self.repository.is_encrypted:
@@ -168,7 +168,7 @@ class _OpenBackups:
 
     async def list_new_host_faults(self, chosen: "ChosenBackup") -> list[str]:
         from sora.admin.backup.new_host import list_new_host_faults
-        from sora.admin.backup.repository import BackupFailed
+        from sora.recovery.backup.repository import BackupFailed
 
         if chosen.source.backup.files is None:
             return []
@@ -195,8 +195,8 @@ class _RestoreRequest:
 
         async def main(reactor: "Reactor") -> T:
             from sora.admin.backup.backup_location import find_place_nearby, open_place
-            from sora.admin.backup.repository import BackupFailed
             from sora.app.wiring.closers import close_all
+            from sora.recovery.backup.repository import BackupFailed
 
             closers: Closers = []
             try:
@@ -320,7 +320,7 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool) -> None:
     state = request.invocation.load_configuration().embedded.state
 
     async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
-        from sora.admin.backup.repository import BackupFailed
+        from sora.recovery.backup.repository import BackupFailed
 
         choice = await backups.choose()
         if uses_defaults and choice.source.backup.files is not None and not has_state(state):
@@ -374,7 +374,7 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
 
     async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
         from sora.admin.backup.new_host import plan_new_host, prepare_nightly_backups
-        from sora.admin.backup.repository import BackupFailed
+        from sora.recovery.backup.repository import BackupFailed
 
         choice = await backups.choose()
         planned = plan_new_host(await backups.read_host_files(choice))

@@ -7,7 +7,6 @@ from typing import Final
 
 import attrs
 
-from sora.admin.migration.batches import is_fatal
 from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.rebuild.mailboxes import PROGRESS_ENTRY, MailboxRebuilder, MessagePlace
 from sora.admin.rebuild.missing_mail import MissingMailFinder
@@ -21,6 +20,7 @@ from sora.mail.account_settings import (
     restore_scripts,
     restore_settings,
 )
+from sora.mail.batches import is_fatal
 from sora.mail.catalogue import CatalogueMailbox, CatalogueRecord, decode_cards, derive_uid_validity
 from sora.mail.catalogue_writer import is_unfinished
 from sora.mail.rebuild.heirs import read_heir, record_heir

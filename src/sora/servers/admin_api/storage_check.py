@@ -12,7 +12,7 @@ from sora.servers.http.value_kinds import BOOLEAN, text
 from sora.storage.interfaces.checks import CheckFinding, KeptBodyRow
 
 if TYPE_CHECKING:
-    from sora.mail.storage_check import StorageCheck
+    from sora.recovery.storage_check import StorageCheck
 
 OPERATIONS = OperationList()
 
@@ -64,7 +64,7 @@ class RepairPart:
 
 def make_storage_check(caller: AdministrationCaller, *, contents: bool = False) -> "StorageCheck":
     """Return a check that compares bodies with their objects."""
-    from sora.mail.storage_check import StorageCheck
+    from sora.recovery.storage_check import StorageCheck
 
     services = caller.services
     return StorageCheck(

@@ -6,9 +6,9 @@ from twisted.trial import unittest
 
 from sora.admin.backup import backup_location
 from sora.admin.backup.backup_location import normalize_place, prepare_place
-from sora.admin.backup.repository import BackupFailed
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
+from sora.recovery.backup.repository import BackupFailed
 
 BUCKET = '[s3]\nendpoint = "s3.example.org"\nbucket = "mail"\naccess_key = "a"\nsecret_key = "b"\n'
 

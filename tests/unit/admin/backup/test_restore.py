@@ -13,14 +13,14 @@ from twisted.trial import unittest
 
 from sora import aio
 from sora.admin.backup import restore
-from sora.admin.backup.database_dump import BackupHistory
-from sora.admin.backup.repository import BackupFailed, parse_backup_name
 from sora.admin.backup.restore import ChosenBackup, RestoreRun, choose_backup, make_state_directory
 from sora.config.model import Configuration
 from sora.config.storage import EmbeddedSection
+from sora.recovery.backup.database_dump import BackupHistory
+from sora.recovery.backup.repository import BackupFailed, parse_backup_name
 from sora.storage.disk import root_access
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from tests.unit.admin.backup.memory_backups import FIRST, MemoryBackupCase
+from tests.unit.recovery.memory_backups import FIRST, MemoryBackupCase
 
 
 class ChooseBackupTests(MemoryBackupCase):

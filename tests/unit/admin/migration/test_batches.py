@@ -2,8 +2,8 @@
 
 from twisted.trial import unittest
 
-from sora.admin.migration.batches import BATCH_SIZE, is_fatal, raise_over_quota, split_batches
 from sora.core.errors import MailboxNameInvalid, ObjectStoreUnavailable, OverQuota
+from sora.mail.batches import BATCH_SIZE, is_fatal, raise_over_quota, split_batches
 
 
 class BatchTests(unittest.SynchronousTestCase):

@@ -9,8 +9,6 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.trial import unittest
 
 from sora import aio
-from sora.admin.backup.account_restore import AccountRestore, AccountRestoreResult
-from sora.admin.backup.repository import BackupFailed
 from sora.core.errors import DatabaseUnavailable
 from sora.core.flags import DELETED, FLAGGED, SEEN
 from sora.core.ids import AccountId
@@ -18,6 +16,8 @@ from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.append import Appender, DescribedBody, describe_body
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.mail.mailbox_rules import find_or_create_mailbox
+from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, AddressBookSettings, CardContent
 from sora.storage.interfaces.credentials import NewCredential

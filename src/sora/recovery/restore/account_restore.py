@@ -12,9 +12,6 @@ from typing import Final
 
 import attrs
 
-from sora.admin.backup.mailbox_audience import MailboxInStore, check_no_new_readers
-from sora.admin.backup.repository import BackupFailed
-from sora.admin.migration.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
 from sora.core.address import find_released_address
 from sora.core.errors import AccountExists, NoSuchAccount, SoraError
 from sora.core.flags import DELETED
@@ -33,6 +30,7 @@ from sora.mail.account_settings import (
     restore_settings,
 )
 from sora.mail.append import Appender, DescribedBody
+from sora.mail.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
 from sora.mail.filtering.compiled_scripts import NAME_MAX
 from sora.mail.importing import (
     IMPORT_ACTOR,
@@ -43,6 +41,8 @@ from sora.mail.importing import (
     describe_lost_mailbox,
 )
 from sora.mail.message_reader import split_rows
+from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.restore.mailbox_audience import MailboxInStore, check_no_new_readers
 from sora.storage.interfaces.account_parts import list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, CredentialKind, StoredCredentialHash
 from sora.storage.interfaces.contacts import iterate_card_pages

@@ -10,13 +10,13 @@ from typing import Final
 import attrs
 
 from sora import aio
-from sora.admin.backup.database_load import DumpLoader
-from sora.admin.backup.inventory import DumpInventory
-from sora.admin.backup.repository import Backup, BackupRepository
 from sora.aio import Reactor
 from sora.config.storage import EmbeddedSection
 from sora.embedded import home as homes
 from sora.embedded.postgres import EmbeddedPostgres
+from sora.recovery.backup.inventory import DumpInventory
+from sora.recovery.backup.repository import Backup, BackupRepository
+from sora.recovery.restore.database_load import DumpLoader
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import migrate_database

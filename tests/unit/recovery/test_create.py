@@ -10,13 +10,13 @@ from twisted.internet.defer import fail, succeed
 from twisted.internet.task import Clock
 
 from sora import aio
-from sora.admin.backup.create import BackupOutcome, run_alone
-from sora.admin.backup.inventory import SEALED
-from sora.admin.backup.repository import BackupFailed, BackupRepository
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
+from sora.recovery.backup.create import BackupOutcome, run_alone
+from sora.recovery.backup.inventory import SEALED
+from sora.recovery.backup.repository import BackupFailed, BackupRepository
 from sora.storage.interfaces.leases import LeaseLost
 from sora.storage.seal import KeyRing, seal_object
-from tests.unit.admin.backup.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet
+from tests.unit.recovery.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet
 
 LATER = FIRST + timedelta(seconds=1)
 

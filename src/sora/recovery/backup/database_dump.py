@@ -10,8 +10,8 @@ import attrs
 import psycopg2
 from psycopg2 import sql
 
-from sora.admin.backup.dump_format import ROWS_END, DumpedSequence, format_rows_start, format_sequence
-from sora.admin.backup.repository import BackupFailed, read_chunk
+from sora.recovery.backup.dump_format import ROWS_END, DumpedSequence, format_rows_start, format_sequence
+from sora.recovery.backup.repository import BackupFailed, read_chunk
 from sora.storage.postgres.connection import hosts
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings

@@ -2,7 +2,7 @@
 
 from twisted.trial import unittest
 
-from sora.admin.backup.dump_format import DumpedRows, DumpedSequence, DumpParser, format_rows_start, format_sequence
+from sora.recovery.backup.dump_format import DumpedRows, DumpedSequence, DumpParser, format_rows_start, format_sequence
 
 DUMP = rb"""\restrict abc
 CREATE SCHEMA public;

@@ -6,8 +6,8 @@ from typing import Final
 
 import attrs
 
-from sora.admin.backup.inventory import read_inventory
-from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.backup.inventory import read_inventory
+from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
 
 _USUAL_INTERVAL_MAX: Final = timedelta(days=8)
 """Weekly backups are not further apart."""

@@ -14,9 +14,11 @@ import attrs
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.admin.backup.database_dump import DumpReader, read_facts, read_history
-from sora.admin.backup.expiry import expire_backups
-from sora.admin.backup.inventory import (
+from sora.aio import Reactor
+from sora.core.errors import StorageFull
+from sora.recovery.backup.database_dump import DumpReader, read_facts, read_history
+from sora.recovery.backup.expiry import expire_backups
+from sora.recovery.backup.inventory import (
     COPIES_AT_ONCE,
     MISSING,
     ContentDamage,
@@ -24,9 +26,7 @@ from sora.admin.backup.inventory import (
     ObjectCopier,
     read_inventory,
 )
-from sora.admin.backup.repository import Backup, BackupFailed, BackupRepository, list_all_objects, read_chunk
-from sora.aio import Reactor
-from sora.core.errors import StorageFull
+from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository, list_all_objects, read_chunk
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
 from sora.storage.interfaces.objects import ObjectStore

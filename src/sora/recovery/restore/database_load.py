@@ -16,10 +16,10 @@ from typing import Any, Final
 import psycopg2
 from psycopg2 import sql
 
-from sora.admin.backup.database_dump import READ_WARNINGS, UNFINISHED_KEY, WARNINGS_KEY, connect_to_database
-from sora.admin.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
-from sora.admin.backup.repository import BackupFailed
 from sora.mail.importing import MODSEQ_GAP, UNKNOWN_SKIPS, count_skipped_numbers
+from sora.recovery.backup.database_dump import READ_WARNINGS, UNFINISHED_KEY, WARNINGS_KEY, connect_to_database
+from sora.recovery.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
+from sora.recovery.backup.repository import BackupFailed
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.postgres.mail.mailbox_rows import MAILBOX_COLUMNS

@@ -11,11 +11,11 @@ import attrs
 from blake3 import blake3
 
 from sora import aio
-from sora.admin.backup.dump_format import DumpedRows, DumpParser
-from sora.admin.backup.repository import BackedUpObjects, Backup, BackupFailed, BackupRepository
 from sora.aio import Reactor
 from sora.certificates.vault import VAULT_PREFIX, make_vault_ring
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
+from sora.recovery.backup.dump_format import DumpedRows, DumpParser
+from sora.recovery.backup.repository import BackedUpObjects, Backup, BackupFailed, BackupRepository
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import find_object_name, find_slot, is_pack_key
 from sora.storage.seal import KEY_SIZE, KeyRing, open_sealed_object

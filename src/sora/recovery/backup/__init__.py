@@ -1,0 +1,1 @@
+"""Makes backups, and keeps them in a directory or bucket."""

@@ -1,0 +1,1 @@
+"""Loads a saved database, and merges the mail of one database into another."""

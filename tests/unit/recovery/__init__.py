@@ -1,0 +1,1 @@
+"""Tests of `sora.recovery` that need no database."""
