@@ -8,7 +8,6 @@ from operator import attrgetter
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from sora.core.ids import MailboxId
 from sora.storage.interfaces import batched_ledger
 from sora.storage.interfaces.model import MailboxByName, NewMessage
 from sora.storage.postgres.feed.database_feed import PostgresFeed
@@ -17,15 +16,13 @@ from tests.dialogs.connections import TcpClient
 from tests.dialogs.script import Account, Dialog, make_numbered_message
 from tests.dialogs.world import TcpDialogServer
 from tests.integration.database import DatabaseTests
+from tests.notices import wait_for_notices
 from tests.prepared_body import prepare_body
 
 USER = "anna@example.org"
 PASSWORD = "tide"
 MESSAGES = 1_020
 """More than one page of a listing."""
-_MARK = MailboxId(2**40)
-"""A mailbox that does not exist. Its notification arrives after all earlier ones."""
-_marks = itertools.count(1)
 
 
 def make_dialog() -> Dialog:
@@ -89,12 +86,7 @@ class CountedTests(DatabaseTests):
         from twisted.internet import reactor
 
         chosen = store or self.store
-        mark = next(_marks)
-        heard: Deferred[None] = Deferred()
-        forget = chosen.feed.subscribe(_MARK, lambda event: event.modseq == mark and heard.callback(None))
-        self.sql(f"NOTIFY sora, '{_MARK}:{mark}'")
-        await heard
-        forget()
+        await wait_for_notices(chosen.feed, self.sql)
         while chosen.pool.in_use_count or chosen.pool.waiting_count:
             await deferLater(reactor, 0)
         return chosen.pool.counters.round_trips

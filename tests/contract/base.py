@@ -48,6 +48,10 @@ class StoreContract:
         """Set the next UID of a mailbox."""
         raise AssertionError("the concrete test has to implement set_uid_next")
 
+    async def wait_for_notices(self) -> None:
+        """Wait until the change feed has announced all committed changes, including those of `setUp`."""
+        raise AssertionError("the concrete test has to implement wait_for_notices")
+
     async def setUp(self) -> None:
         self.store = await self.make_store()
         self.account = await self.store.accounts.create(ADDRESS, HASH, FIRST)

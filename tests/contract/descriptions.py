@@ -4,7 +4,6 @@ from array import array
 
 import attrs
 
-from sora.aio import get_reactor, sleep
 from sora.core import criteria as keys
 from sora.core.events import DESCRIPTIONS_CHANGED, FeedLost, MailboxChanged
 from sora.core.flags import FLAGGED, FlagChangeMode
@@ -16,6 +15,7 @@ from sora.storage.interfaces.descriptions import DescribingTurn
 from sora.storage.interfaces.model import FetchWant, NewMailbox
 from tests.contract.base import HASH, StoreContract
 from tests.contract.mail import make_test_description, message, new_body, new_message
+from tests.notices import MARK
 
 OLD = VERSION - 1
 EVERYTHING = (
@@ -170,21 +170,19 @@ class DescriptionsContract(StoreContract):
         raw = message("a")
         await self.insert_outdated(raw, body_text="old")
         heard: list[tuple[MailboxId, AccountId | None]] = []
-        arrival = self.inbox, None
 
         def record_event(event: MailboxChanged | FeedLost) -> None:
-            # The arrival of the old message, and the account's creation, may be announced only now.
-            if isinstance(event, MailboxChanged) and event.mailbox > 0 and (event.mailbox, event.reader) != arrival:
+            if isinstance(event, MailboxChanged) and event.mailbox != MARK:
                 heard.append((event.mailbox, event.reader))
 
+        await self.wait_for_notices()
         self.addCleanup(self.store.feed.subscribe_to_all(record_event))
         await self.renew(make_test_description(raw, body_text="new"))
         other = message("b")
         await self.insert(new_message(self.work, body=new_body(other, version=OLD)))
         # The searchable text is the same, but FETCH results differ.
         await self.renew(make_test_description(other, preview="new"))
-        while len(heard) < 3:
-            await sleep(get_reactor(), 0.005)
+        await self.wait_for_notices()
         self.assertEqual(
             heard, [(self.inbox, DESCRIPTIONS_CHANGED), (self.work, None), (self.work, DESCRIPTIONS_CHANGED)]
         )

@@ -49,23 +49,19 @@ class EventRecorder:
 class FeedContract(StoreContract):
     """Listeners are notified of committed changes."""
 
-    async def wait_for_subscriptions(self) -> None:
-        """Wait until all subscriptions are active, which may take a moment in some stores."""
-
     async def subscribe(self, *mailboxes: MailboxId) -> list[EventRecorder]:
-        """Subscribe to mailboxes and return a listener for each."""
+        """Subscribe to mailboxes and return a listener for each, which hears only of later changes."""
+        await self.wait_for_notices()
         listeners = []
         for mailbox in mailboxes:
             listeners.append(EventRecorder())
             self.addCleanup(self.store.feed.subscribe(mailbox, listeners[-1]))
-        await self.wait_for_subscriptions()
         return listeners
 
     async def test_change_feed_reports_changes_of_all_mailboxes_until_the_listener_unsubscribes(self) -> None:
         followed, other = EventRecorder(), EventRecorder()
         leave = self.store.feed.subscribe_to_all(followed)
         self.addCleanup(self.store.feed.subscribe_to_all(other))
-        await self.wait_for_subscriptions()
         for box in (self.inbox, self.work):
             (done,) = await self.insert(new_message(box))
             for listener in (followed, other):
@@ -79,17 +75,16 @@ class FeedContract(StoreContract):
     async def test_change_feed_misses_no_mailbox_when_200_mailboxes_get_mail_in_one_batch(self) -> None:
         listener = EventRecorder()
         self.addCleanup(self.store.feed.subscribe_to_all(listener))
-        await self.wait_for_subscriptions()
         boxes = [(await self.store.mailboxes.create(self.account, NewMailbox(f"Box {n}"))).id for n in range(200)]
         done = await self.insert(*[new_message(box) for box in boxes])
         for box, one in zip(boxes, done, strict=True):
             await listener.until(lambda event, box=box, one=one: event == MailboxChanged(box, one.modseq))
 
     async def test_ending_a_login_session_sends_a_change_notification_for_the_account(self) -> None:
-        [listener] = await self.subscribe(get_account_feed_id(self.account))
         secret = (await self.store.accounts.find_login_account(ADDRESS)).credentials[0].id
         new = NewSession(id="one", account=self.account, credential=secret, client="", peer="")
         await self.store.sessions.add(new, generation=2**62, lifetime=60.0, count_max=10)
+        [listener] = await self.subscribe(get_account_feed_id(self.account))
         await self.store.sessions.end(self.account, "one")
         await listener.until(lambda event: event == MailboxChanged(get_account_feed_id(self.account), ModSeq(0)))
 
@@ -124,14 +119,20 @@ class FeedContract(StoreContract):
 
     async def test_change_feed_announces_an_edit_of_a_sieve_script_only_if_the_script_is_active(self) -> None:
         scripts, (listener,) = self.store.scripts, await self.subscribe(get_account_feed_id(self.account))
-        await scripts.store_script(self.account, "a", b"keep;", count_max=5)
-        await scripts.activate(self.account, "a")
-        await scripts.store_script(self.account, "a", b"stop;", count_max=5)
-        await scripts.store_script(self.account, "b", b"keep;", count_max=5)
-        await scripts.store_script(self.account, "b", b"stop;", count_max=5)
-        await scripts.activate(self.account, None)
-        await listener.until(lambda event: len(listener.events) == 3)
-        self.assertEqual(set(listener.events), {MailboxChanged(get_account_feed_id(self.account), ModSeq(0))})
+        changed = MailboxChanged(get_account_feed_id(self.account), ModSeq(0))
+        steps = (
+            (lambda: scripts.store_script(self.account, "a", b"keep;", count_max=5), []),
+            (lambda: scripts.activate(self.account, "a"), [changed]),
+            (lambda: scripts.store_script(self.account, "a", b"stop;", count_max=5), [changed]),
+            (lambda: scripts.store_script(self.account, "b", b"keep;", count_max=5), []),
+            (lambda: scripts.store_script(self.account, "b", b"stop;", count_max=5), []),
+            (lambda: scripts.activate(self.account, None), [changed]),
+        )
+        for number, (step, expected) in enumerate(steps):
+            listener.events.clear()
+            await step()
+            await self.wait_for_notices()
+            self.assertEqual(listener.events, expected, f"step {number}")
 
     async def test_every_kind_of_mailbox_change_sends_a_notification_with_the_new_modseq(self) -> None:
         (listener,) = await self.subscribe(self.inbox)
@@ -198,7 +199,6 @@ class FeedContract(StoreContract):
         gone, stays = EventRecorder(), EventRecorder()
         cancel = self.store.feed.subscribe(self.inbox, gone)
         self.addCleanup(self.store.feed.subscribe(self.inbox, stays))
-        await self.wait_for_subscriptions()
         cancel()
         await self.fill(1)
         await stays.until(lambda event: isinstance(event, MailboxChanged))
@@ -213,7 +213,6 @@ class FeedContract(StoreContract):
 
         cancel = self.store.feed.subscribe(self.inbox, once)
         self.addCleanup(self.store.feed.subscribe(self.inbox, listener))
-        await self.wait_for_subscriptions()
         await self.fill(1)
         highest = (await self.read_row()).highest_modseq
         await listener.until(lambda event: event.modseq == highest)
@@ -222,10 +221,7 @@ class FeedContract(StoreContract):
 
     async def test_changing_the_mailboxes_of_one_account_does_not_notify_other_accounts(self) -> None:
         other = await self.store.accounts.create("other@example.org", HASH, FIRST)
-        heard, elsewhere = EventRecorder(), EventRecorder()
-        self.addCleanup(self.store.feed.subscribe(get_account_feed_id(self.account), heard))
-        self.addCleanup(self.store.feed.subscribe(get_account_feed_id(other), elsewhere))
-        await self.wait_for_subscriptions()
+        heard, elsewhere = await self.subscribe(get_account_feed_id(self.account), get_account_feed_id(other))
         mailboxes, account = self.store.mailboxes, self.account
         for change in (
             lambda: mailboxes.create(account, NewMailbox("a")),
@@ -235,9 +231,9 @@ class FeedContract(StoreContract):
             lambda: mailboxes.delete(account, "b", self.actor),
         ):
             heard.events.clear()
-            elsewhere.events.clear()
             await change()
-            await heard.until(lambda event: event == MailboxChanged(get_account_feed_id(account), ModSeq(0)))
+            await self.wait_for_notices()
+            self.assertIn(MailboxChanged(get_account_feed_id(account), ModSeq(0)), heard.events)
         self.assertEqual(elsewhere.events, [])
 
     async def test_assigning_an_account_to_another_backend_sends_one_change_notification(self) -> None:
@@ -247,7 +243,7 @@ class FeedContract(StoreContract):
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).backend, "")
         await self.store.accounts.set_backend(self.account, "mail2")
         wanted = MailboxChanged(get_account_feed_id(self.account), ModSeq(0), BACKEND_CHANGED)
-        await heard.until(lambda event: event == wanted)
+        await self.wait_for_notices()
         self.assertEqual(heard.events.count(wanted), 1)
         self.assertEqual((await self.store.accounts.find_login_account(ADDRESS)).backend, "mail2")
         self.assertEqual((await self.store.accounts.read_account(ADDRESS)).backend, "mail2")

@@ -108,12 +108,11 @@ class ObjectChangesContract(StoreContract):
     async def test_changing_a_jmap_identity_sends_a_change_notification(self) -> None:
         heard: list[MailboxChanged | FeedLost] = []
         feed_id = get_objects_feed_id(self.account)
+        await self.wait_for_notices()
         self.addCleanup(self.store.feed.subscribe(feed_id, heard.append))
         before = await self.state()
-        made = await self.add()
-        while not heard:
-            # PostgreSQL sends notifications before the answer to a later query of the same connection.
-            await self.store.identities.set_identity(self.account, made.id, IdentitySettings())
+        await self.add()
+        await self.wait_for_notices()
         self.assertEqual(heard[0], MailboxChanged(feed_id, 0))
         self.assertGreater(await self.state(), before)
 

@@ -6,7 +6,6 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
-from sora.aio import get_reactor, sleep
 from sora.config.sharing import SharedMailboxesSection
 from sora.core import criteria as keys
 from sora.core.errors import LimitReached, NoSuchMailbox
@@ -230,14 +229,12 @@ class SeenContract(StoreContract):
     async def record_work_events(self, doing: Any) -> list[MailboxChanged]:
         """Return the events about Work that `doing` causes."""
         heard: list[MailboxChanged | FeedLost] = []
-        stop = [self.store.feed.subscribe(mailbox, heard.append) for mailbox in (self.work, self.inbox)]
+        await self.wait_for_notices()
+        cancel = self.store.feed.subscribe(self.work, heard.append)
         await doing
-        await self.fill(1)
-        while not any(isinstance(event, MailboxChanged) and event.mailbox == self.inbox for event in heard):
-            await sleep(get_reactor(), 0.005)
-        for cancel in stop:
-            cancel()
-        return [event for event in heard if isinstance(event, MailboxChanged) and event.mailbox == self.work]
+        await self.wait_for_notices()
+        cancel()
+        return [event for event in heard if isinstance(event, MailboxChanged)]
 
     # ------------------------------------------------------------ arrivals
 

@@ -66,6 +66,9 @@ class MemoryStoreSetup(StoreContract):
         self.clock.advance(1_800_000_000)
         return MemoryStore(self.clock, quota=self.defaults)
 
+    async def wait_for_notices(self) -> None:
+        """Return at once: the feed in memory announces a change while it is made."""
+
     async def set_uid_next(self, mailbox: MailboxId, number: int) -> None:
         self.store.state.mailboxes[mailbox].uid_next = number
 

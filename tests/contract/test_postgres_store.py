@@ -61,6 +61,7 @@ from tests.contract.transactions import TransactionsContract
 from tests.contract.uploads import UploadsContract
 from tests.contract.vacations import VacationsContract
 from tests.integration.database import migrated, server
+from tests.notices import wait_for_notices
 
 
 class PostgresStoreSetup(StoreContract):
@@ -75,6 +76,9 @@ class PostgresStoreSetup(StoreContract):
         await store.start()
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         return store
+
+    async def wait_for_notices(self) -> None:
+        await wait_for_notices(self.store.feed, lambda statement: server().execute(self.database_name, statement))
 
     async def set_uid_next(self, mailbox: MailboxId, number: int) -> None:
         server().execute(self.database_name, "UPDATE mailboxes SET uid_next = %s WHERE id = %s", (number, int(mailbox)))

@@ -20,6 +20,7 @@ from sora.storage.postgres.connection.change_page import ChangePage
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import new_message
 from tests.integration.database import DatabaseTests
+from tests.notices import wait_for_notices
 
 ADDRESS = "anna@example.org"
 _ACTOR = Actor(None, "", "", "")
@@ -36,6 +37,7 @@ class CachedReadTests(DatabaseTests):
         await super()._set_up()
         self.account = await self.store.accounts.create(ADDRESS, "x", DEFAULT_MAILBOXES)
         self.inbox = (await self.store.mailboxes.find(self.account, "INBOX")).id
+        await wait_for_notices(self.store.feed, self.sql)
         self.other = await self.open()
         self.selected = await self.select(self.store)
 
@@ -131,6 +133,7 @@ class CachedReadTests(DatabaseTests):
     async def test_process_makes_no_database_query_when_it_is_notified_of_its_own_change(self) -> None:
         heard: Deferred[None] = Deferred()
         await self.insert(self.store)
+        await wait_for_notices(self.store.feed, self.sql)
         await self.wait_until_cached(self.changes)
         self.addCleanup(self.store.feed.subscribe(self.inbox, lambda _: None if heard.called else heard.callback(None)))
         await MessageChanger(self.store.messages).store(self.selected, [FlagChange((1,), FlagChangeMode.ADD, SEEN, ())])
