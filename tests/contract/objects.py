@@ -2,7 +2,7 @@
 
 from sora.aio import gather
 from sora.core.errors import Corrupt
-from sora.storage.interfaces.objects import LABEL_MAX, ObjectStore, PackStore
+from sora.storage.interfaces.objects import ObjectStore, PackStore
 from sora.storage.packs import PackMember, find_object_name, is_pack_key, make_pack_key
 
 KEY = "domain/example.org/ab/abcdef.0123456789abcdef"
@@ -51,13 +51,9 @@ class ObjectStoreContract:
             await self.objects.put(KEY, b"the same")
         self.assertEqual(await self.objects.get(KEY), b"the same")
 
-    async def test_object_store_returns_the_metadata_that_was_stored_with_an_object(self) -> None:
-        label = '[{"mailbox":"Entw\\u00fcrfe\\u0020und\\u0020mehr","uid":7}]'.ljust(LABEL_MAX, "x")
-        await self.objects.put(KEY, b"labelled", label)
-        await self.objects.put("global/plain", b"not labelled")
-        self.assertEqual(await self.objects.read_label(KEY), label)
-        self.assertEqual(await self.objects.get(KEY), b"labelled")
-        self.assertEqual(await self.objects.read_label("global/plain"), "")
+    async def test_new_object_has_an_empty_label(self) -> None:
+        await self.objects.put(KEY, b"one")
+        self.assertEqual(await self.objects.read_label(KEY), "")
         self.assertIsNone(await self.objects.read_label("global/none"))
 
     async def test_object_store_deletes_the_given_keys_and_ignores_missing_ones(self) -> None:
@@ -94,25 +90,19 @@ class PackStoreContract(ObjectStoreContract):
 
     async def test_bodies_in_a_pack_can_be_read_like_separate_objects(self) -> None:
         pack, names = make_pack_key(), [f"domain/example.org/ab/{number}.1+2/3" for number in range(300)]
-        members = [PackMember(name, b"%d\n" % number * 100, f"[{number}]") for number, name in enumerate(names)]
+        members = [PackMember(name, b"%d\n" % number * 100) for number, name in enumerate(names)]
         keys = await self.objects.put_pack(pack, [PackMember("empty/00/a", b""), *members])
         self.assertEqual([find_object_name(key) for key in keys], ["empty/00/a", *names])
-        for key, data, label in (
-            (keys[0], b"", ""),
-            (keys[1], b"0\n" * 100, "[0]"),
-            (keys[-1], b"299\n" * 100, "[299]"),
-        ):
+        for key, data in ((keys[0], b""), (keys[1], b"0\n" * 100), (keys[-1], b"299\n" * 100)):
             self.assertEqual(await self.objects.get(key), data)
             self.assertEqual(await self.objects.get_range(key, 3, 50), data[3:53])
             self.assertEqual(await self.objects.get_range(key, 350, 100), data[350:])
-            self.assertEqual(await self.objects.read_label(key), label)
+            self.assertEqual(await self.objects.read_label(key), "")
             self.assertGreaterEqual(await self.objects.read_size(key), len(data))
         ((key, size, _),) = await self.objects.list_keys()
         self.assertEqual((key, is_pack_key(key)), (pack, True))
         held = await self.objects.list_packed_bodies(pack)
-        self.assertEqual(
-            [(one.key, one.label) for one in held[1:]], list(zip(keys[1:], [m.label for m in members], strict=True))
-        )
+        self.assertEqual([(one.key, one.label) for one in held], [(key, "") for key in keys])
         self.assertLess(sum(one.size for one in held), size)
 
     async def test_several_bodies_are_read_from_one_pack_in_one_call(self) -> None:
@@ -126,8 +116,8 @@ class PackStoreContract(ObjectStoreContract):
         # An empty body needs no request to S3, so it is left out here.
         self.assertEqual((await self.objects.get_packed_bodies(keys[1:5]))[0], None)
 
-    async def test_object_store_lists_every_body_of_a_pack_even_if_the_object_labels_are_long(self) -> None:
-        members = [PackMember(f"a/00/{number}", b"x", "[" + "l" * 1300) for number in range(200)]
+    async def test_object_store_lists_every_body_of_a_pack_even_if_its_index_is_long(self) -> None:
+        members = [PackMember(f"a/00/{number}".ljust(700, "l"), b"x") for number in range(200)]
         pack = make_pack_key()
         keys = await self.objects.put_pack(pack, members)
         self.assertEqual([one.key for one in await self.objects.list_packed_bodies(pack)], keys)

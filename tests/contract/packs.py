@@ -84,7 +84,7 @@ class PacksContract(StoreContract):
     async def pack(self, uploads: list[ClaimedUpload], packer: BodyPacker | None = None) -> int:
         """Upload the bodies in a pack."""
         packer = packer or BodyPacker(self.store.bodies, self.objects)
-        return await packer.pack([(one.ref, one.data) for one in uploads], {uploads[0].ref.id: "[a]"})
+        return await packer.pack([(one.ref, one.data) for one in uploads])
 
     async def delete(self, *uids: int) -> None:
         """Delete messages permanently."""
@@ -126,7 +126,6 @@ class PacksContract(StoreContract):
         self.assertEqual(
             await self.store.bodies.read_object_keys([refs[1].id, BodyId(98_765)]), {refs[1].id: refs[1].object_key}
         )
-        self.assertEqual(await self.objects.read_label(refs[1].object_key), "[a]")
         await self.check_all_readable()
 
     # Covers D8 of docs/develop/test-cases.md.
@@ -175,7 +174,7 @@ class PacksContract(StoreContract):
         await self.pack(await self.store.bodies.claim_uploads(10, LEASE))
         (old,) = await self.packs()
         await BodyPacker(self.store.bodies, self.objects).pack(
-            [(ref, self.mails[uid]) for uid, ref in (await self.refs()).items()], {}
+            [(ref, self.mails[uid]) for uid, ref in (await self.refs()).items()]
         )
         await self.objects.delete([old])
         check = StorageCheck(self.store.checks, self.objects, now=Clock().seconds)
@@ -251,7 +250,7 @@ class PacksContract(StoreContract):
             except Killed:
                 killed += 1
             await self.check_all_readable()
-        self.assertEqual(killed, 9)
+        self.assertEqual(killed, 8)
         self.assertNotIn(old, await self.packs())
         places = {find_slot(ref.object_key).pack for ref in (await self.refs()).values()}
         self.assertEqual(len(places), 1)

@@ -47,11 +47,11 @@ class FailingBackupStore(MemoryObjects):
     changes_left: float = float("inf")
     is_full = False
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
+    def put(self, key: str, data: bytes) -> "Deferred[None]":
         self.changes_left -= 1
         if self.changes_left < 0:
             return fail(StorageFull("full") if self.is_full else ObjectStoreUnavailable("killed"))
-        return super().put(key, data, label)
+        return super().put(key, data)
 
     @aio.returns_deferred
     async def delete(self, keys: Any) -> None:

@@ -4,8 +4,6 @@ from collections.abc import Sequence
 from typing import Final
 
 from sora.core.ids import BodyId
-from sora.storage.interfaces.catalogue import CatalogueLocation
-from sora.storage.interfaces.deleted_mail import DELETED_MAIL_OWNER
 from sora.storage.interfaces.mail_store import CLAIM_OCTETS_MAX
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload
 from sora.storage.packs import PackMove, make_repack_key
@@ -52,28 +50,6 @@ class MemoryBodies:
             body.leased_until = now + lease
             claimed.append(ClaimedUpload(body.ref, body.staged or b"", body.attempts))
         return claimed
-
-    @returns_fired_deferred
-    def find_message_locations(self, bodies: Sequence[BodyId]) -> dict[BodyId, list[CatalogueLocation]]:
-        locations: dict[BodyId, list[CatalogueLocation]] = {}
-        for mailbox in self._state.mailboxes.values():
-            for message in mailbox.messages.values():
-                if message.body.id in bodies and mailbox.account != DELETED_MAIL_OWNER:
-                    place = CatalogueLocation(
-                        address=self._state.accounts[mailbox.account].address,
-                        mailbox=mailbox.name,
-                        special_use=mailbox.special_use,
-                        uid_validity=mailbox.uid_validity,
-                        uid=message.uid,
-                        internal_date=message.internal_date,
-                        flags=message.flags,
-                        keywords=message.keywords,
-                        trace=message.trace,
-                        permanent_id=self._state.accounts[mailbox.account].permanent_id,
-                        mailbox_id=mailbox.id,
-                    )
-                    locations.setdefault(message.body.id, []).append(place)
-        return locations
 
     @returns_fired_deferred
     def record_uploads(self, bodies: Sequence[BodyId]) -> None:

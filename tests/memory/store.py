@@ -211,6 +211,7 @@ class MemoryObjects:
         self.is_unavailable = False
         self.objects: dict[str, tuple[bytes, float]] = {}
         self.labels: dict[str, str] = {}
+        """The labels that an earlier version has written, by key."""
 
     def _get_objects(self) -> dict[str, tuple[bytes, float]]:
         if self.is_unavailable:
@@ -218,9 +219,8 @@ class MemoryObjects:
         return self.objects
 
     @returns_fired_deferred
-    def put(self, key: str, data: bytes, label: str = "") -> None:
+    def put(self, key: str, data: bytes) -> None:
         self._get_objects()[key] = (bytes(data), float(self._clock.seconds()))
-        self.labels[key] = label
 
     @returns_fired_deferred
     def read_label(self, key: str) -> str | None:

@@ -16,6 +16,8 @@ from tests.published.command_output import list_output_fields
 
 LIST_FILE: Final = Path(__file__).with_name("interface.txt")
 _COMMON_OPTIONS: Final = frozenset({"--config", "--state"})
+_RETIRED_EVENTS: Final = ("unlabelled",)
+"""Released events whose cause no longer exists."""
 
 
 def list_entries() -> set[str]:
@@ -28,6 +30,7 @@ def list_entries() -> set[str]:
         *_list_settings(),
         *(f"metric {name} {kind}" for name, kind in _list_metrics()),
         *(f"event {event.name}" for event in events.find_logged_events()),
+        *(f"event {name}" for name in _RETIRED_EVENTS),
     }
 
 

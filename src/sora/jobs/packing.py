@@ -1,15 +1,13 @@
 """Puts small bodies together into packs: newly delivered ones, and those that are left in a mostly unused pack."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from blake3 import blake3
 from twisted.logger import Logger
 
 from sora import aio
-from sora.core.errors import Corrupt, Temporary
-from sora.core.ids import BodyId
-from sora.mail.object_labels import encode_label
+from sora.core.errors import Corrupt
 from sora.storage.interfaces.mail_store import BodyStore
 from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.objects import PackStore
@@ -39,7 +37,6 @@ class BodyPacker:
     async def pack(
         self,
         members: Sequence[tuple[BodyRef, bytes]],
-        labels: Mapping[BodyId, str],
         *,
         left: str | None = None,
         patience: float = 0.0,
@@ -52,7 +49,7 @@ class BodyPacker:
         pack = make_pack_key()
         await self._bodies.announce_pack(pack, UNRECORDED_PACK_AGE)
         keys = await self._objects.put_pack(
-            pack, [PackMember(find_object_name(ref.object_key), data, labels.get(ref.id, "")) for ref, data in members]
+            pack, [PackMember(find_object_name(ref.object_key), data) for ref, data in members]
         )
         moves = [PackMove(ref.id, ref.object_key, key) for (ref, _), key in zip(members, keys, strict=True)]
         return await self._bodies.record_pack(pack, moves, previous_pack=left, patience=patience)
@@ -67,8 +64,7 @@ class BodyPacker:
             return
         # The first body is read alone, so that a pack that the store cannot deliver costs few requests.
         bodies = [await self._read_body(left[0]), *await aio.gather([self._read_body(ref) for ref in left[1:]])]
-        labels = await read_labels(self._bodies, [ref.id for ref in left])
-        moved = await self.pack(bodies, labels, left=pack, patience=patience)
+        moved = await self.pack(bodies, left=pack, patience=patience)
         log.info("{count} bodies moved out of {pack}, which had garbage", event="pack-renewed", count=moved, pack=pack)
 
     @aio.returns_deferred
@@ -77,15 +73,3 @@ class BodyPacker:
         if data is None or blake3(data).digest() != ref.hash:
             raise Corrupt(f"body {ref.id} is missing or damaged")
         return ref, data
-
-
-async def read_labels(bodies: BodyStore, ids: Sequence[BodyId]) -> dict[BodyId, str]:
-    """Return the object labels for bodies; empty if they cannot be read now, so that an upload does not wait."""
-    if not ids:
-        return {}
-    try:
-        places = await bodies.find_message_locations(ids)
-    except Temporary as error:
-        log.debug("bodies are uploaded without their labels: {reason}", event="unlabelled", reason=error)
-        return {}
-    return {body: encode_label(locations) for body, locations in places.items()}

@@ -6,7 +6,7 @@ object together (see `packing`). The change feed announces new bodies of all pro
 """
 
 import contextlib
-from collections.abc import Callable, Coroutine, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Sequence
 from typing import Any, Final
 
 from blake3 import blake3
@@ -21,7 +21,7 @@ from sora.core.errors import Busy, Corrupt, ObjectStoreUnavailable, Temporary
 from sora.core.events import FeedUrgency
 from sora.core.ids import BodyId
 from sora.jobs.item_guard import ObjectAccess
-from sora.jobs.packing import PACK_ATTEMPTS, PACK_BODIES, PACK_MIN, PACKED_MAX, BodyPacker, read_labels
+from sora.jobs.packing import PACK_ATTEMPTS, PACK_BODIES, PACK_MIN, PACKED_MAX, BodyPacker
 from sora.jobs.worker import BackgroundWorker, compute_backoff
 from sora.observe import metrics
 from sora.observe.storage_metrics import UPLOAD_JOB_SECONDS
@@ -179,16 +179,15 @@ class Uploader(BackgroundWorker):
             caching = aio.start(self._cache_texts([upload.ref for upload in uploads]))
             with contextlib.suppress(Temporary):
                 await aio.timeout(caching, _CACHING_TIME_MAX, self._clock, lambda: Busy("parsing takes too long"))
-        labels = await read_labels(self._bodies, [upload.ref.id for upload in uploads])
         together = [upload for upload in uploads if len(upload.data) <= PACKED_MAX and upload.attempts < PACK_ATTEMPTS]
         if self._packer is None or len(together) < PACK_MIN:
             together = []
         else:
-            self._track_upload(self._upload_pack(self._packer, together, labels), together)
+            self._track_upload(self._upload_pack(self._packer, together), together)
         packed = {upload.ref.id for upload in together}
         for upload in uploads:
             if upload.ref.id not in packed:
-                self._track_upload(self._upload_body(upload, labels.get(upload.ref.id, "")), [upload])
+                self._track_upload(self._upload_body(upload), [upload])
 
     def _track_upload(self, flight: "Deferred[None]", uploads: Sequence[ClaimedUpload]) -> None:
         octets = sum(len(upload.data) for upload in uploads)
@@ -216,12 +215,12 @@ class Uploader(BackgroundWorker):
             self.wake_at(self._clock.seconds() + RECORD_DELAY)
 
     @aio.returns_deferred
-    async def _upload_body(self, upload: ClaimedUpload, labelled: str) -> None:
+    async def _upload_body(self, upload: ClaimedUpload) -> None:
         started = self._clock.seconds()
         try:
             _verify_body(upload)
             # The store has confirmed length and checksum when `put` returns.
-            await self._slots.run(self._objects.put, upload.ref.object_key, upload.data, labelled)
+            await self._slots.run(self._objects.put, upload.ref.object_key, upload.data)
         except CancelledError:
             raise
         except Exception as error:  # noqa: BLE001 - a job's boundary: one body must not stop the others
@@ -232,9 +231,7 @@ class Uploader(BackgroundWorker):
         await self.guard.withdraw(f"body {upload.ref.id}")
 
     @aio.returns_deferred
-    async def _upload_pack(
-        self, packer: BodyPacker, uploads: Sequence[ClaimedUpload], labels: Mapping[BodyId, str]
-    ) -> None:
+    async def _upload_pack(self, packer: BodyPacker, uploads: Sequence[ClaimedUpload]) -> None:
         started = self._clock.seconds()
         intact_uploads = []
         for upload in uploads:
@@ -246,7 +243,7 @@ class Uploader(BackgroundWorker):
         if not intact_uploads:
             return
         try:
-            await packer.pack([(upload.ref, upload.data) for upload in intact_uploads], labels)
+            await packer.pack([(upload.ref, upload.data) for upload in intact_uploads])
         except CancelledError:
             raise
         except Exception as error:  # noqa: BLE001 - as above

@@ -6,7 +6,7 @@ objects are deleted again if the transaction has certainly failed.
 """
 
 import secrets
-from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from datetime import datetime
 from enum import Enum
 from typing import Final
@@ -17,22 +17,17 @@ from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 
 from sora.core import limits
-from sora.core.bounded_cache import BoundedCache
 from sora.core.errors import CommitUnknown, MessageTooLarge, SoraError, TooCostly
-from sora.core.ids import NO_PERMANENT_ID, AccountId, MailboxId, ModSeq, PermanentId, Uid
-from sora.mail.object_labels import LabelledOwner, encode_owners
+from sora.core.ids import AccountId, MailboxId, ModSeq, Uid
 from sora.mail.part_reader import BackgroundRunner, is_intricate
 from sora.mime.describe import make_minimal_description, make_structures
 from sora.mime.description import BodyDescription
 from sora.observe.storage_metrics import TEXTS_CUT
-from sora.storage.interfaces.catalogue import CatalogueStore
 from sora.storage.interfaces.mail_store import BodyReader, MailboxStore, MessageStore
 from sora.storage.interfaces.model import Actor, FetchWant, InsertedMessage, MailboxByName, NewBody, NewMessage
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import find_object_name
 
-_CACHED_IDS_MAX: Final = 1_000
-"""Accounts whose permanent ids an appender remembers, so that an import does not ask for each message."""
 STAGED_TOGETHER_MAX: Final = 8_388_608
 """Octets of bodies that one APPEND of several messages stages.
 
@@ -106,9 +101,7 @@ class Appender:
         message_max: int = limits.MESSAGE_MAX,
         max_inline_size: int = limits.PARSED_INLINE_MAX,
         describe: Callable[[bytes], DescribedBody] = describe_body,
-        catalogue: CatalogueStore | None = None,
     ) -> None:
-        """`catalogue` knows the permanent ids for the labels of objects."""
         self.message_max = message_max
         self.max_inline_size = max_inline_size
         """Octets up to which a message is described at once; larger ones are described in the background."""
@@ -120,8 +113,6 @@ class Appender:
         self._dedup_scope = dedup_scope
         self._staging_max = staging_max
         self._describe = describe
-        self._catalogue = catalogue
-        self._permanent_ids = BoundedCache[AccountId, PermanentId](_CACHED_IDS_MAX)
 
     # ------------------------------------------------------------ bodies
 
@@ -157,28 +148,17 @@ class Appender:
             return f"domain/{address.rpartition('@')[2]}"
         return "global"
 
-    async def place_body(
-        self, examined: DescribedBody, scope: str, *, staged: bool = True, owners: Mapping[AccountId, str] | None = None
-    ) -> NewBody:
+    async def place_body(self, examined: DescribedBody, scope: str, *, staged: bool = True) -> NewBody:
         """Return a body that is ready to be inserted. Large bodies, and those not to be `staged`, are uploaded.
 
-        `owners` are the recipients with their addresses. Raises `ObjectStoreUnavailable`. The caller calls
-        `finish_insertion` with the outcome of the insertion.
+        Raises `ObjectStoreUnavailable`. The caller calls `finish_insertion` with the outcome of the insertion.
         """
         key = make_object_key(scope, examined.hash)
         size = len(examined.raw)
         if staged and size <= self._staging_max:
             return NewBody(scope, examined.hash, size, key, examined.raw, examined.described)
-        await self._objects.put(key, examined.raw, await self._make_label(owners or {}))
+        await self._objects.put(key, examined.raw)
         return NewBody(scope, examined.hash, size, key, None, examined.described)
-
-    async def _make_label(self, owners: Mapping[AccountId, str]) -> str:
-        ids = {account: self._permanent_ids.get(account) for account in owners}
-        if self._catalogue is not None and (unknown := [account for account, id in ids.items() if id is None]):
-            for account, id in (await self._catalogue.identify_accounts(unknown)).items():
-                ids[account] = id
-                self._permanent_ids.put(account, id)
-        return encode_owners([LabelledOwner(owners[account], id or NO_PERMANENT_ID) for account, id in ids.items()])
 
     async def finish_insertion(self, body: NewBody, raw: bytes, outcome: Sequence[InsertedMessage | Exception]) -> None:
         """Fill the caches after an insertion, and delete the object of a large body if no message can refer to it.
@@ -298,7 +278,7 @@ class Appender:
                     await pause()
                 examined = await self.describe_message(mail.raw)
                 staged = len(mails) == 1 or len(mail.raw) <= room
-                body = await self.place_body(examined, scope, staged=staged, owners={account: address})
+                body = await self.place_body(examined, scope, staged=staged)
                 room -= len(body.data or b"")
                 messages.append(
                     NewMessage(
@@ -418,15 +398,10 @@ class DeliveryBodies:
     def __init__(self, appender: Appender, original: DescribedBody) -> None:
         self.original = original
         self._appender = appender
-        self._owners: dict[str, dict[AccountId, str]] = {}
         self._placed: dict[tuple[str, bytes], NewBody | SoraError] = {}
         self._raw: dict[bytes, bytes] = {}
         self._outcomes: dict[int, list[InsertedMessage | Exception]] = {}
         self._queued: set[int] = set()
-
-    def add_owner(self, scope: str, account: AccountId, address: str) -> None:
-        """Name a recipient in the label of a dedup scope's object, by which a lost database is rebuilt."""
-        self._owners.setdefault(scope, {})[account] = address
 
     async def place_in_scope(self, scope: str, changed: DescribedBody | None = None) -> NewBody:
         """Return a body of a dedup scope that is ready to be inserted. Raises `ObjectStoreUnavailable`."""
@@ -436,7 +411,7 @@ class DeliveryBodies:
         if outcome is None:
             self._raw[original.hash] = original.raw
             try:
-                outcome = await self._appender.place_body(original, scope, owners=self._owners.get(scope))
+                outcome = await self._appender.place_body(original, scope)
             except SoraError as error:
                 outcome = error
             self._placed[scope_and_hash] = outcome

@@ -119,7 +119,6 @@ class MailboxImporter:
         self, messages: MessageStore, mailboxes: MailboxStore, appender: Appender, *, account: AccountId, address: str
     ) -> None:
         self.account = account
-        self._address = address
         self._messages = messages
         self._mailboxes = mailboxes
         self._appender = appender
@@ -207,9 +206,7 @@ class MailboxImporter:
 
         async def prepare_body(message: ForeignMessage) -> "NewBody | SoraError":
             try:
-                return await self._appender.place_body(
-                    message.examined, self._scope, staged=False, owners={self.account: self._address}
-                )
+                return await self._appender.place_body(message.examined, self._scope, staged=False)
             except Temporary:
                 raise
             except SoraError as error:

@@ -57,7 +57,7 @@ class BlobKeeper:
             try:
                 # The cleanup job then deletes the object even if this process ends.
                 await self._bodies.announce_pack(key, LIFETIME + _MARGIN)
-                await self._objects.put(key, data, UPLOAD_LABEL)
+                await self._objects.put(key, data)
             except SoraError:
                 await self._blobs.remove(account, id)
                 raise

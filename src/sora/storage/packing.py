@@ -77,9 +77,9 @@ class PackingObjectStore:
 
     # ------------------------------------------------------------ objects
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
+    def put(self, key: str, data: bytes) -> "Deferred[None]":
         """Store a single object outside packs."""
-        return self._inner.put(key, data, label)
+        return self._inner.put(key, data)
 
     @aio.returns_deferred
     async def read_label(self, key: str) -> str | None:

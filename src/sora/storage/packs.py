@@ -3,7 +3,8 @@
     bodies, one after the other | index | length of the index (8, big endian) | magic (8)
 
 A body is stored as in a separate object, so it is sealed if objects are. The index is JSON, by which a pack can be read
-without the database: `[[name, start, length, label], …]`. The magic ends with the version of the format.
+without the database: `[[name, start, length, label], …]`. Only earlier versions wrote labels that are not empty. The
+magic ends with the version of the format.
 
     pack/hh/NONCE                            the key of a pack, never reused
     pack/hh/NONCE/START+LENGTH+ALL/NAME      the key of a body in the pack: its position, the octets of all bodies in
@@ -37,7 +38,6 @@ class PackMember:
     name: str
     """The key that a separate object with this body would have."""
     data: bytes
-    label: str = ""
 
 
 @attrs.frozen
@@ -122,7 +122,7 @@ def encode_pack(pack: str, members: Sequence[PackMember]) -> tuple[bytes, list[s
     rows = []
     start = 0
     for member in members:
-        rows.append((member.name, start, len(member.data), member.label))
+        rows.append((member.name, start, len(member.data), ""))
         start += len(member.data)
     keys = [f"{pack}/{at}+{length}+{start}/{name}" for name, at, length, _ in rows]
     index = json.dumps(rows, separators=(",", ":")).encode()

@@ -13,7 +13,7 @@ import hashlib
 import hmac
 import secrets
 import struct
-from base64 import b64decode, b64encode
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, ParamSpec, TypeVar
 
@@ -41,8 +41,7 @@ _MAGIC: Final = b"\x89sora-S1"
 """The first octet is not text, so an unsealed message cannot begin with this value by accident."""
 _HEADER: Final = struct.Struct(">8s8s32sQ")
 _LABEL_SUFFIX: Final = "\0label"
-"""Added to an object's name to seal its label, so that label and object cannot be exchanged."""
-_LABEL_STEP: Final = 350
+"""Added to an object's name in the seal of its label, so that label and object cannot be exchanged."""
 _ID_LABEL: Final = b"sora object sealing: key id"
 _KEY_LABEL: Final = b"sora object sealing: object key\0"
 
@@ -159,11 +158,6 @@ def _count_chunks(length: int) -> int:
     return max(-(-length // CHUNK), 1)
 
 
-def _pad_label(label: str) -> bytes:
-    """Return a label padded to one of a few lengths, so that the length reveals little."""
-    return label.encode("ascii").ljust(-(-len(label) // _LABEL_STEP) * _LABEL_STEP)
-
-
 class SealedObjectStore:
     """Implements `storage.interfaces.objects.ObjectStore` with an inner store, and `PackStore` if the inner store does.
 
@@ -196,27 +190,17 @@ class SealedObjectStore:
         return self._inner.peculiarities if isinstance(self._inner, PeculiarStore) else []
 
     @aio.returns_deferred
-    async def put(self, key: str, data: bytes, label: str = "") -> None:
-        """Seal and store an object and its label."""
-        if not self._is_sealing:
-            await self._inner.put(key, data, label)
-            return
-        await self._inner.put(
-            key, await self._run_by_size(len(data), seal_object, self._ring, key, data), self._seal_label(key, label)
-        )
+    async def put(self, key: str, data: bytes) -> None:
+        """Seal and store an object."""
+        if self._is_sealing:
+            data = await self._run_by_size(len(data), seal_object, self._ring, key, data)
+        await self._inner.put(key, data)
 
     @aio.returns_deferred
     async def put_pack(self, pack: str, members: Sequence[PackMember]) -> list[str]:
         """Seal each body separately, store all in one pack, and return their keys."""
         if self._is_sealing:
-            members = [
-                PackMember(
-                    member.name,
-                    seal_object(self._ring, member.name, member.data),
-                    self._seal_label(member.name, member.label),
-                )
-                for member in members
-            ]
+            members = [PackMember(member.name, seal_object(self._ring, member.name, member.data)) for member in members]
         return await self._pack_store.put_pack(pack, members)
 
     @aio.returns_deferred
@@ -245,11 +229,6 @@ class SealedObjectStore:
         """Return an object's label; empty if it cannot be opened, None if the object does not exist."""
         label = await self._inner.read_label(key)
         return None if label is None else self._open_label(key, label)
-
-    def _seal_label(self, name: str, label: str) -> str:
-        return (
-            b64encode(seal_object(self._ring, name + _LABEL_SUFFIX, _pad_label(label))).decode("ascii") if label else ""
-        )
 
     def _open_label(self, key: str, label: str) -> str:
         if not label or label.startswith("["):

@@ -138,7 +138,7 @@ class MoveTestCase(StoreContract, CellTests):
         await self.fill(5, keywords=("Word",))
         storage = await self.cells.open_cell("one")
         claimed = await store.bodies.claim_uploads(10, 60)
-        await BodyPacker(store.bodies, storage.objects).pack([(upload.ref, upload.data) for upload in claimed], {})
+        await BodyPacker(store.bodies, storage.objects).pack([(upload.ref, upload.data) for upload in claimed])
         await self.fill(33, flags=DELETED)
         await store.messages.expunge(self.inbox, None, self.actor)
         await store.messages.remove(self.work, (await self.fill(2, self.work))[:1], self.actor)

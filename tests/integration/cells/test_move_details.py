@@ -5,7 +5,7 @@ from unittest import mock, skipIf
 import attrs
 
 from sora import aio
-from sora.admin.move import mover, objects
+from sora.admin.move import mover
 from sora.app.wiring.cell_lookups import AllCellsLookup, CellQueries
 from sora.core.errors import LimitReached, NotPermitted
 from sora.core.events import PUSH_SUBSCRIBED, get_objects_feed_id
@@ -49,9 +49,7 @@ class SealedMoveTests(MoveTestCase):
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_message_bodies_stay_encrypted_when_their_account_moves_to_another_s3_bucket(self) -> None:
         await self.furnish_account()
-        with mock.patch.object(objects, "encode_label", wraps=objects.encode_label) as encode:  # type: ignore[attr-defined]
-            await self.move("two")
-        self.assertEqual({place.address for call in encode.call_args_list for place in call.args[0]}, {ADDRESS})
+        await self.move("two")
         stored = self.bucket.s3.objects
         for key in [key for key in stored if key.startswith("one/")]:
             del stored[key]

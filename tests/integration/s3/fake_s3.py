@@ -145,7 +145,7 @@ class FakeS3(Resource):
         super().__init__()
         self.objects: dict[str, tuple[bytes, float]] = {}
         self.labels: dict[str, str] = {}
-        """Metadata of objects, by their keys and those of uploads."""
+        """The labels that an earlier version has written, by key."""
         self.uploads: dict[str, dict[int, bytes]] = {}
         self.faults: Callable[[Request], Fault] = script()
         self.requests: list[tuple[str, str]] = []
@@ -230,7 +230,6 @@ class FakeS3(Resource):
             self.uploads[asked["uploadId"]][int(asked["partNumber"])] = body
         else:
             self.objects[key] = (body, datetime.now(UTC).timestamp())
-            self.labels[key] = _header(request, LABEL)
             if self.echo_checksum:
                 request.setHeader("x-amz-checksum-sha256", _header(request, "x-amz-checksum-sha256"))
         request.setHeader("etag", f'"{hashlib.md5(body, usedforsecurity=False).hexdigest()}"')
@@ -257,7 +256,6 @@ class FakeS3(Resource):
         if "uploads" in asked:
             upload = f"upload-{len(self.requests)}"
             self.uploads[upload] = {}
-            self.labels[upload] = _header(request, LABEL)
             return f"<R><UploadId>{upload}</UploadId></R>".encode()
         parts = self.uploads.pop(asked["uploadId"], None)
         if parts is None:
@@ -266,7 +264,6 @@ class FakeS3(Resource):
         if numbers != sorted(parts):
             raise Refusal(400, "InvalidPart")
         self.objects[key] = (b"".join(parts[number] for number in numbers), datetime.now(UTC).timestamp())
-        self.labels[key] = self.labels.pop(asked["uploadId"], "")
         return b"<CompleteMultipartUploadResult/>"
 
     def _delete(self, body: bytes) -> bytes:

@@ -19,6 +19,7 @@ from sora.storage.s3.signing import S3Signer
 from tests.integration.s3.fake_s3 import ACCESS, DOCUMENTED_RIGHTS, REGION, SECRET, Fault, Refusal, script
 from tests.integration.s3.quirky_s3 import FakeResolver, Quirk, QuirkyServer
 from tests.integration.s3.test_s3_faults import S3Case
+from tests.old_labels import LABEL, NAME
 
 DATA = b"From: a\r\n\r\nmail\r\n" * 10
 
@@ -69,6 +70,14 @@ class RightsTests(StoreCase):
         for right in DOCUMENTED_RIGHTS:
             self.s3.rights = set(DOCUMENTED_RIGHTS - {right})
             self.assertIn(right, str(await self.assertFailure(aio.start(use_all_rights()), ObjectStoreUnavailable)))
+
+
+class LabelTests(StoreCase):
+    """The labels that earlier versions have stored as metadata."""
+
+    async def test_label_is_read_from_the_metadata_of_an_object(self) -> None:
+        self.s3.objects[NAME], self.s3.labels[NAME] = (DATA, 0.0), LABEL
+        self.assertEqual(await self.store().read_label(NAME), LABEL)
 
 
 class UploadTests(StoreCase):

@@ -15,13 +15,10 @@ from sora.core.events import MailboxChanged
 from sora.core.ids import BodyId, MailboxId, ModSeq
 from sora.jobs.packing import PACK_ATTEMPTS, PACK_BODIES, PACKED_MAX
 from sora.jobs.upload import Uploader
-from sora.mail import object_labels
 from sora.observe import metrics
 from sora.observe.meters import read_value
-from sora.storage.interfaces.catalogue import CatalogueLocation
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload
 from tests.memory.store import MemoryObjects, MemoryStore
-from tests.unit.mail.test_object_labels import make_location
 
 
 class FakeBodies:
@@ -31,7 +28,6 @@ class FakeBodies:
         self.due: list[ClaimedUpload] = []
         self.log: list[tuple[Any, ...]] = []
         self.claims: list[int] = []
-        self.messages: dict[BodyId, list[CatalogueLocation]] = {}
         self.record_error: Exception | None = None
         self.measured = 0
         self.releases = 0
@@ -53,9 +49,6 @@ class FakeBodies:
             octets_max -= len(self.due[0].data)
             claimed.append(self.due.pop(0))
         return succeed(claimed)
-
-    def find_message_locations(self, bodies: Sequence[BodyId]) -> "Deferred[dict[BodyId, list[CatalogueLocation]]]":
-        return succeed({body: self.messages[body] for body in bodies if body in self.messages})
 
     def record_uploads(self, bodies: Sequence[BodyId]) -> "Deferred[None]":
         if self.record_error is not None:
@@ -101,10 +94,8 @@ class FakeObjects:
     def __init__(self) -> None:
         self.in_flight: dict[str, Deferred[None]] = {}
         self.cancelled: list[str] = []
-        self.labels: dict[str, str] = {}
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
-        self.labels[key] = label
+    def put(self, key: str, data: bytes) -> "Deferred[None]":
         self.in_flight[key] = Deferred(lambda _: self.cancelled.append(key))
         return self.in_flight[key]
 
@@ -119,7 +110,7 @@ class FakePacker:
     def __init__(self) -> None:
         self.in_flight: list[tuple[list[int], Deferred[int]]] = []
 
-    async def pack(self, members: Sequence[tuple[BodyRef, bytes]], labels: object) -> int:
+    async def pack(self, members: Sequence[tuple[BodyRef, bytes]]) -> int:
         self.in_flight.append(([ref.id for ref, _ in members], Deferred()))
         return await self.in_flight[-1][1]
 
@@ -204,17 +195,6 @@ class UploaderTests(unittest.SynchronousTestCase):
         self.objects.finish("key/1")
         self.settle()
         self.assertEqual(self.bodies.log, [("uploaded", 1)])
-
-    def test_uploaded_objects_carry_metadata_naming_their_messages(self) -> None:
-        places = [make_location(uid=3), make_location(uid=4)]
-        self.bodies.messages[BodyId(1)] = places
-        for number in (1, 2):
-            self.bodies.stage(number, b"one")
-        self.uploader.startService()
-        self.assertEqual(self.objects.labels, {"key/1": object_labels.encode_label(places), "key/2": ""})
-        for number in (1, 2):
-            self.objects.finish(f"key/{number}")
-        self.settle()
 
     def test_waking_the_uploader_makes_it_upload_a_new_body_at_once(self) -> None:
         self.uploader.startService()

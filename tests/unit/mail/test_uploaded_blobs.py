@@ -4,8 +4,7 @@ from twisted.internet.task import Clock
 from twisted.trial import unittest
 
 from sora import aio
-from sora.mail.object_labels import decode_label
-from sora.mail.uploaded_blobs import UPLOAD_LABEL, BlobKeeper
+from sora.mail.uploaded_blobs import BlobKeeper
 from tests.memory.store import MemoryObjects, MemoryStore
 
 
@@ -18,6 +17,3 @@ class BlobKeeperTests(unittest.SynchronousTestCase):
             blob = self.successResultOf(aio.start(keeper.store_blob(account, b"text", "text/plain")))
             self.assertEqual(self.successResultOf(store.blobs.find(account, blob.id)).data, in_database)
             self.assertEqual(self.successResultOf(aio.start(sealing.read_blob(blob))), b"text")
-
-    def test_label_of_an_upload_names_no_account(self) -> None:
-        self.assertEqual(decode_label(UPLOAD_LABEL), ([], []))

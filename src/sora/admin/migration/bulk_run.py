@@ -163,7 +163,6 @@ class BulkRun:
             storage.store.messages,
             storage.store.mailboxes,
             objects=storage.objects,
-            catalogue=storage.store.catalogue,
             background=self.threads.run,
             dedup_scope=DedupScope(configuration.storage.dedup_scope),
             staging_max=configuration.storage.staging_max,

@@ -317,23 +317,22 @@ class AccountMover:
             copier = RowCopier(self._source.store.database, self._arriving, carrier, cell=number)
             for _ in range(_PAUSE_TRIES - 1):
                 with suppress(Busy):
-                    return await self._try_to_leave(copier, carrier, _PAUSED_ROWS_MAX)
-            return await self._try_to_leave(copier, carrier, None)
+                    return await self._try_to_leave(copier, _PAUSED_ROWS_MAX)
+            return await self._try_to_leave(copier, None)
 
-    async def _prepare_target(self, accounts: Collection[int], carrier: CellObjectCarrier) -> None:
+    async def _prepare_target(self, accounts: Collection[int]) -> None:
         contents = await self._check_contents(accounts, name_move(self._record))
-        carrier.addresses = set(contents.primary_addresses)
         await self._arriving.mark_arriving(accounts, contents.domains, contents.permanent_ids)
         if self._subject.domain is None:
             for domain in contents.domains:
                 await copy_domain_rules(self._source.store, self._target.store, domain)
 
-    async def _copy_until_close(self, copier: RowCopier, carrier: CellObjectCarrier, state: str) -> list[int]:
+    async def _copy_until_close(self, copier: RowCopier, state: str) -> list[int]:
         """Copy in rounds while the accounts are in use, until a round is short. Returns the accounts."""
         for _ in range(_ROUNDS_MAX):
             began = self._reactor.seconds()
             accounts = await self._retry_while_busy(lambda: self._leaving.mark_leaving(self._account, state=state))
-            await self._prepare_target(accounts, carrier)
+            await self._prepare_target(accounts)
             is_equal = await copier.copy_round(accounts, self._subject.domain, is_paused=False, on_step=self._show_step)
             if is_equal or self._reactor.seconds() - began < _SHORT_ROUND:
                 break
@@ -344,20 +343,20 @@ class AccountMover:
             self._compared_messages += rows
             self._on_progress(min(self._compared_messages, self._report.messages), self._report.messages)
 
-    async def _try_to_leave(self, copier: RowCopier, carrier: CellObjectCarrier, rows_max: int | None) -> float:
-        accounts = await self._copy_until_close(copier, carrier, "leaving")
+    async def _try_to_leave(self, copier: RowCopier, rows_max: int | None) -> float:
+        accounts = await self._copy_until_close(copier, "leaving")
         await update_member_addresses(self._source.store.database, accounts)
         # A directory that is away now would make the pause as long as its outage.
         await self._record_phase(MovePhase.SWITCHING)
 
         async def pause_when_drained() -> tuple[float, list[int]]:
             if await self._leaving.is_sending(accounts):
-                await self._copy_until_close(copier, carrier, "draining")
+                await self._copy_until_close(copier, "draining")
             return self._reactor.seconds(), await self._leaving.pause(self._account)
 
         try:
             paused_at, accounts = await self._retry_while_busy(pause_when_drained)
-            await self._prepare_target(accounts, carrier)
+            await self._prepare_target(accounts)
             await self._copy_rest(copier, accounts, rows_max)
             await self._leaving.leave(accounts)
         except BaseException:

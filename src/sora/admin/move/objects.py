@@ -1,6 +1,6 @@
 """Copies the octets of bodies into the object store of another cell, as new objects that only that cell knows."""
 
-from collections.abc import Collection, Sequence
+from collections.abc import Sequence
 from typing import Final
 
 from twisted.internet.defer import DeferredSemaphore
@@ -10,8 +10,6 @@ from sora.app.wiring.storage import OpenStorage
 from sora.core.errors import BodyMissing, Corrupt
 from sora.jobs.packing import PACK_MIN, PACKED_MAX
 from sora.mail.append import make_object_key
-from sora.mail.object_labels import encode_label
-from sora.mail.uploaded_blobs import UPLOAD_LABEL
 from sora.storage.packs import PackMember, make_pack_key
 from sora.storage.postgres.moves.bodies import SourceBody, announce_objects
 
@@ -25,8 +23,6 @@ class CellObjectCarrier:
 
     def __init__(self, source: OpenStorage, target: OpenStorage, *, has_packs: bool) -> None:
         """`has_packs`: whether the target may get packs."""
-        self.addresses: Collection[str] = ()
-        """The accounts that object labels may name."""
         self._source = source
         self._target = target
         self._has_packs = has_packs
@@ -54,14 +50,13 @@ class CellObjectCarrier:
         objects = [*keys.values(), *([pack] if packed else [])]
         await announce_objects(self._target.store.database, objects)
         store = self._target.objects
-        await aio.gather([store.put(member.name, member.data, member.label) for member in single.values()])
+        await aio.gather([store.put(member.name, member.data) for member in single.values()])
         if packed:
             keys.update(zip(packed, await store.put_pack(pack, list(packed.values())), strict=True))
         return keys, objects
 
     async def _read_members(self, bodies: Sequence[SourceBody]) -> dict[int, PackMember]:
         contents = await self._reader.read_bodies([body.ref for body in bodies])
-        locations = await self._source.store.bodies.find_message_locations(list(contents))
         members: dict[int, PackMember] = {}
         for body in bodies:
             data = contents[body.ref.id]
@@ -69,9 +64,7 @@ class CellObjectCarrier:
                 raise Corrupt(f"body {body.ref.id} cannot be copied: {data}; run `sora-admin check` in the source")
             if isinstance(data, Exception):
                 raise data
-            own = [place for place in locations.get(body.ref.id, ()) if place.address in self.addresses]
-            label = encode_label(own) if own else ""
-            members[body.ref.id] = PackMember(make_object_key(body.scope, body.ref.hash), data, label)
+            members[body.ref.id] = PackMember(make_object_key(body.scope, body.ref.hash), data)
         return members
 
     async def copy_upload(self, key: str, new_key: str, expires_at: str) -> None:
@@ -79,4 +72,4 @@ class CellObjectCarrier:
         data = await self._source.objects.get(key)
         if data is not None:
             await announce_objects(self._target.store.database, [new_key], expires_at)
-            await self._target.objects.put(new_key, data, UPLOAD_LABEL)
+            await self._target.objects.put(new_key, data)

@@ -121,7 +121,6 @@ class ProcessServices:
             self.namespaced_store.messages,
             self.namespaced_store.mailboxes,
             objects=self.storage.objects,
-            catalogue=self.store.catalogue,
             background=self.parsing.run_by_size,
             reader=self.storage.bodies,
             dedup_scope=DedupScope(configuration.storage.dedup_scope),

@@ -93,7 +93,6 @@ class ListExpansion:
             if account in self.accounts:
                 continue
             self.accounts[account] = target
-            self._delivery.add_owner(target)
             if forward is not None:
                 try:
                     self.forwards.append(await self._expand_forward(target, forward, path))

@@ -63,10 +63,9 @@ class MessageDelivery:
 
         `remember` is a key that each account remembers together with its message.
         """
-        # Step 1: collect the recipients for the labels of uploaded objects, and drop repeated recipients.
+        # Step 1: drop repeated recipients.
         distinct: dict[str, DeliveryTarget] = {}
         for target in targets:
-            self.add_owner(target)
             distinct.setdefault(target.full_address, target)
 
         # Step 2: run each recipient's filters. The usual decision is one plain copy, which waits for step 3.
@@ -87,11 +86,6 @@ class MessageDelivery:
         # Step 3: insert the plain copies together.
         outcomes |= await self._services.writer.store_plain_copies(plain_copies, self.bodies)
         return [outcomes[target.full_address] for target in targets]
-
-    def add_owner(self, target: DeliveryTarget) -> None:
-        """Name a recipient in the label of the object that may be uploaded for it."""
-        scope = self._services.appender.find_dedup_scope(target.recipient.account, target.recipient.address)
-        self.bodies.add_owner(scope, target.recipient.account, target.recipient.address)
 
     def write_received_field(self, target: DeliveryTarget) -> bytes:
         """Return the Received field for a recipient."""

@@ -431,8 +431,8 @@ class BackedUpObjects:
         return [(key[start:], _clear_size(size, self._is_sealed), time) for key, size, time in page]
 
     @aio.returns_deferred
-    async def put(self, key: str, data: bytes, label: str = "") -> None:
-        """Store an object without its label."""
+    async def put(self, key: str, data: bytes) -> None:
+        """Store an object."""
         await self._store.put(_OBJECTS + key, data)
         self.written += len(data)
 

@@ -460,7 +460,7 @@ class AccountRestore:
         scope = self._appender.find_dedup_scope(account.id, account.address)
         messages = []
         for (row, _), examined in zip(readable, described, strict=True):
-            new_body = await self._appender.place_body(examined, scope, owners={account.id: account.address})
+            new_body = await self._appender.place_body(examined, scope)
             messages.append(
                 (NewMessage(mailbox.id, new_body, trace=row.trace or b"", internal_date=row.internal_date), row)
             )

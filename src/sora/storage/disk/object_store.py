@@ -57,7 +57,6 @@ class _Put:
     key: str
     data: bytes
     done: "Deferred[None]" = attrs.field(factory=Deferred)
-    label: str = ""
     target: str = ""
     temporary_path: str = ""
     descriptor: int = -1
@@ -98,14 +97,14 @@ class DirectoryObjectStore:
         self._waiting_puts: deque[_Put] = deque()
         self._is_scheduled = False
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
+    def put(self, key: str, data: bytes) -> "Deferred[None]":
         """Store an object, on stable storage when the Deferred fires. Raises `StorageFull`."""
         if self._is_undecided:
-            return aio.start(self._decide_first(partial(self._queue_put, key, data, label)))
-        return self._queue_put(key, data, label)
+            return aio.start(self._decide_first(partial(self._queue_put, key, data)))
+        return self._queue_put(key, data)
 
-    def _queue_put(self, key: str, data: bytes, label: str) -> "Deferred[None]":
-        put = _Put(key, data, label=label)
+    def _queue_put(self, key: str, data: bytes) -> "Deferred[None]":
+        put = _Put(key, data)
         self._waiting_puts.append(put)
         if not self._is_scheduled and self._writers < self._writers_max:
             self._is_scheduled = True
@@ -225,10 +224,6 @@ class DirectoryObjectStore:
         for put in batch:
             if put.descriptor >= 0:
                 _sync_and_close(put)
-        if labels := {put.key: put.label for put in batch if put.label}:
-            # A missing label is no reason to refuse a body.
-            with suppress(OSError):
-                self._labels.add(labels)
         folders: dict[str, list[_Put]] = {}
         for put in batch:
             self._name_or_remove_file(put)

@@ -24,7 +24,7 @@ from sora.storage.interfaces.api_keys import ApiKeyStore
 from sora.storage.interfaces.audit_trail import AuditTrail
 from sora.storage.interfaces.backups import Backups
 from sora.storage.interfaces.blobs import UploadedBlobs
-from sora.storage.interfaces.catalogue import CatalogueLocation, CatalogueStore
+from sora.storage.interfaces.catalogue import CatalogueStore
 from sora.storage.interfaces.certificates import CertificateStore
 from sora.storage.interfaces.checks import CheckStore
 from sora.storage.interfaces.contacts import ContactStore
@@ -358,9 +358,6 @@ class BodyStore(Protocol):
         Returns at most `limit` bodies and `octets_max` octets, but at least one body if any is due. No body is claimed
         twice at the same time.
         """
-
-    def find_message_locations(self, bodies: Sequence[BodyId]) -> "Deferred[dict[BodyId, list[CatalogueLocation]]]":
-        """Return the places of the first few messages with each body. Bodies without messages are absent."""
 
     def record_uploads(self, bodies: Sequence[BodyId]) -> "Deferred[None]":
         """Record that the object store has confirmed the bodies, and delete the staged octets."""

@@ -16,15 +16,11 @@ _PAGE_SIZE: Final = 1_000
 class ObjectStore(Protocol):
     """Immutable objects by key, in S3 or a directory. Methods fail with `ObjectStoreUnavailable`."""
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
-        """Store an object durably. Fires when the store has confirmed length and checksum.
-
-        The `label` describes the object in at most `LABEL_MAX` printable ASCII characters without spaces. It may be
-        lost.
-        """
+    def put(self, key: str, data: bytes) -> "Deferred[None]":
+        """Store an object durably. Fires when the store has confirmed length and checksum."""
 
     def read_label(self, key: str) -> "Deferred[str | None]":
-        """Return an object's label, empty if it has none; None if there is no such object."""
+        """Return the label that an earlier version gave an object, or an empty text; None if there is no object."""
 
     def get(self, key: str) -> "Deferred[bytes | None]":
         """Return an object; None if there is none."""

@@ -43,9 +43,9 @@ class S3ObjectStore:
         """The known differences of the store from AWS, one sentence for each."""
         return self._requests.peculiarities.list_descriptions()
 
-    def put(self, key: str, data: bytes, label: str = "") -> "Deferred[None]":
+    def put(self, key: str, data: bytes) -> "Deferred[None]":
         """Store an object; the store has confirmed its checksum or length. Raises `ObjectStoreUnavailable`."""
-        return self._track(self._writer.store_object(self._settings.prefix + key, data, label))
+        return self._track(self._writer.store_object(self._settings.prefix + key, data))
 
     def read_label(self, key: str) -> "Deferred[str | None]":
         """Return an object's label, which is empty if it has none; None if the object does not exist."""

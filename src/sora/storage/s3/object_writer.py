@@ -5,7 +5,7 @@ from typing import Final
 
 from sora.config.storage import S3Section
 from sora.storage.s3 import multipart
-from sora.storage.s3.object_reader import LABEL_HEADER, ObjectReader
+from sora.storage.s3.object_reader import ObjectReader
 from sora.storage.s3.peculiarities import StorePeculiarity
 from sora.storage.s3.refusal import S3Refused
 from sora.storage.s3.requests import RequestPayload, S3Request, S3Requests, UploadMismatch
@@ -34,21 +34,20 @@ class ObjectWriter:
         if settings.kms_key_id is not None:
             self._sse["x-amz-server-side-encryption-aws-kms-key-id"] = settings.kms_key_id
 
-    async def store_object(self, key: str, data: bytes, label: str = "") -> None:
+    async def store_object(self, key: str, data: bytes) -> None:
         """Store an object. Raises `ObjectStoreUnavailable` unless the store has proved that it has the data."""
-        headers = {**self._sse, LABEL_HEADER: label} if label else self._sse
         if len(data) > self._settings.multipart_threshold and StorePeculiarity.NO_PARTS not in self._peculiarities:
             try:
-                proof = await multipart.put_in_parts(self._requests, key, data, headers, self._settings.part_size)
+                proof = await multipart.put_in_parts(self._requests, key, data, self._sse, self._settings.part_size)
             except multipart.NoParts:
-                await self._put_whole(key, data, headers)
+                await self._put_whole(key, data)
                 self._peculiarities.learn(StorePeculiarity.NO_PARTS)
                 return
             # Even if each part was stored, the whole object may lack one.
             if not await self._verify_object(key, data, UploadProof.NONE if proof is UploadProof.PROVEN else proof):
                 raise UploadMismatch("the object is not what its parts were")
             return
-        await self._put_whole(key, data, headers)
+        await self._put_whole(key, data)
 
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the store has such uploads."""
@@ -56,10 +55,10 @@ class ObjectWriter:
             upload = await multipart.begin_upload(self._requests, key, self._sse)
             await multipart.abort_upload(self._requests, key, upload)
 
-    async def _put_whole(self, key: str, data: bytes, headers: dict[str, str]) -> None:
+    async def _put_whole(self, key: str, data: bytes) -> None:
         payload = await self._requests.make_payload(data)
         for _ in range(self._settings.attempts_max):
-            proof = await self._put_with_checksum(key, payload, headers)
+            proof = await self._put_with_checksum(key, payload, self._sse)
             if proof is UploadProof.PROVEN or await self._verify_object(key, data, proof):
                 return
             if proof is UploadProof.NONE:

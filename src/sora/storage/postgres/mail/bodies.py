@@ -6,13 +6,12 @@ from typing import Final
 
 from sora.aio import returns_deferred
 from sora.core.ids import BodyId
-from sora.storage.interfaces.catalogue import CatalogueLocation
 from sora.storage.interfaces.mail_store import CLAIM_OCTETS_MAX
 from sora.storage.interfaces.model import BodyRef, ClaimedUpload
 from sora.storage.packs import PackMove
 from sora.storage.postgres.connection.binary import OctetStatement
 from sora.storage.postgres.connection.statement import SqlStatement, format_integers
-from sora.storage.postgres.rows import clean_text, make_body_ref, make_value
+from sora.storage.postgres.rows import clean_text, make_body_ref
 from sora.storage.postgres.sql_store import SqlStore
 
 _STAGED: Final = OctetStatement("""
@@ -41,18 +40,6 @@ a.address, b.name, b.special_use, b.uid_validity, m.uid, m.internal_date, m.flag
 o.permanent_id::text, b.id
 """
 """The fields of `CatalogueLocation`, from an address `a`, a mailbox `b`, a message `m` and an account `o`."""
-_PLACES: Final = SqlStatement(f"""
-SELECT m.body_id, {LOCATION_COLUMNS}
-  FROM unnest(%(bodies)s::bigint[]) AS u (id)
- CROSS JOIN LATERAL (SELECT * FROM messages AS x WHERE x.body_id = u.id ORDER BY x.email_id LIMIT %(limit)s) AS m
-  JOIN mailboxes AS b ON b.id = m.mailbox_id
-  JOIN accounts AS o ON o.id = b.account_id
-  JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
- ORDER BY m.email_id
-""")  # noqa: S608  the piece is a constant
-"""The first message of a body comes first, because no supplement to the catalogue has it."""
-_PLACES_MAX: Final = 8
-"""Messages listed for one body at most, since an object label has no room for more."""
 _KEYS: Final = SqlStatement("SELECT id, object_key FROM bodies WHERE id = ANY (%(bodies)s::bigint[])")
 _WITHIN: Final = SqlStatement("""
 SELECT id, hash, size, object_key, stored FROM bodies
@@ -86,13 +73,6 @@ class PostgresBodies(SqlStore):
             _make_upload(bytes(about), bytes(data))
             for about, data in await self._database.change(_CLAIM, values, mailboxes=())
         ]
-
-    @returns_deferred
-    async def find_message_locations(self, bodies: Sequence[BodyId]) -> dict[BodyId, list[CatalogueLocation]]:
-        locations: dict[BodyId, list[CatalogueLocation]] = {}
-        for row in await self._database.fetch(_PLACES, {"bodies": format_integers(bodies), "limit": _PLACES_MAX}):
-            locations.setdefault(BodyId(row[0]), []).append(make_value(CatalogueLocation, row[1:]))
-        return locations
 
     @returns_deferred
     async def record_uploads(self, bodies: Sequence[BodyId]) -> None:
