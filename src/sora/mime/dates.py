@@ -75,6 +75,16 @@ def parse_date(value: bytes) -> datetime | None:
     return moment
 
 
+def find_arrival_date(message: bytes) -> datetime | None:
+    """Return the moment in a message's first Received field, or else in its Date field, in UTC."""
+    header = message[:65_536].partition(b"\n\r\n")[0].partition(b"\n\n")[0] + b"\n"
+    for name in (b"received", b"date"):
+        field = re.search(rb"(?mi)^%s[ \t]*:((?:[^\n]*\n[ \t]+)*[^\n]*)" % name, header)
+        if field is not None and (moment := parse_date(field[1].rpartition(b";")[2].strip())) is not None:
+            return moment.astimezone(UTC)
+    return None
+
+
 @try_compiled
 def split_date(value: bytes, /) -> tuple[int, int, int, int, int, int, bytes] | None:
     """Return the year, month, day, hour, minute, second and zone of a date; None if the value is no date."""

@@ -18,7 +18,7 @@ from sora.admin.migration.mail_files import gmail_labels
 from sora.core import flags
 from sora.core.flags import ANSWERED, DRAFT, FLAGGED, SEEN
 from sora.mime import decode
-from sora.mime.dates import parse_date
+from sora.mime.dates import find_arrival_date, parse_date
 
 _PROGRAM_FIELDS: Final = frozenset(
     b"x-mozilla-status x-mozilla-status2 x-mozilla-keys status x-status x-keywords x-uid x-imap x-imapbase "
@@ -168,11 +168,4 @@ def find_arrival(data: bytes, separator: bytes, *, delivered: bool, otherwise: d
     separator_date = parse_date(separator) if separator else None
     if separator_date is not None and delivered:
         return separator_date.astimezone(UTC)
-    for name in (b"received", b"date"):
-        for field in _FIELD.finditer(data[:65_536].partition(b"\n\r\n")[0].partition(b"\n\n")[0] + b"\n"):
-            if field[1].lower() == name:
-                field_date = parse_date(field[2].rpartition(b";")[2].strip())
-                if field_date is not None:
-                    return field_date.astimezone(UTC)
-                break
-    return (separator_date or otherwise).astimezone(UTC)
+    return (find_arrival_date(data) or separator_date or otherwise).astimezone(UTC)
