@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, ParamSpec, TypeVar
 
 import attrs
+from blake3 import blake3
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from twisted.internet.defer import Deferred
@@ -26,6 +27,7 @@ from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
 from sora.storage.interfaces.objects import ObjectStore, PackStore, PeculiarStore
+from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackedBody, PackMember, find_object_name
 
 T = TypeVar("T")
@@ -39,6 +41,8 @@ KEY_SIZE: Final = 32
 
 _MAGIC: Final = b"\x89sora-S1"
 """The first octet is not text, so an unsealed message cannot begin with this value by accident."""
+_LABEL_MAGIC: Final = b64encode(_MAGIC[:6]).decode()
+"""The beginning of a sealed label."""
 _HEADER: Final = struct.Struct(">8s8s32sQ")
 _LABEL_SUFFIX: Final = "\0label"
 """Added to an object's name in the seal of its label, so that label and object cannot be exchanged."""
@@ -300,3 +304,55 @@ class SealedObjectStore:
         if octets <= INLINE_MAX:
             return function(*args, **kwargs)
         return await aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *args, **kwargs)
+
+
+class KeylessObjectStore(PackingObjectStore):
+    """The `PackStore` of a configuration without keys. Reading a sealed object raises `SealingKeyMissing`.
+
+    It makes no further requests, so a range is checked only if it includes the header. `presealed_prefixes` are as in
+    `SealedObjectStore`.
+    """
+
+    def __init__(self, inner: ObjectStore, *, presealed_prefixes: tuple[str, ...] = ()) -> None:
+        super().__init__(inner)
+        self._presealed_prefixes = presealed_prefixes
+
+    def get(self, key: str) -> "Deferred[bytes | None]":
+        """Return an object or a packed body; None if it does not exist."""
+        return super().get(key).addCallback(self._refuse_sealed, key)
+
+    def get_range(self, key: str, start: int, length: int) -> "Deferred[bytes | None]":
+        """Return part of an object or packed body; None if it does not exist."""
+        reading = super().get_range(key, start, length)
+        return reading if start else reading.addCallback(self._refuse_sealed, key)
+
+    @aio.returns_deferred
+    async def get_packed_bodies(self, keys: Sequence[str]) -> list[bytes | None]:
+        """Return bodies of one pack, and None for each missing one."""
+        return list(map(self._refuse_sealed, await super().get_packed_bodies(keys), keys))
+
+    @aio.returns_deferred
+    async def list_packed_bodies(self, pack: str) -> list[PackedBody]:
+        """Return the bodies in a pack, with their labels."""
+        bodies = await super().list_packed_bodies(pack)
+        for body in bodies:
+            self._refuse_sealed_label(body.label)
+        return bodies
+
+    def read_label(self, key: str) -> "Deferred[str | None]":
+        """Return the label of an object or a packed body; None if it does not exist."""
+        return super().read_label(key).addCallback(self._refuse_sealed_label)
+
+    def _refuse_sealed(self, data: bytes | None, key: str) -> bytes | None:
+        if data is None or not data.startswith(_MAGIC) or key.startswith(self._presealed_prefixes):
+            return data
+        # A user can store any octets. Their key then has the hash of these very octets.
+        if blake3(data).hexdigest() in key:
+            return data
+        key_id = data[len(_MAGIC) : len(_MAGIC) + 8]
+        raise SealingKeyMissing(f"the object was sealed with key {key_id.hex()}, and `storage.sealing.keys` is empty")
+
+    def _refuse_sealed_label(self, label: str | None) -> str | None:
+        if label is not None and label.startswith(_LABEL_MAGIC):
+            raise SealingKeyMissing("the object was sealed with a key, and `storage.sealing.keys` is empty")
+        return label

@@ -1,14 +1,18 @@
 """Tests of sealed objects: round trips, and detection of any modification."""
 
+from blake3 import blake3
 from twisted.internet import reactor
 from twisted.trial import unittest
 
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
+from sora.storage.packs import PackMember, make_pack_key
 from sora.storage.seal import (
     CHUNK,
     INLINE_MAX,
+    KeylessObjectStore,
     KeyRing,
     SealedObjectStore,
+    SealingKeyMissing,
     compute_sealed_size,
     open_sealed_object,
     seal_object,
@@ -116,3 +120,32 @@ class SealedObjectStoreTests(unittest.TestCase):
         await opener.put("clear", b"From: clear")
         self.assertEqual(await self.inner.get("clear"), b"From: clear")
         self.assertEqual(await opener.get("sealed"), b"From: sealed")
+
+
+class KeylessStoreTests(unittest.TestCase):
+    """Objects are read without any key."""
+
+    sealed = seal_object(KeyRing([NEW]), "key", b"data")
+
+    def setUp(self) -> None:
+        self.store = KeylessObjectStore(MemoryObjects(reactor), presealed_prefixes=("vault/",))
+
+    async def test_reading_a_sealed_object_names_the_setting_for_keys(self) -> None:
+        await self.store.put("key", self.sealed)
+        [packed] = await self.store.put_pack(make_pack_key(), [PackMember("key", self.sealed)])
+        store = self.store
+        for reading in (
+            store.get("key"),
+            store.get_range("key", 0, 20),
+            store.get(packed),
+            store.get_packed_bodies([packed]),
+        ):
+            with self.assertRaisesRegex(SealingKeyMissing, "storage.sealing.keys"):
+                await reading
+
+    async def test_clear_and_presealed_objects_and_a_body_that_only_looks_sealed_are_returned(self) -> None:
+        body = f"global/ab/{blake3(self.sealed).hexdigest()}.01"
+        for key, data in {"clear": b"data", "vault/key": self.sealed, body: self.sealed}.items():
+            await self.store.put(key, data)
+            self.assertEqual(await self.store.get(key), data)
+        self.assertIsNone(await self.store.get("absent"))

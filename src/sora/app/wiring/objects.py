@@ -16,7 +16,7 @@ from sora.storage.interfaces.objects import ObjectStore, PackStore
 from sora.storage.packing import PackingObjectStore
 from sora.storage.postgres.store import PostgresStore
 from sora.storage.s3.section_check import find_s3_complaints
-from sora.storage.seal import KeyRing, SealedObjectStore
+from sora.storage.seal import KeylessObjectStore, KeyRing, SealedObjectStore
 
 if TYPE_CHECKING:
     from sora.storage.s3.client import S3ObjectStore
@@ -71,14 +71,13 @@ def open_stored_objects(
 
 def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Reactor) -> PackStore:
     """Return a view of stored objects that unpacks and decrypts bodies as configured."""
-    objects = PackingObjectStore(stored)
     ring = make_key_ring(configuration)
     if ring is None:
-        return objects
+        return KeylessObjectStore(stored, presealed_prefixes=(vault.VAULT_PREFIX,))
     # Objects from before encryption was switched on stay readable. A false one would be noticed, because the hash of
     # every body is checked.
     return SealedObjectStore(
-        objects,
+        PackingObjectStore(stored),
         ring,
         reactor=reactor,
         clear_allowed=True,
