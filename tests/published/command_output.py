@@ -16,12 +16,12 @@ from sora.admin.commands.check import _CheckReport
 from sora.admin.commands.deliver import DeliveryResult
 from sora.admin.commands.describe import _DescribeReport
 from sora.admin.doctor.examined_service import DoctorFinding
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.move.mover import MoveReport
 from sora.admin.rebuild.run import RebuildTotals
 from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
+from sora.mail.account_report import AccountReport
 from sora.mail.recovery import RestoredPart
 from sora.recovery.restore.account_restore import AccountRestoreResult
 from sora.servers.admin_api.accounts import Account

@@ -16,7 +16,7 @@ from typing import Any, cast
 import attrs
 from twisted.internet import reactor
 
-from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
+from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.maildir.dovecot import Dovecot, DovecotMailLocation
 from sora.admin.migration.maildir.export_account import export_maildir
 from sora.admin.migration.maildir.export_mailbox import ExportOptions
@@ -28,6 +28,7 @@ from sora.config.load import load_configuration
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
+from sora.mail.account_report import AccountReport
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore

@@ -7,13 +7,14 @@ from twisted.internet import reactor
 from twisted.internet.defer import CancelledError
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
+from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.pull.pull_account import PullOptions, pull_accounts
 from sora.admin.migration.pull.remote import RemoteAccount
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN, FlagChangeMode
 from sora.mail import batches
+from sora.mail.account_report import AccountReport
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange

@@ -10,7 +10,7 @@ from twisted.internet import reactor
 from twisted.trial.unittest import SkipTest
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
+from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
@@ -21,6 +21,7 @@ from sora.core.rights import ALL_RIGHTS
 from sora.jobs import upload
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
+from sora.mail.account_report import AccountReport
 from sora.mail.append import Appender
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.catalogue_writer import CatalogueWriter

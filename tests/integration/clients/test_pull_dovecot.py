@@ -10,12 +10,13 @@ from unittest import skipIf
 
 from twisted.internet import reactor
 
-from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
+from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.migration.pull.pull_account import PullOptions, pull_accounts
 from sora.admin.migration.pull.remote import RemoteAccount
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.core.flags import FLAGGED, SEEN
+from sora.mail.account_report import AccountReport
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.disk.object_store import DirectoryObjectStore
 from tests.faults.environment import SKIP_LONG

@@ -9,7 +9,7 @@ import attrs
 import psycopg2
 
 from sora.admin.invocation import CommandStorage
-from sora.admin.migration.bulk_run import AccountReport, open_bulk_run
+from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild.run import RebuildOptions, run_rebuild
 from sora.aio import Reactor
 from sora.app.wiring.closers import Closers, close_all
@@ -19,6 +19,7 @@ from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
 from sora.core.errors import ObjectStoreUnavailable, SoraError, Temporary
 from sora.core.ids import BodyId, PermanentId
+from sora.mail.account_report import AccountReport
 from sora.mail.catalogue_mark import CatalogueMark, MarkMissing
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.object_labels import encode_label

@@ -13,12 +13,13 @@ from twisted.internet.interfaces import IReactorTime
 from sora import aio
 from sora.admin.invocation import REFUSED, CommandStorage, Invocation
 from sora.admin.migration.reading_processes import ReadingProcesses
-from sora.admin.migration.safe_files import PathUnreadable, format_path
+from sora.admin.migration.safe_files import PathUnreadable
 from sora.admin.terminal import format_octets, print_json, print_text
 from sora.aio import Reactor
 from sora.config.host_resources import count_usable_processors
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
+from sora.mail.account_report import AccountReport
 from sora.mail.append import Appender, DedupScope
 from sora.mail.importing import MailboxImporter
 from sora.storage.disk.file_threads import FileThreads
@@ -29,39 +30,6 @@ THREAD_COUNT: Final = 8
 _TERMINAL_INTERVAL: Final = 1.0
 """Seconds between two updates of the progress on a terminal."""
 _LOG_INTERVAL: Final = 30.0
-
-
-@attrs.define
-class AccountReport:
-    """The result of an import or export for one account."""
-
-    account: str
-    path: str
-    mailboxes: int = 0
-    messages: int = 0
-    """Messages that were copied, or would be in a dry run."""
-    octets: int = 0
-    known: int = 0
-    """Messages that earlier runs have copied."""
-    flagged: int = 0
-    """Messages whose flags were updated."""
-    deleted: int = 0
-    """Copied messages that were deleted because the source no longer has them."""
-    scripts: int = 0
-    renumbered: int = 0
-    """Mailboxes in which Dovecot had assigned other UIDs, so that its indexes were removed."""
-    problems: list[str] = attrs.Factory(list)
-    """The things that could not be copied, with the reasons."""
-    remarks: list[str] = attrs.Factory(list)
-    """Differences between the source and the copy."""
-
-    def add_problem(self, where: str, reason: str) -> None:
-        """Add something that could not be copied."""
-        self.problems.append(f"{format_path(where)}: {reason}")
-
-    def add_remark(self, where: str, text: str) -> None:
-        """Add a difference between the source and the copy."""
-        self.remarks.append(f"{format_path(where)}: {text}")
 
 
 def _format_duration(seconds: float) -> str:

@@ -7,12 +7,12 @@ from typing import Final
 
 import attrs
 
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.rebuild.mailboxes import PROGRESS_ENTRY, MailboxRebuilder, MessagePlace
 from sora.admin.rebuild.missing_mail import MissingMailFinder
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import AccountExists, Corrupt, MailboxExists, NoSuchAccount, SoraError
 from sora.core.password_marker import UNKNOWN_STAMP, make_marker
+from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import (
     AccountSettings,
     read_settings,

@@ -13,11 +13,11 @@ from typing import Final
 import attrs
 from blake3 import blake3
 
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.rebuild.bodies import make_body, read_bodies
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import MailboxNameInvalid
 from sora.core.ids import AccountId, MailboxId, PermanentId
+from sora.mail.account_report import AccountReport
 from sora.mail.batches import BATCH_SIZE, is_fatal, split_batches
 from sora.mail.catalogue import MISSING_PREFIX, CatalogueMailbox, CatalogueMessage, encode_part
 from sora.mail.importing import (

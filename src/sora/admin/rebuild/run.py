@@ -7,7 +7,7 @@ import attrs
 
 from sora import aio
 from sora.admin import terminal
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.rebuild.account import AccountRebuild
 from sora.admin.rebuild.mailboxes import MailboxRebuilder
 from sora.admin.rebuild.other_cells import OtherCellFinder
@@ -16,6 +16,7 @@ from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import PermanentId
 from sora.mail import catalogue
+from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import list_missing_members
 from sora.mail.catalogue_mark import CatalogueMark
 from sora.mail.catalogue_supplements import SUPPLEMENTS_PART

@@ -3,13 +3,13 @@
 from collections.abc import Sequence
 from datetime import UTC, datetime
 
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.mail_files import header_notes
 from sora.admin.rebuild.bodies import make_body, read_bodies
 from sora.admin.rebuild.mailboxes import find_recovery_mailbox
 from sora.admin.rebuild.tools import RebuildTools
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
+from sora.mail.account_report import AccountReport
 from sora.mail.batches import BATCH_SIZE
 from sora.mail.catalogue import CatalogueMessage
 from sora.mail.rebuild.plan import PlannedMessage, StrayBody

@@ -2,7 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.admin.migration.bulk_run import AccountReport, summarize_report
+from sora.admin.migration.bulk_run import summarize_report
+from sora.mail.account_report import AccountReport
 
 
 class ReportSummaryTests(SynchronousTestCase):

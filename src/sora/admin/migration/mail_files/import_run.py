@@ -6,12 +6,13 @@ from typing import Final
 
 import attrs
 
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.mail_files.files import open_root
 from sora.admin.migration.mail_files.reading import FileMessage, MailFiles, UnreadableFilePart, examine_all
 from sora.admin.migration.mail_files.sources import ImportSources
 from sora.core.errors import OverQuota, SoraError
 from sora.core.ids import MailboxId
+from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.batches import is_fatal, raise_over_quota
 from sora.mail.importing import ForeignMessage, MailboxImporter, MessageFingerprint, StorableMessage

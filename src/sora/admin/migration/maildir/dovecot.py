@@ -14,8 +14,9 @@ from typing import Final
 import attrs
 
 from sora.admin.migration.maildir.folder_names import FolderLayout
-from sora.admin.migration.safe_files import PathUnreadable, format_path
+from sora.admin.migration.safe_files import PathUnreadable
 from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import format_path
 
 MAILDIR: Final = "maildir"
 _ENCRYPTION: Final = "mail_crypt"

@@ -7,7 +7,7 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.maildir import scripts, subscriptions_file, writing
 from sora.admin.migration.maildir.export_mailbox import DISK_FULL_ERRORS, ExportOptions, MailboxExport
 from sora.admin.migration.maildir.folder_names import encode_mailbox
@@ -17,6 +17,7 @@ from sora.admin.migration.maildir.state_database import MaildirStateDatabase
 from sora.admin.migration.safe_files import PathMissing, PathUnreadable, open_folder
 from sora.core.errors import NoSuchMailbox
 from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import AccountReport
 from sora.mail.importing import MailboxExporter
 from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore

@@ -15,7 +15,7 @@ from blake3 import blake3
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.maildir import acl_file, file_names, keyword_letters, uidlist, unique_ids, writing
 from sora.admin.migration.maildir.folder_names import FolderLayout
 from sora.admin.migration.maildir.reading import MaildirFile, list_mailbox
@@ -29,6 +29,7 @@ from sora.admin.migration.maildir.state_database import (
 from sora.admin.migration.safe_files import open_folder_at, read_control_file
 from sora.core.errors import NoSuchMessage
 from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import AccountReport
 from sora.mail.importing import ExportedMessage, MailboxExporter
 from sora.storage.interfaces.grants import AclEntry
 from sora.storage.interfaces.model import OpenedMailbox, PackedMessages

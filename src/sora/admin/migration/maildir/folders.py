@@ -7,9 +7,10 @@ from typing import Final
 import attrs
 
 from sora.admin.migration.maildir.folder_names import FolderLayout, decode_folder
-from sora.admin.migration.safe_files import PathUnreadable, format_path, open_folder_at
+from sora.admin.migration.safe_files import PathUnreadable, open_folder_at
 from sora.core.limits import MAILBOX_DEPTH_MAX
 from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import format_path
 
 MESSAGE_FOLDERS: Final = ("cur", "new")
 _OWN_FOLDERS: Final = frozenset(("cur", "new", "tmp"))

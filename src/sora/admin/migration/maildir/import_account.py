@@ -8,7 +8,7 @@ from typing import Final
 
 import attrs
 
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.maildir import acl_file, courier, scripts, subscriptions_file
 from sora.admin.migration.maildir.folder_names import FolderLayout
 from sora.admin.migration.maildir.folders import (
@@ -26,6 +26,7 @@ from sora.core.errors import LimitReached, MailboxNameInvalid, OverQuota, SoraEr
 from sora.core.mailbox.names import INBOX
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit
+from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.importing import IMPORT_ACTOR
 from sora.mail.mailbox_rules import normalize_mailbox_name, validate_mailbox_name

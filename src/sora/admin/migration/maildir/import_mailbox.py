@@ -14,7 +14,7 @@ import attrs
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.maildir import file_names, unique_ids
 from sora.admin.migration.maildir.flag_changes import find_flag_changes
 from sora.admin.migration.maildir.folders import MESSAGE_FOLDERS, MaildirFolder
@@ -39,6 +39,7 @@ from sora.admin.migration.maildir.state_database import (
 )
 from sora.core.errors import OverQuota, SoraError
 from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import AccountReport
 from sora.mail.batches import raise_over_quota, split_batches
 from sora.mail.importing import (
     ForeignMessage,

@@ -12,7 +12,7 @@ import attrs
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.maildir.dovecot import Dovecot, DovecotMailLocation
 from sora.admin.migration.maildir.export_account import export_maildir
 from sora.admin.migration.maildir.export_mailbox import ExportOptions
@@ -22,6 +22,7 @@ from sora.admin.migration.maildir.recorded_messages import use_state
 from sora.admin.migration.maildir.state_database import ImportedMessage, MaildirStateDatabase, MessageToRecord
 from sora.admin.migration.safe_files import PathUnreadable
 from sora.core.account_name import parse_listed_name
+from sora.mail.account_report import AccountReport
 from sora.mail.importing import ExportedMessage, MailboxExporter
 from sora.storage.interfaces.accounts import UID_GAP, AccountRow
 

@@ -16,10 +16,10 @@ from uuid import uuid4
 
 import attrs
 
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.maildir.file_names import strip_flags
 from sora.admin.migration.maildir.folders import MESSAGE_FOLDERS, find_mailboxes, is_mailbox_root
 from sora.admin.migration.safe_files import PathUnreadable, open_folder
+from sora.mail.account_report import AccountReport
 from sora.storage.interfaces.accounts import AccountRow
 
 FILE_NAME: Final = "sora-maildir.db"

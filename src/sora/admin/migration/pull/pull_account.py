@@ -14,7 +14,7 @@ import attrs
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.admin.migration.bulk_run import AccountReport, BulkRun
+from sora.admin.migration.bulk_run import BulkRun
 from sora.admin.migration.mail_files.reading import examine_all
 from sora.admin.migration.pull.names import MailboxToPull, choose_mailbox, decode_name, find_label_mailboxes
 from sora.admin.migration.pull.pull_progress import PullProgress, PullProgressStore, format_uids
@@ -34,6 +34,7 @@ from sora.core import flags
 from sora.core.errors import SoraError
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
+from sora.mail.account_report import AccountReport
 from sora.mail.address_directory import provide_account
 from sora.mail.batches import is_fatal, raise_over_quota, split_batches
 from sora.mail.importing import (

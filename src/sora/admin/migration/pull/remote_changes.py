@@ -4,11 +4,11 @@ from collections.abc import Mapping
 
 import attrs
 
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.pull.pulled_messages import PulledMessages, format_settable_flags
 from sora.core import flags
 from sora.core.flags import FlagChangeMode
 from sora.core.ids import MailboxId
+from sora.mail.account_report import AccountReport
 from sora.mail.importing import IMPORT_ACTOR
 from sora.storage.interfaces.mail_store import MessageStore
 from sora.storage.interfaces.model import FlagChange

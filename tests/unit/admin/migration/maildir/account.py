@@ -10,9 +10,10 @@ from twisted.internet.defer import Deferred, maybeDeferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.admin.migration.bulk_run import AccountReport, BulkRun, RunProgress
+from sora.admin.migration.bulk_run import BulkRun, RunProgress
 from sora.admin.migration.maildir import export_account, export_mailbox, import_account, import_mailbox
 from sora.config.model import Configuration
+from sora.mail.account_report import AccountReport
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.storage.interfaces.model import MailboxRow

@@ -6,7 +6,6 @@ from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from sora.admin.migration.bulk_run import AccountReport
 from sora.admin.migration.pull import pull_account
 from sora.admin.migration.pull.pull_account import LATE_UID_GAP, AccountPull, PullOptions
 from sora.admin.migration.pull.remote import (
@@ -17,6 +16,7 @@ from sora.admin.migration.pull.remote import (
     RemoteMailboxStatus,
 )
 from sora.admin.migration.pull.remote_answers import RemoteMailbox, RemoteMessageSummary
+from sora.mail.account_report import AccountReport
 from tests.unit.admin.migration.maildir.account import ANN, AccountCase
 
 NOON = datetime(2026, 1, 5, 12, tzinfo=UTC)
