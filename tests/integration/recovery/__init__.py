@@ -1,0 +1,1 @@
+"""Tests of the ways back after a loss, with a real PostgreSQL."""
