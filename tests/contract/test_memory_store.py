@@ -18,7 +18,6 @@ from tests.contract.backups import BackupsContract
 from tests.contract.base import StoreContract
 from tests.contract.blobs import UploadedBlobsContract
 from tests.contract.bodies import BodiesContract
-from tests.contract.catalogue import CatalogueContract
 from tests.contract.certificates import CertificatesContract
 from tests.contract.contacts import ContactsContract
 from tests.contract.credentials import CredentialsContract
@@ -316,7 +315,3 @@ class MemoryDeletedMailTests(MemoryStoreSetup, DeletedMailContract, unittest.Tes
 
 class MemoryBackupsTests(MemoryStoreSetup, BackupsContract, unittest.TestCase):
     """The record of backups in memory."""
-
-
-class MemoryCatalogueTests(MemoryStoreSetup, CatalogueContract, unittest.TestCase):
-    """The catalogue."""

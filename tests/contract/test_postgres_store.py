@@ -24,7 +24,6 @@ from tests.contract.backups import BackupsContract
 from tests.contract.base import ADDRESS, HASH, StoreContract
 from tests.contract.blobs import UploadedBlobsContract
 from tests.contract.bodies import BodiesContract
-from tests.contract.catalogue import CatalogueContract
 from tests.contract.certificates import CertificatesContract
 from tests.contract.contacts import ContactsContract
 from tests.contract.credentials import CredentialsContract
@@ -317,7 +316,3 @@ class PostgresDeletedMailTests(PostgresStoreSetup, DeletedMailContract, unittest
 
 class PostgresBackupsTests(PostgresStoreSetup, BackupsContract, unittest.TestCase):
     """The record of backups in PostgreSQL."""
-
-
-class PostgresCatalogueTests(PostgresStoreSetup, CatalogueContract, unittest.TestCase):
-    """The catalogue."""

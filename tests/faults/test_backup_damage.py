@@ -13,12 +13,12 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import attrs
+from sora.admin.backup.restore import ChosenBackup, choose_backup
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.threads import deferToThread
 
 from sora import aio
-from sora.admin.backup.restore import ChosenBackup, choose_backup
 from sora.config.storage import UploaderSection
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.jobs.packing import BodyPacker

@@ -73,18 +73,18 @@ SELECT setval(oid::regclass, 1, false) FROM pg_class
 """
 RECYCLED_MAX = 8 << 20
 """Octets of tables above which a database is dropped, because its dead rows would slow down all later tests."""
-FORGET_MARK = """
+FORGET_RESTORES = """
 DO $$ BEGIN
-    IF to_regclass('keys') IS NOT NULL THEN DELETE FROM keys WHERE name = 'catalogue state'; END IF;
+    IF to_regclass('keys') IS NOT NULL THEN DELETE FROM keys WHERE starts_with(name, 'catalogue '); END IF;
 END $$;
 """
-"""The next test has other objects, which lack the catalogue's mark. A cell directory has no such table."""
+"""Restores and rebuilds record their progress among the keys. A cell directory has no such table."""
 
 
 def write_emptying_sql(tables: Iterable[str]) -> str:
     """Return the SQL that deletes all rows of the tables that `USED_TABLES` has found, and restarts the ids."""
     deletions = "".join(f"DELETE FROM {table};" for table in tables)  # noqa: S608  quoted by PostgreSQL
-    return f"SET session_replication_role = replica; {deletions} {FORGET_MARK} {RESTART_SEQUENCES}"
+    return f"SET session_replication_role = replica; {deletions} {FORGET_RESTORES} {RESTART_SEQUENCES}"
 
 
 def binaries() -> Path:

@@ -15,7 +15,7 @@ from tests.integration.once_per_run import make_once
 _CONFIGURATION = """
 [process]
 workers = 0
-# The copies get no objects, so the database must not know a mark among them.
+# The copies get no objects, so the database must not know a segment among them.
 [catalogue]
 enabled = false
 [embedded]

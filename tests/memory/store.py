@@ -18,7 +18,6 @@ from sora.storage.interfaces.api_keys import ApiKeyStore
 from sora.storage.interfaces.audit_trail import AuditTrail
 from sora.storage.interfaces.backups import Backups
 from sora.storage.interfaces.blobs import UploadedBlobs
-from sora.storage.interfaces.catalogue import CatalogueStore
 from sora.storage.interfaces.certificates import CertificateStore
 from sora.storage.interfaces.checks import CheckStore
 from sora.storage.interfaces.contacts import ContactStore
@@ -66,7 +65,6 @@ from tests.memory.audit_trail import MemoryAuditTrail
 from tests.memory.backups import MemoryBackups
 from tests.memory.blobs import MemoryUploadedBlobs
 from tests.memory.bodies import MemoryBodies
-from tests.memory.catalogue import MemoryCatalogue
 from tests.memory.certificates import MemoryCertificates
 from tests.memory.checks import MemoryChecks
 from tests.memory.contacts import MemoryContacts
@@ -76,6 +74,7 @@ from tests.memory.deliveries import MemoryDeliveries
 from tests.memory.departures import MemoryDepartures
 from tests.memory.descriptions import MemoryDescriptions
 from tests.memory.identities import MemoryIdentities
+from tests.memory.journal import MemoryJournal
 from tests.memory.leases import MemoryLeases
 from tests.memory.mailbox_events import MemoryMailboxEvents
 from tests.memory.mailboxes import MemoryMailboxes
@@ -177,7 +176,7 @@ class MemoryStore:
         self.mailbox_events: MailboxEventStore = MemoryMailboxEvents(self.state)
         self.recoveries: RecoveryStore = MemoryRecoveries(self.state)
         self.deleted_mail: DeletedMailStore = MemoryDeletedMail(self.state)
-        self.catalogue: CatalogueStore = MemoryCatalogue(self.state)
+        self.journal = MemoryJournal()
         self.backups: Backups = MemoryBackups(self.state.seconds)
         self.replication = MemoryReplication()
         leases = MemoryLeases(self.state)

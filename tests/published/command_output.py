@@ -10,20 +10,20 @@ from typing import Any, Final, Union, get_args, get_origin, get_type_hints
 import attrs
 
 from sora import admin
-from sora.admin.backup.restore import BackupCheckResult
 from sora.admin.commands.cells import CellReport
 from sora.admin.commands.check import _CheckReport
 from sora.admin.commands.deliver import DeliveryResult
 from sora.admin.commands.describe import _DescribeReport
 from sora.admin.doctor.examined_service import DoctorFinding
 from sora.admin.move.mover import MoveReport
-from sora.admin.rebuild.run import RebuildTotals
 from sora.auth.throttle import ThrottledParty
 from sora.core.quota import QuotaUsage
 from sora.directory.sync import DirectorySyncReport
 from sora.mail.account_report import AccountReport
 from sora.mail.recovery import RestoredPart
+from sora.recovery.import_report import RebuildTotals
 from sora.recovery.restore.account_restore import AccountRestoreResult
+from sora.recovery.restore.from_backup import BackupCheckResult
 from sora.servers.admin_api.accounts import Account
 from sora.servers.admin_api.attachments import AttachmentBacklog
 from sora.servers.admin_api.cache import CacheMetric, CachePurged, CacheStats

@@ -42,7 +42,7 @@ _COMMAND_LOCATIONS: Final = {
     "health": "commands.health:health",
     "import-files": "migration.mail_files.import_command:import_files",
     "import-maildir": "migration.maildir.commands:import_maildir",
-    "import-s3": "rebuild.command:import_s3",
+    "import-s3": "backup.import_command:import_s3",
     "mailboxes": "commands.mailboxes:mailboxes",
     "manual": "commands.shell:manual",
     "masters": "commands.masters:masters",

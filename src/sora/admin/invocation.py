@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from sora.config.model import Configuration
     from sora.directory.user_directory import UserDirectory
     from sora.mail.body_reader import CachedBodyReader
+    from sora.storage.interfaces.journal import JournalRecord
     from sora.storage.interfaces.mail_store import MailStore
     from sora.storage.interfaces.objects import PackStore
 
@@ -65,6 +66,9 @@ class CommandStorage(Protocol):
 
     def make_bulk_reader(self) -> "CachedBodyReader":
         """Return a reader of bodies with limits of its own."""
+
+    async def compare_with_journal(self) -> "JournalRecord":
+        """Compare the database with the journal in the object store, and return what it knows then."""
 
     def doubt_addresses(self) -> None:
         """Refuse to act on addresses while the database may be an old copy."""
@@ -184,20 +188,16 @@ class Invocation:
             self._configuration = configuration.with_state_directory(self.state, self.find_config())
         return self._configuration
 
-    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]", *, is_repair: bool = False) -> T:
-        """Open the storage, run `work` and close the storage. An expected error ends the command with its text.
-
-        Only a repair may act on the addresses of a database that may be an old copy.
-        """
+    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]") -> T:
+        """Open the storage, run `work` and close the storage. An expected error ends the command with its text."""
         from sora.admin.command_audit import record_command
 
-        configuration = self.load_configuration()
+        self.load_configuration()
 
         async def main(reactor: "Reactor") -> T:
-            storage = await self._open_storage(configuration, reactor)
+            storage = await self._open_storage(reactor)
             try:
-                if not is_repair:
-                    storage.doubt_addresses()
+                storage.doubt_addresses()
                 await record_command(storage.store)
                 return await work(storage, reactor)
             finally:
@@ -263,12 +263,17 @@ class Invocation:
         """Call one operation that needs no database, because it only asks the running server."""
         return self.run_with_api(lambda api: api(handler, **values), database=False)
 
-    async def _open_storage(self, configuration: "Configuration", reactor: "Reactor") -> CommandStorage:
-        """Open the storage for a command that the HTTP API does not support."""
-        from sora.app.wiring.state_directory import NothingKept
+    async def select_storage(self, reactor: "Reactor") -> "Configuration":
+        """Return the configuration with the cell that the command is about."""
+        configuration = self.load_configuration()
+        is_open = configuration.cells is not None and self.cell is None
+        return await _select_cell(configuration, reactor) if is_open else configuration
 
-        if configuration.cells is not None and self.cell is None:
-            configuration = await _select_cell(configuration, reactor)
+    async def _open_storage(self, reactor: "Reactor") -> CommandStorage:
+        """Open the storage for a command that the HTTP API does not support."""
+        from sora.core.errors import NothingKept
+
+        configuration = await self.select_storage(reactor)
         try:
             return await self.open_storage(configuration, reactor)
         except NothingKept as error:

@@ -33,7 +33,6 @@ class PrivateKeyVault:
         """`accounts` provides the secret that all processes with the same database share."""
         self._objects = objects
         self._accounts = accounts
-        self._ring: KeyRing | None = None
 
     async def put(self, content: dict[str, str]) -> str:
         """Store texts in a new object, and return its key."""
@@ -53,6 +52,5 @@ class PrivateKeyVault:
         return texts
 
     async def _load_key_ring(self) -> KeyRing:
-        if self._ring is None:
-            self._ring = make_vault_ring(await self._accounts.read_salt_key())
-        return self._ring
+        # `import-s3` replaces the secret while the server runs.
+        return make_vault_ring(await self._accounts.read_salt_key())

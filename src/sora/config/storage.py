@@ -339,13 +339,11 @@ class UploaderSection:
 
 @attrs.frozen(kw_only=True)
 class CatalogueSection:
-    """Copies of account and message data in the object store, from which a lost database can be rebuilt."""
+    """The journal in the object store, from which a lost database comes back as it was a few seconds before."""
 
-    enabled: bool = setting(BOOLEAN, True, "Write the catalogue from this node. At least one node should do this.")
+    enabled: bool = setting(BOOLEAN, True, "Write the journal from this node. At least one node should do this.")
     interval: float = setting(
-        in_range(DURATION, 1.0),
-        21_600.0,
-        "How often each account's changes are written. Later moves, deletions and flags are lost with the database.",
+        in_range(DURATION, 1.0), 5.0, "How often the changes are stored. More than 5 seconds count as 5 seconds."
     )
 
 

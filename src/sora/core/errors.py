@@ -261,3 +261,7 @@ class ConfigurationInvalid(SoraError):
     def __init__(self, complaints: list[str]) -> None:
         super().__init__("\n".join(complaints))
         self.complaints = complaints
+
+
+class NothingKept(ConfigurationInvalid):
+    """No server has stored anything in the state directory."""

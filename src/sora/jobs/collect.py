@@ -4,9 +4,10 @@ A pack is deleted when all its bodies are unused. If more than half of it is unu
 remaining bodies are moved into a new pack.
 """
 
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from functools import partial
 
+from twisted.internet.defer import succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
@@ -36,12 +37,15 @@ class Collector(BackgroundWorker):
         settings: CleanupSection,
         packer: BodyPacker | None = None,
         blobs: UploadedBlobs | None = None,
+        permit_deletion: Callable[[], Awaitable[bool]] = lambda: succeed(True),
     ) -> None:
+        """`permit_deletion` returns True once the journal has recorded that nothing needs the objects found so far."""
         super().__init__("collect", clock=clock, interval=settings.wake_interval)
         self._bodies = bodies
         self._objects = objects
         self._packer = packer
         self._blobs = blobs
+        self._permit_deletion = permit_deletion
         self._settings = settings
 
     async def step(self) -> bool:
@@ -60,6 +64,8 @@ class Collector(BackgroundWorker):
         for pack, unused_keys in packs.items():
             await self.guard.attempt(unused_keys, partial(self._clean_pack, pack, unused_keys), ObjectAccess.WRITE)
         if objects:
+            if not await self._permit_deletion():
+                return False
             await self._delete_objects(objects)
         return bool(keys or expired)
 

@@ -1,7 +1,7 @@
 """The base class of background jobs: runs rounds at intervals or on demand, with longer pauses after failures."""
 
 import random
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from typing import Final
 
 from twisted.application.service import Service
@@ -20,6 +20,8 @@ log = Logger()
 
 
 _EXPONENT_MAX: Final = 30
+_PAUSE: Final = 2.0
+"""Seconds after which a job that may not run asks again."""
 ALL_WORK: Final = "all work"
 """The stuck item that stands for a job whose rounds fail."""
 _STUCK_FROM: Final = 3
@@ -52,6 +54,8 @@ class BackgroundWorker(Service):
         """Keeps one item that fails from stopping the others."""
         self.pacer: JobPacer | None = None
         """Set for a job whose work can wait while clients keep the processors busy."""
+        self.may_run: Callable[[], Awaitable[bool]] | None = None
+        """Set for a job that pauses while the state of the database does not allow its work."""
         self._clock = clock
         self._interval = interval
         self._backoff_base = backoff_base
@@ -146,6 +150,9 @@ class BackgroundWorker(Service):
 
     async def _run_round(self) -> bool:
         try:
+            if self.may_run is not None and not await self.may_run():
+                self.wake_at(self._clock.seconds() + _PAUSE)
+                return False
             more = await (self.step() if self.pacer is None else self.pacer.run_round(self.step))
         except CancelledError:
             raise

@@ -15,8 +15,6 @@ from sora.storage.interfaces.objects import ObjectStore
 
 LIFETIME: Final = 86_400.0
 """Seconds until an unused blob expires; RFC 8620 6 asks for at least an hour."""
-UPLOAD_LABEL: Final = '[["upload"]]'
-"""The label of a blob's object, by which a rebuild knows that it is no stored message."""
 _MARGIN: Final = 3_600.0
 """Seconds for which an object outlives its row."""
 

@@ -269,6 +269,17 @@ LAST_BACKUP: Final = REGISTRY.add_gauge(
     highest=True,
 )
 
+JOURNAL_LAG: Final = REGISTRY.add_gauge(
+    "sora_journal_lag_seconds",
+    "Shows the age of the oldest change that would be lost with the database, because the journal lacks it.",
+    highest=True,
+)
+DATABASE_WAITS: Final = REGISTRY.add_gauge(
+    "sora_database_waits",
+    "Shows 1 while the database waits for the operator after a restore or a fail-over, and takes no mail.",
+    highest=True,
+)
+
 LAST_DIRECTORY_SYNC: Final = REGISTRY.add_gauge(
     "sora_user_directory_last_sync_seconds",
     "Shows the Unix time at which the last sync with the user directory ended, or 0 if there is none.",

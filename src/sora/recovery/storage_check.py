@@ -9,14 +9,16 @@ from blake3 import blake3
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.core.errors import Corrupt
+from sora.core.errors import Corrupt, Impossible
 from sora.core.ids import AccountId, BodyId
-from sora.mail import catalogue
 from sora.mail.append import make_object_key
+from sora.recovery.catalogue import layout, remains
+from sora.recovery.journal.names import JOURNAL_PREFIX
+from sora.recovery.states import DatabaseState, explain_state, find_state
 from sora.storage import packs
-from sora.storage.interfaces.catalogue import CatalogueOrigin, CatalogueStore
 from sora.storage.interfaces.checks import CheckFinding, CheckStore, IdSlice
 from sora.storage.interfaces.descriptions import DescriptionStore
+from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.objects import PackStore
 from sora.storage.packs import find_content_name, find_slot, is_pack_key
@@ -33,7 +35,8 @@ ORPHAN_AGE: Final = 86_400.0
 _BY_OBJECT: Final = frozenset({"body-without-bytes", "staged-though-stored", "wrong-staged-size"})
 """Findings about a body that can only be repaired after reading its object."""
 _SLICE: Final = re.compile(r"(accounts|mailboxes|bodies):([0-9]{1,18})-([0-9]{0,18})\Z", re.ASCII)
-_CATALOGUE_NAME: Final = re.compile(rf"{catalogue.PREFIX}([0-9a-f]{{32}})/")
+_KNOWS_ITS_OBJECTS: Final = (DatabaseState.WRITER, DatabaseState.LACKS_MAIL)
+"""In the other states, objects without a body may be the mail of the real database."""
 _OBJECTS: Final = "objects"
 _ALL_WITHIN: Final = "/~"
 """Added to a pack's key, this sorts after the keys of all bodies in the pack."""
@@ -60,20 +63,17 @@ class StorageCheck:
         now: Callable[[], float],
         sealed: bool = False,
         contents: bool = False,
-        origins: CatalogueStore | None = None,
+        journal: JournalStore | None = None,
     ) -> None:
         """`now` returns the time of day. `contents`: read every object and compare its hash, not only its size."""
         self._audit = audit
         self._objects = objects
-        self._origins = origins
-        self._origin: CatalogueOrigin | None = None
+        self._journal = journal
         self._now = now
         self._sealed = sealed
         self._contents = contents
         self._page = PAGE_READ if contents else PAGE
         self.counted = CheckedCount()
-        self.orphans: list[tuple[str, int, float]] = []
-        """The orphans of the last page of objects, as the object store has listed them."""
         self._packed: dict[str, str] | None = None
         """The keys of bodies in packs by scope and hash; None before they are listed."""
 
@@ -121,6 +121,19 @@ class StorageCheck:
         return await self._check_bodies(page.bodies, {}), None if page.upto is None else str(page.upto)
 
     # ------------------------------------------------------------ mending
+
+    async def give_up_declined_mail(self) -> None:
+        """Prepare for discarding orphans. Raises `Impossible` if they may be mail that the operator still expects."""
+        if (journal := self._journal) is None:
+            return
+        record = await journal.read_record()
+        if find_state(record) not in (DatabaseState.WRITER, DatabaseState.UNCHECKED) or record.lacks_mail:
+            raise Impossible(f"the orphans may be mail: {explain_state(record)}")
+        if "catalogue" in await journal.list_unmerged_sources():
+            await remains.remove_catalogues(self._objects, await remains.list_catalogue_names(self._objects))
+        elif await remains.list_earlier_catalogues(journal, self._objects):
+            raise Impossible("the orphans may be mail of an earlier database: run `sora-admin import-s3` first")
+        await journal.forget_declined_states()
 
     async def repair(self, finding: CheckFinding, *, discard_orphans: bool = False) -> bool:
         """Repair what was found; return whether that was possible. Can be repeated, and interrupted at any time.
@@ -194,7 +207,7 @@ class StorageCheck:
             # The bodies in this pack sort after its key and belong to this page.
             last += _ALL_WITHIN
         self.counted.objects += len(listed)
-        sizes = {key: size for key, size, _ in listed if not await self._is_in_own_catalogue(key)}
+        sizes = {key: size for key, size, _ in listed if not key.startswith((JOURNAL_PREFIX, layout.PREFIX))}
         named: set[str] = set()
         while refs := await self._audit.list_bodies_by_key(after=after, upto=last, limit=PAGE):
             after = refs[-1].object_key
@@ -204,28 +217,17 @@ class StorageCheck:
                 slot = find_slot(ref.object_key)
                 named.add(ref.object_key if slot is None else slot.pack)
         old = [key for key, _, modified in listed if key in sizes and key not in named and modified < before]
-        if old and self._origins is not None and (await self._origins.identify_database()).needs_review:
-            # The operator has not yet seen what the database lacks, and the review needs the former catalogue.
+        if (
+            old
+            and self._journal is not None
+            and find_state(await self._journal.read_record()) not in _KNOWS_ITS_OBJECTS
+        ):
             old = []
         known_keys: Deferred[set[str]] | None = self._audit.find_known_keys(old) if old else None
         orphaned_keys = set(old) - (await known_keys if known_keys is not None else set())
-        self.orphans = sorted(one for one in listed if one[0] in orphaned_keys)
-        for key, size, _ in self.orphans:
-            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {size} octets"))
+        for key in sorted(orphaned_keys):
+            findings.append(CheckFinding("object-orphan", key, f"no body names this object of {sizes[key]} octets"))
         return findings, f"{_OBJECTS}:{last}"
-
-    async def _is_in_own_catalogue(self, key: str) -> bool:
-        """Tell whether an object is part of the catalogue, except that of the time which a restore has left out."""
-        if not key.startswith(catalogue.PREFIX):
-            return False
-        if self._origins is None or (match := _CATALOGUE_NAME.match(key)) is None:
-            return True
-        if key == catalogue.make_mark_key(match[1]):
-            return True
-        self._origin = self._origin or await self._origins.identify_database()
-        lost = self._origin.lost_time
-        # All objects of a former catalogue become orphans together, because a rebuild refuses one with gaps.
-        return lost is None or match[1] == self._origin.name or lost.until >= self._now() - ORPHAN_AGE
 
     async def _check_remaining_bodies(self, after: str) -> tuple[list[CheckFinding], str | None]:
         refs = await self._audit.list_bodies_by_key(after=after, upto=None, limit=self._page)

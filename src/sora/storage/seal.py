@@ -13,7 +13,7 @@ import hashlib
 import hmac
 import secrets
 import struct
-from base64 import b64decode
+from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, ParamSpec, TypeVar
 

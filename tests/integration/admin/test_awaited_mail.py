@@ -4,18 +4,18 @@ import re
 import time
 from unittest import mock
 
-from twisted.internet import reactor
-
 from sora.admin.backup.later_mail import leave_later_mail
 from sora.admin.rebuild import run as rebuild_run
-from sora.core.errors import Impossible
 from sora.mail.catalogue import MISSING_PREFIX, PREFIX, UNCLAIMED_KEY, make_account_key, make_mark_key
 from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.rebuild.address_review import AddressReview
 from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
+from twisted.internet import reactor
+
+from sora.core.errors import Impossible
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from tests.integration.admin.test_backup import BackupCase
 from tests.integration.admin.test_later_mail import BOB, LaterMailCase
 from tests.integration.admin.test_rebuild import OpenStores

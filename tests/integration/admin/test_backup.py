@@ -11,6 +11,7 @@ from typing import Any
 from unittest import mock, skipIf
 
 import attrs
+from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail
 from twisted.trial import unittest
@@ -18,7 +19,6 @@ from twisted.trial import unittest
 from sora import aio
 from sora.admin.backup import restore as restore_module
 from sora.admin.backup.backup_location import open_place
-from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from sora.app.wiring.closers import Closers, close_all
 from sora.config.load import parse_configuration
 from sora.config.location import HOST_FILE

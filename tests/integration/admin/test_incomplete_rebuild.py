@@ -4,14 +4,14 @@ import time
 from typing import Any
 
 from blake3 import blake3
+from sora.mail.catalogue import MISSING_PREFIX, UNCLAIMED_KEY
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild import label_reading
 from twisted.internet.defer import fail, succeed
 
 from sora.core.errors import Corrupt, LimitReached, OverQuota
 from sora.core.rights import RightsEdit, parse_rights
-from sora.mail.catalogue import MISSING_PREFIX, UNCLAIMED_KEY
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.rebuild import label_reading
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, CardContent
 from sora.storage.interfaces.model import NewMailbox

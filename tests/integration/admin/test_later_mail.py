@@ -8,24 +8,24 @@ from unittest import skipIf
 
 import attrs
 from blake3 import blake3
+from sora.admin.backup.later_mail import save_present_mail
+from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_backup
+from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
+from sora.mail.catalogue import GONE_PREFIX
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild import late_objects
 from twisted.internet import reactor
 from twisted.internet.defer import succeed
 
 from sora.admin.backup import backup_location
 from sora.admin.backup import restore as restore_module
-from sora.admin.backup.later_mail import save_present_mail
-from sora.admin.backup.restore import BackupRestoreResult, RestoreRun, choose_backup
 from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.rebuild.run import LATER_CHANGES, UNCATALOGUED, RebuildOptions, RebuildTotals, run_rebuild
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.ids import AccountId
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.append import Appender
-from sora.mail.catalogue import GONE_PREFIX
-from sora.mail.catalogue_writer import CatalogueWriter
-from sora.mail.rebuild import late_objects
 from sora.recovery import storage_check
 from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.storage_check import StorageCheck

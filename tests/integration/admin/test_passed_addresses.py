@@ -4,27 +4,27 @@ import time
 from unittest import skipIf
 
 import attrs
+from sora.admin.rebuild import run as rebuild_run
+from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
+from sora.jobs.address_review import AddressReviewer
+from sora.mail.catalogue import PREFIX, make_mark_key
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild.address_review import AddressReview
+from sora.mail.rebuild.catalogue_survey import CatalogueSurvey
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from twisted.internet import reactor
 from twisted.internet.defer import fail, succeed
 
 from sora.admin.backup import later_mail
 from sora.admin.backup import restore as restore_module
-from sora.admin.rebuild import run as rebuild_run
-from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.core.errors import AddressPassesOn, Impossible, ObjectStoreUnavailable
 from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.rights import RightsEdit, parse_rights
-from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import PREFIX, make_mark_key
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
-from sora.mail.rebuild.address_review import AddressReview
-from sora.mail.rebuild.catalogue_survey import CatalogueSurvey
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.seal import SealingKeyMissing
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_backup import ANN

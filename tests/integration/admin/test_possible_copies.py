@@ -6,15 +6,24 @@ from functools import partial
 from unittest import mock
 
 import attrs
+from sora.admin.rebuild import account as account_rebuild
+from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, hold_mail_until_review
+from sora.jobs.address_review import AddressReviewer
+from sora.mail.catalogue import SEEN_KEY, decode_record, make_account_key, make_mark_key
+from sora.mail.catalogue_mark import CatalogueMark
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild.address_review import AddressReview, finish_review
+from sora.mail.rebuild.awaited_mail import check_no_orphan_is_late
+from sora.mail.rebuild.late_objects import LateObjectFinder
+from sora.mail.rebuild.plan import RebuildPlan
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.logger import capturedLogs
 from twisted.python.monkey import MonkeyPatcher
 
-from sora.admin.rebuild import account as account_rebuild
 from sora.app.wiring.state_directory import NothingKept
-from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, hold_mail_until_review
 from sora.core.errors import (
     AddressPassesOn,
     ConfigurationInvalid,
@@ -23,21 +32,12 @@ from sora.core.errors import (
     ObjectStoreUnavailable,
 )
 from sora.core.rights import RightsEdit, parse_rights
-from sora.jobs.address_review import AddressReviewer
 from sora.mail.address_directory import provide_account
 from sora.mail.append import make_object_key
-from sora.mail.catalogue import SEEN_KEY, decode_record, make_account_key, make_mark_key
-from sora.mail.catalogue_mark import CatalogueMark
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
-from sora.mail.rebuild.address_review import AddressReview, finish_review
-from sora.mail.rebuild.awaited_mail import check_no_orphan_is_late
-from sora.mail.rebuild.late_objects import LateObjectFinder
-from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.packing import PackingObjectStore
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from tests.integration import warm
 from tests.integration.admin.test_backup import ANN, CONFIGURATION, BackupCase
 from tests.integration.admin.test_later_mail import BOB, LaterMailCase

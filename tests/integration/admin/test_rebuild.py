@@ -6,12 +6,14 @@ from pathlib import Path
 from typing import Any
 from unittest import skipIf
 
+from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild import catalogue_survey, label_reading, survey
 from twisted.internet import reactor
 from twisted.trial.unittest import SkipTest
 
 from sora import aio
 from sora.admin.migration.bulk_run import open_bulk_run
-from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
 from sora.config.load import parse_configuration
 from sora.config.secret import Secret
 from sora.config.storage import S3Section, UploaderSection
@@ -24,10 +26,8 @@ from sora.jobs.upload import Uploader
 from sora.mail.account_report import AccountReport
 from sora.mail.append import Appender
 from sora.mail.body_reader import CachedBodyReader
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import MailboxExporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.rebuild import catalogue_survey, label_reading, survey
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import Actor, FlagChange, NewMailbox, NewMessage

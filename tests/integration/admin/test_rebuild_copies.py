@@ -5,6 +5,11 @@ import time
 from typing import Any
 from unittest import mock, skipIf
 
+from sora.jobs.catalogue_supplements import SupplementWriter
+from sora.mail.catalogue import PREFIX, make_account_key
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild import label_reading
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from twisted.internet.defer import fail
 from twisted.internet.task import Clock
 
@@ -12,17 +17,12 @@ from sora import aio
 from sora.core.errors import Busy, Corrupt
 from sora.core.ids import AccountId, MailboxId
 from sora.jobs import upload
-from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.mail import catalogue_writer
-from sora.mail.catalogue import PREFIX, make_account_key
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.importing import LostMailbox, MailboxImporter
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.rebuild import label_reading
 from sora.storage.interfaces.model import MailboxRow, NewMailbox, NewMessage
 from sora.storage.interfaces.recovery import ExpungedChoice
 from sora.storage.packing import PackingObjectStore
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.seal import SealingKeyMissing
 from tests.faults.environment import SKIP_LONG
 from tests.integration.admin.test_rebuild import ANNA, BOB, HASH, NOBODY, TRACE, make_message

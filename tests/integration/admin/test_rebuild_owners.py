@@ -5,13 +5,13 @@ import time
 from pathlib import Path
 from typing import Any
 
+from sora.mail.rebuild import label_reading
 from twisted.internet import reactor
 
 from sora.core.ids import AccountId
 from sora.core.password_marker import make_marker
 from sora.mail import catalogue, catalogue_writer, object_labels
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
-from sora.mail.rebuild import label_reading
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.forwards import ForwardRow, ForwardTarget

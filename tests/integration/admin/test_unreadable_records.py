@@ -4,17 +4,17 @@ import time
 from functools import partial
 from unittest import skipIf
 
+from sora.admin.rebuild import run as rebuild_run
+from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
+from sora.jobs.address_review import AddressReviewer
+from sora.mail.catalogue import decode_record, encode_final_mark, make_account_key, make_completion_key, make_mark_key
+from sora.mail.catalogue_writer import CatalogueWriter
 from twisted.internet import reactor
 from twisted.internet.defer import fail
 from twisted.logger import capturedLogs
 
 from sora.admin.backup import later_mail
-from sora.admin.rebuild import run as rebuild_run
-from sora.app.wiring.unreviewed_addresses import hold_mail_until_review
 from sora.core.errors import AddressPassesOn, Corrupt, ObjectStoreUnavailable
-from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import decode_record, encode_final_mark, make_account_key, make_completion_key, make_mark_key
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.storage_check import StorageCheck

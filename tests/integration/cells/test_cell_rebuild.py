@@ -7,14 +7,19 @@ from unittest import mock
 
 import attrs
 from blake3 import blake3
-from twisted.internet.defer import fail, succeed
-
-from sora import aio
 from sora.admin.backup.restore import RestoreRun
-from sora.admin.migration.bulk_run import open_bulk_run
 from sora.admin.rebuild import run as rebuild_run
 from sora.admin.rebuild.other_cells import OtherCellFinder
 from sora.admin.rebuild.run import RebuildOptions, RebuildTotals, run_rebuild
+from sora.mail.catalogue import PREFIX, decode_record, make_mark_key
+from sora.mail.catalogue_mark import CatalogueMark
+from sora.mail.catalogue_writer import CatalogueWriter
+from sora.mail.rebuild.address_review import AddressReview
+from sora.mail.rebuild.plan import RebuildPlan
+from twisted.internet.defer import fail, succeed
+
+from sora import aio
+from sora.admin.migration.bulk_run import open_bulk_run
 from sora.core.errors import (
     AccountMoved,
     AddressPassesOn,
@@ -24,13 +29,8 @@ from sora.core.errors import (
     ObjectStoreUnavailable,
 )
 from sora.mail.append import Appender
-from sora.mail.catalogue import PREFIX, decode_record, make_mark_key
-from sora.mail.catalogue_mark import CatalogueMark
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.filing_decision import DeliveryTarget
-from sora.mail.rebuild.address_review import AddressReview
-from sora.mail.rebuild.plan import RebuildPlan
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.cells.directory import PostgresCellDirectory
 from sora.storage.postgres.cells.own_cell import OwnCell

@@ -3,6 +3,7 @@
 import time
 from collections.abc import Callable
 
+from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from twisted.internet.task import Clock
 
 from sora.admin.move.mover import AccountMover
@@ -17,7 +18,6 @@ from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.interfaces.single_sign_on import LinkPurpose, ProviderLink
 from sora.storage.postgres.cells.comparison import compare_cell
 from sora.storage.postgres.cells.own_cell import OwnCell
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.postgres.moves.marks import SourceMarks, TargetMarks
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.cells.test_account_moves import ALIAS, BOB, DOMAIN

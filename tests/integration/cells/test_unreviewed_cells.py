@@ -3,6 +3,10 @@
 from unittest import mock
 
 import attrs
+from sora.app.wiring.unreviewed_addresses import CELL_CHECK_LIFETIME
+from sora.jobs.address_review import AddressReviewer
+from sora.mail.catalogue import make_mark_key
+from sora.mail.catalogue_writer import CatalogueWriter
 from twisted.internet.defer import fail, maybeDeferred
 from twisted.logger import capturedLogs
 
@@ -12,13 +16,9 @@ from sora.admin.doctor.cell_checks import check_cells
 from sora.admin.doctor.host_probe import HostProbe
 from sora.app.wiring.cell_lookups import AllCellsLookup, AllCellsSignIns, CellQueries
 from sora.app.wiring.storage import open_for_administration
-from sora.app.wiring.unreviewed_addresses import CELL_CHECK_LIFETIME
 from sora.auth.claimed_accounts import ClaimedAccounts
 from sora.auth.claims import SignInClaim
 from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
-from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import make_mark_key
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.servers.admin_api.forwards import set_forward
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.integration.admin.test_possible_copies import AGE_MARK

@@ -86,11 +86,12 @@ async def _make_backup(
     from sora import aio
     from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
     from sora.admin.backup.host_files import collect_host_files
-    from sora.admin.backup.later_mail import note_set_back
-    from sora.admin.backup.restore import report_damages
     from sora.app.wiring.storage import open_for_administration
     from sora.recovery.backup.create import BackupRun, BackupSource, run_alone
     from sora.recovery.backup.database_dump import pin_primary, read_history
+    from sora.recovery.backup.repository import BackupFailed
+    from sora.recovery.restore.from_backup import report_damages
+    from sora.recovery.states import DatabaseState, find_state
     from sora.storage.interfaces.backups import BackupRecord
 
     configuration, config = invocation.load_configuration(), invocation.find_config()
@@ -99,6 +100,8 @@ async def _make_backup(
         keep = section.keep
     storage = await open_for_administration(configuration, reactor)
     closers.append(storage.close)
+    if storage.store.is_rehearsal:
+        raise BackupFailed("this database is a rehearsal, whose backups would take the place of the real ones")
     await record_command(storage.store)
     database = await pin_primary(storage.database, reactor)
     history = await aio.run_in_thread(reactor, reactor.getThreadPool(), read_history, database)
@@ -108,7 +111,8 @@ async def _make_backup(
     if had_backups and await repository.is_empty():
         raise explain_emptied_place(location)
     objects = open_mail_objects(configuration, reactor, closers)
-    warnings = await note_set_back(storage) if configuration.catalogue.enabled else []
+    is_waiting = find_state(await storage.store.journal.read_record()) is DatabaseState.WAITING
+    warnings = ["the database waits for you, and may be an old copy: see `sora-admin doctor journal`"] * is_waiting
     files = collect_host_files(configuration, config) if repository.is_encrypted and config is not None else None
     source = BackupSource(
         database=database,

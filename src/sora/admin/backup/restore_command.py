@@ -12,7 +12,7 @@ import click
 
 from sora.admin.backup.command import PLACE, choose_place
 from sora.admin.command_audit import record_command
-from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_error, open_configured, pass_invocation
+from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.parameters import address_callback, make_callback, parse_moment
 from sora.admin.terminal import (
     TerminalProgress,
@@ -27,16 +27,18 @@ from sora.config.location import HOST_FILE, has_state
 from sora.core.errors import ConfigurationInvalid, SoraError
 
 if TYPE_CHECKING:
+    from sora.admin.backup.command_host import CommandHost
     from sora.admin.backup.host_files import HostFiles
     from sora.admin.backup.new_host import NewHost
-    from sora.admin.backup.restore import BackupCheckResult, BackupRestoreResult, ChosenBackup, RestoreRun
     from sora.aio import Reactor
     from sora.app.wiring.closers import Closers
     from sora.config.model import Configuration
     from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository
     from sora.recovery.restore.account_restore import AccountRestoreResult
+    from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, ChosenBackup, RestoreRun
 
 T = TypeVar("T")
+_LATEST = datetime.max.replace(tzinfo=UTC)
 
 
 class _RestoreMode(TypedDict):
@@ -46,6 +48,7 @@ class _RestoreMode(TypedDict):
     into: str | None
     replace: bool
     without_later_mail: bool
+    rehearse: bool
     new_host: bool
     yes: bool
     bodies: bool
@@ -57,7 +60,7 @@ class _RestoreMode(TypedDict):
 def _parse_moment_or_name(text: str) -> datetime:
     from sora.recovery.backup.repository import parse_backup_name
 
-    return parse_backup_name(text) or parse_moment(text)
+    return _LATEST if text == "latest" else parse_backup_name(text) or parse_moment(text)
 
 
 @click.command()
@@ -65,7 +68,7 @@ def _parse_moment_or_name(text: str) -> datetime:
 @click.option(
     "--at",
     callback=make_callback(_parse_moment_or_name),
-    help="Use the last backup until then: 2h (ago), 2026-12-31T08:00 (UTC), or the name of a backup.",
+    help="The moment to return to: latest, 2h (ago), 2026-12-31T08:00 (UTC), or the name of a backup.",
 )
 @click.option(
     "--key-file",
@@ -78,6 +81,7 @@ def _parse_moment_or_name(text: str) -> datetime:
 @click.option("--into", callback=address_callback, help="With one --email: the existing account that gets its mail.")
 @click.option("--replace", is_flag=True, help="Replace a database that has accounts.")
 @click.option("--without-later-mail", is_flag=True, help="Leave out the mail that arrived after the backup.")
+@click.option("--rehearse", is_flag=True, help="Make a copy that only reads the object store, and sends no mail.")
 @click.option(
     "--new-host", is_flag=True, help="Also restore configuration and keys, and set up and start all services."
 )
@@ -102,13 +106,13 @@ def restore(
     as_json: bool,
     **mode: Unpack[_RestoreMode],
 ) -> None:
-    """Restore a backup: everything, or single accounts beside a running server.
+    """Restore the database, or single accounts beside a running server.
 
-    To restore everything, stop the server first. UIDs, flags and passwords are as they were, so that clients download
-    nothing again. Mail that arrived after the backup is kept, as far as the object store or the replaced database has
-    it. With --email, messages are added that the account does not have any more; nothing is removed, and other accounts
-    do not change. Of a damaged backup, all that is left is restored. The exit code is 1 if anything is lost, or if a
-    check finds anything wrong.
+    To restore the database, stop the server first. An empty one gets the last state that the journal in the object
+    store has. One that has accounts goes back to the last backup, or to the moment of --at, and keeps the mail that
+    arrived since. With --email, messages of a backup are added that the account does not have any more; nothing is
+    removed, and other accounts do not change. Of a damaged backup, all that is left is restored. The exit code is 1 if
+    anything is lost, or if a check finds anything wrong.
     """
     mode_values = (mode["emails"], mode["bodies"], mode["files"], mode["lists"], mode["checks"])
     if sum(map(bool, (*mode_values, mode["replace"] or mode["new_host"]))) > 1:
@@ -117,6 +121,8 @@ def restore(
         raise click.UsageError("--into needs exactly one --email")
     if mode["without_later_mail"] and any(mode_values):
         raise click.UsageError("--without-later-mail is only for restoring everything")
+    if mode["rehearse"] and (any(mode_values) or mode["new_host"]):
+        raise click.UsageError("--rehearse is only for restoring the database")
     request = _RestoreRequest(invocation, place, at, key_file, as_json, not mode["without_later_mail"])
     if mode["lists"]:
         _list_backups(request)
@@ -131,29 +137,48 @@ def restore(
     elif mode["new_host"]:
         _restore_host(request, replace=mode["replace"], asks=not mode["yes"])
     else:
-        _restore_everything(request, replace=mode["replace"])
+        _restore_everything(request, replace=mode["replace"], is_rehearsal=mode["rehearse"])
 
 
-@attrs.frozen
+@attrs.define
 class _OpenBackups:
     """The backups of a request, while the reactor runs."""
 
     configuration: "Configuration"
-    repository: "BackupRepository"
+    place: str | None
     at: datetime | None
     reactor: "Reactor"
     closers: "Closers"
     progress: TerminalProgress
+    repository: "BackupRepository" = attrs.field(init=False)
+
+    async def open_place(self) -> None:
+        from sora.admin.backup.backup_location import find_place_nearby, open_place
+        from sora.recovery.backup.repository import BackupFailed
+
+        location = choose_place(self.configuration, self.place, "--from")
+        self.repository = open_place(self.configuration, location, self.reactor, self.closers)
+        try:
+            await self.repository.open()
+        except BackupFailed as error:
+            if (nearby := find_place_nearby(location)) is None:
+                raise
+            raise BackupFailed(f"{error}; there are backups in {nearby}: name that with --from") from None
 
     async def choose(self) -> "ChosenBackup":
-        from sora.admin.backup.restore import choose_backup
+        from sora.recovery.restore.from_backup import choose_backup
 
-        return await choose_backup(self.repository, self.at)
+        return await choose_backup(self.repository, None if self.at == _LATEST else self.at)
 
-    def make_run(self, chosen: "ChosenBackup", configuration: "Configuration | None" = None) -> "RestoreRun":
-        from sora.admin.backup.restore import RestoreRun
+    def make_host(self, configuration: "Configuration | None" = None) -> "CommandHost":
+        from sora.admin.backup.command_host import CommandHost
 
-        return RestoreRun(configuration or self.configuration, chosen, self.reactor, self.progress.show_step)
+        return CommandHost(configuration or self.configuration, self.reactor, self.closers, self.progress.show_step)
+
+    def make_run(self, chosen: "ChosenBackup") -> "RestoreRun":
+        from sora.recovery.restore.from_backup import RestoreRun
+
+        return RestoreRun(self.make_host(), chosen)
 
     async def read_host_files(self, chosen: "ChosenBackup") -> "HostFiles":
         from sora.admin.backup.host_files import HostFiles
@@ -189,27 +214,22 @@ class _RestoreRequest:
     as_json: bool
     with_later_mail: bool
 
-    def run(self, work: Callable[[_OpenBackups], Awaitable[T]]) -> T:
-        """Open the backups, run a function and close everything. An expected error ends the command."""
+    def run(self, work: Callable[[_OpenBackups], Awaitable[T]], *, needs_place: bool = True) -> T:
+        """Run a function, and close what it has opened. An expected error ends the command.
+
+        With `needs_place`, the place of the backups is opened first.
+        """
         progress = TerminalProgress("restore")
 
         async def main(reactor: "Reactor") -> T:
-            from sora.admin.backup.backup_location import find_place_nearby, open_place
             from sora.app.wiring.closers import close_all
-            from sora.recovery.backup.repository import BackupFailed
 
             closers: Closers = []
             try:
-                configuration = self._load_configuration()
-                location = choose_place(configuration, self.place, "--from")
-                repository = open_place(configuration, location, reactor, closers)
-                try:
-                    await repository.open()
-                except BackupFailed as error:
-                    if (nearby := find_place_nearby(location)) is None:
-                        raise
-                    raise BackupFailed(f"{error}; there are backups in {nearby}: name that with --from") from None
-                return await work(_OpenBackups(configuration, repository, self.at, reactor, closers, progress))
+                backups = _OpenBackups(self._load_configuration(), self.place, self.at, reactor, closers, progress)
+                if needs_place:
+                    await backups.open_place()
+                return await work(backups)
             finally:
                 progress.clear_line()
                 await close_all(closers)
@@ -281,12 +301,15 @@ def _check_backup(request: _RestoreRequest) -> None:
 
 def _restore_accounts(request: _RestoreRequest, emails: tuple[str, ...], into: str | None) -> None:
     async def work(backups: _OpenBackups) -> "list[AccountRestoreResult]":
+        from sora.app.wiring.storage import open_for_administration
+
         choice = await backups.choose()
         _print_warnings(choice.warnings)
-        storage = await open_configured(backups.configuration, backups.reactor)
+        storage = await open_for_administration(backups.configuration, backups.reactor)
         backups.closers.append(storage.close)
         await record_command(storage.store)
-        return await backups.make_run(choice).restore_accounts(storage, emails, into)
+        site = backups.make_host().make_site(storage.store, storage.objects)
+        return await backups.make_run(choice).restore_accounts(site, emails, into)
 
     results = request.run(work)
     for result in results:
@@ -309,33 +332,56 @@ def _restore_accounts(request: _RestoreRequest, emails: tuple[str, ...], into: s
 def _restore_bodies(request: _RestoreRequest) -> None:
     async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
         choice = await backups.choose()
-        return choice.source.backup, await backups.make_run(choice).restore_bodies(backups.closers)
+        return choice.source.backup, await backups.make_run(choice).restore_bodies()
 
     backup, result = request.run(work)
     _report_restore(request, backup, result, f"the bodies of backup {backup.name} are restored")
 
 
-def _restore_everything(request: _RestoreRequest, *, replace: bool) -> None:
+def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal: bool) -> None:
     uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
-    state = request.invocation.load_configuration().embedded.state
+    configuration = request.invocation.load_configuration()
+    state = configuration.embedded.state
 
-    async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult]":
+    async def work(backups: _OpenBackups) -> "tuple[Backup | None, BackupRestoreResult]":
         from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.restore.whole_database import DatabaseRestore, NoSuchPoint, RestoreWishes
 
-        choice = await backups.choose()
-        if uses_defaults and choice.source.backup.files is not None and not has_state(state):
+        choice, failure = None, None
+        # The journal can serve a moment by itself, and a rehearsal too.
+        may_lack_backup = request.at is not None or is_rehearsal
+        try:
+            if not may_lack_backup or request.place is not None or configuration.backup.place is not None:
+                await backups.open_place()
+                choice = await backups.choose()
+        except (BackupFailed, ConfigurationInvalid) as error:
+            if not may_lack_backup:
+                raise
+            failure = error
+        if uses_defaults and choice is not None and choice.source.backup.files is not None and not has_state(state):
             # Later commands in this directory would use that state directory, even when the host has a configuration.
             raise BackupFailed(
                 f"there is no {HOST_FILE}: --new-host brings the lost host back, "
                 "and --state DIRECTORY restores only its mail"
             )
-        return choice.source.backup, await backups.make_run(choice).restore_everything(
-            backups.closers, replace=replace, with_later_mail=request.with_later_mail
+        wishes = RestoreWishes(
+            at=request.at, replace=replace, with_later_mail=request.with_later_mail, is_rehearsal=is_rehearsal
         )
+        try:
+            result = await DatabaseRestore(backups.make_host(), choice, wishes).restore_everything()
+        except NoSuchPoint as error:
+            raise failure or error from None
+        result.warnings[:0] = [f"only the journal was used: {failure}"] if failure else []
+        return None if choice is None else choice.source.backup, result
 
-    backup, result = request.run(work)
-    destination = f" into {state}" if uses_defaults else ""
-    _report_restore(request, backup, result, f"backup {backup.name} is restored{destination}", ": start the server")
+    backup, result = request.run(work, needs_place=False)
+    what = (
+        f"backup {backup.name}"
+        if backup and not result.point
+        else f"the database of {result.point:%Y-%m-%d %H:%M:%S} UTC"
+    )
+    text = f"{what} is restored" + f" into {state}" * uses_defaults + " as a rehearsal" * is_rehearsal
+    _report_restore(request, backup, result, text, ": start the server")
 
 
 def _extract_files(request: _RestoreRequest, folder: Path) -> None:
@@ -375,6 +421,7 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
     async def work(backups: _OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
         from sora.admin.backup.new_host import plan_new_host, prepare_nightly_backups
         from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 
         choice = await backups.choose()
         planned = plan_new_host(await backups.read_host_files(choice))
@@ -385,10 +432,10 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
         if asks and not click.confirm(f"Restore backup {choice.source.backup.name}?", default=True):
             raise BackupFailed("nothing was changed")
         configuration = planned.install_files()
-        run = backups.make_run(choice, configuration)
-        result = await run.restore_everything(
-            backups.closers, replace=replace, may_survive=True, with_later_mail=request.with_later_mail
+        wishes = RestoreWishes(
+            at=request.at, replace=replace, may_survive=True, with_later_mail=request.with_later_mail
         )
+        result = await DatabaseRestore(backups.make_host(configuration), choice, wishes).restore_everything()
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
         losses = [*result.losses, *choice.source.backup.missing_files]
         warnings = [*result.warnings, *planned.list_warnings()]
@@ -426,17 +473,20 @@ def _print_losses(result: "BackupRestoreResult") -> None:
 
 
 def _report_restore(
-    request: _RestoreRequest, backup: "Backup", result: "BackupRestoreResult", text: str, next_step: str = ""
+    request: _RestoreRequest, backup: "Backup | None", result: "BackupRestoreResult", text: str, next_step: str = ""
 ) -> None:
     _print_warnings(result.warnings)
     if request.as_json:
-        later = {"later_messages": result.later.messages, "not_restored": result.later.not_restored}
-        print_json({"backup": backup.name, "moment": backup.moment, "losses": result.losses} | later)
+        later = {"later_messages": result.later_messages, "not_restored": result.not_restored}
+        name, moment = ("", None) if backup is None else (backup.name, backup.moment)
+        print_json({"backup": name, "moment": result.point or moment, "losses": result.losses} | later)
     else:
         _print_losses(result)
-        text += f", with {result.later.messages:,} messages that arrived since" if result.later.messages else ""
+        text += (
+            f", with {result.later_messages:,} messages that are newer than the backup" if result.later_messages else ""
+        )
         print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
-        if result.later.not_restored:
-            print_note(f"not restored: {'; '.join(result.later.not_restored)}")
+        if result.not_restored:
+            print_note(f"not restored: {'; '.join(result.not_restored)}")
     if result.losses:
         sys.exit(REFUSED)

@@ -71,7 +71,7 @@ def _print_remarks(remarks: list[dict[str, str]], *, as_json: bool) -> None:
 
 
 async def _check_stores(storage: CommandStorage, _: object) -> list[dict[str, str]]:
-    from sora.app.wiring.state_directory import NothingKept
+    from sora.core.errors import NothingKept
 
     await storage.store.accounts.list_accounts(limit=1)
     remarks = [("database", text) for text in await storage.list_remarks()]
@@ -211,9 +211,9 @@ async def _find_missing_features(storage: CommandStorage) -> list[str]:
         try:
             listed = [key for key, _, _ in await objects.list_keys(prefix=stem, after=f"{stem}-a")]
             if listed != [f"{stem}-b"]:
-                problems.append("it does not list its objects, which the catalogue and `sora-admin check` need")
+                problems.append("it does not list its objects, which the journal and `sora-admin check` need")
         except SoraError as error:
-            problems.append(f"it does not list its objects, which the catalogue and `sora-admin check` need: {error}")
+            problems.append(f"it does not list its objects, which the journal and `sora-admin check` need: {error}")
     finally:
         try:
             await objects.delete(stored)

@@ -18,6 +18,7 @@ from sora.admin.doctor.dns_checks import check_dns
 from sora.admin.doctor.examined_service import NO_DATABASE, DoctorFinding, ExaminedService, SkippedCheck, make_error
 from sora.admin.doctor.forward_checks import check_forwards
 from sora.admin.doctor.host_probe import HostProbe
+from sora.admin.doctor.journal_checks import check_journal
 from sora.admin.doctor.mail_check import check_mail
 from sora.admin.doctor.service_checks import (
     check_attachments,
@@ -40,8 +41,7 @@ from sora.admin.terminal import print_json, print_text
 from sora.aio import Reactor
 from sora.app.control.client import find_server_problem
 from sora.app.hostname import find_hostname
-from sora.app.wiring.state_directory import NothingKept
-from sora.core.errors import SoraError, Temporary
+from sora.core.errors import NothingKept, SoraError, Temporary
 from sora.net.dns_client import DnsClient
 
 Check = Callable[[ExaminedService], list[DoctorFinding] | Awaitable[list[DoctorFinding]]]
@@ -63,6 +63,7 @@ CHECKS: Final[dict[str, Check]] = {
     "attachments": check_attachments,
     "disk": check_disk,
     "clock": check_clock,
+    "journal": check_journal,
     "backups": check_backups,
 }
 """All checks in the order in which they run. Functions that are not coroutines may block."""

@@ -24,6 +24,8 @@ from sora.mail.append import Appender, DedupScope
 from sora.mail.importing import MailboxImporter
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.accounts import AccountRow
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.objects import PackStore
 
 T = TypeVar("T")
 THREAD_COUNT: Final = 8
@@ -106,6 +108,25 @@ def summarize_report(report: AccountReport, *, dry_run: bool = False) -> str:
     return ", ".join(parts + [f"{count:,} {text}" for count, text in counts if count])
 
 
+def make_bulk_appender(
+    configuration: Configuration,
+    store: MailStore,
+    objects: PackStore,
+    threads: FileThreads,
+    message_max: int | None = None,
+) -> Appender:
+    """Return an appender for a command. `message_max` is the largest message in octets; None: as configured."""
+    return Appender(
+        store.messages,
+        store.mailboxes,
+        objects=objects,
+        background=threads.run,
+        dedup_scope=DedupScope(configuration.storage.dedup_scope),
+        staging_max=configuration.storage.staging_max,
+        message_max=message_max or configuration.limits.message_max,
+    )
+
+
 @attrs.frozen(kw_only=True)
 class BulkRun:
     """One run of a command for several accounts, with its storage, threads and processes."""
@@ -126,15 +147,8 @@ class BulkRun:
 
         `message_max` is the largest message in octets; None: as configured.
         """
-        configuration, storage = self.configuration, self.storage
-        return Appender(
-            storage.store.messages,
-            storage.store.mailboxes,
-            objects=storage.objects,
-            background=self.threads.run,
-            dedup_scope=DedupScope(configuration.storage.dedup_scope),
-            staging_max=configuration.storage.staging_max,
-            message_max=message_max or configuration.limits.message_max,
+        return make_bulk_appender(
+            self.configuration, self.storage.store, self.storage.objects, self.threads, message_max
         )
 
     def make_importer(self, account: AccountRow, message_max: int | None = None) -> MailboxImporter:
@@ -213,12 +227,11 @@ def run_bulk_command(
     *,
     as_json: bool,
     dry_run: bool = False,
-    is_repair: bool = False,
     **options: Any,
 ) -> None:
     """Run `work` with a bulk run, and print the reports; the exit code is 1 unless `work` returns True.
 
-    `is_repair` is that of `run_with_storage`, and `options` are further ones of `open_bulk_run`.
+    `options` are further ones of `open_bulk_run`.
     """
     configuration = invocation.load_configuration()
     on_report = partial(print_report, as_json=as_json, dry_run=dry_run)
@@ -230,5 +243,5 @@ def run_bulk_command(
         ) as opened:
             return await work(opened)
 
-    if not invocation.run_with_storage(run, is_repair=is_repair):
+    if not invocation.run_with_storage(run):
         sys.exit(REFUSED)

@@ -3,7 +3,7 @@
 1. `DatabaseLookup` reads the rows of this database, and caches recipients.
 2. `CellLookup`, with `[cells]`, lets the cell directory decide which of these rows count.
 3. `UserDirectoryLookup`, with `[directory]`, gives a person without an account one.
-4. `UnreviewedLookup` lets mail and changes wait after a possible restore. `wiring/storage.py` adds it, except for
+4. `StateGate` lets mail and changes wait after a possible restore. `wiring/storage.py` adds it, except for
    the commands that repair or examine a database.
 
 The account store passes every such question to this stack, so no caller can leave a layer out. `ServerServices` adds:

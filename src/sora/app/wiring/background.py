@@ -1,6 +1,6 @@
 """Builds the background jobs of a configuration: uploads, garbage collection, statistics and indexing."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Final
 
@@ -8,14 +8,12 @@ from twisted.internet.defer import Deferred
 
 from sora.aio import Reactor, run_in_own_thread
 from sora.app.wiring.issued_certificates import make_certificate_jobs
+from sora.app.wiring.objects import remove_labels
 from sora.app.wiring.relaying import make_relay_jobs
 from sora.app.wiring.server_services import ServerServices
 from sora.app.wiring.web_push import make_web_push_job
 from sora.config.model import Configuration
-from sora.jobs.address_review import AddressReviewer
 from sora.jobs.attachments import AttachmentExtractor
-from sora.jobs.catalogue import CatalogueKeeper
-from sora.jobs.catalogue_supplements import SupplementWriter
 from sora.jobs.cell_addresses import CellAddressKeeper
 from sora.jobs.collect import Collector
 from sora.jobs.describe import Describer
@@ -33,10 +31,14 @@ from sora.jobs.upload import Uploader
 from sora.jobs.worker import BackgroundWorker
 from sora.mail.attachment_reader import AttachmentReader
 from sora.mail.body_reader import CachedBodyReader
-from sora.mail.catalogue_writer import CatalogueWriter
 from sora.mail.description_renewal import DescriptionRenewer
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.text_reader import TextReader
+from sora.recovery.journal.fence import JournalFence
+from sora.recovery.journal.jobs import KEEP_MIN, JournalKeeper, WriterWatch
+from sora.recovery.journal.secret_keys import list_operator_keys
+from sora.recovery.journal.writer import JournalWriter
+from sora.recovery.states import Activity
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 
 _READS_AT_ONCE: Final = 4
@@ -89,22 +91,33 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     """Yield the jobs that the configuration asks for, in the order in which they start and stop."""
     bodies = services.storage.make_bulk_reader(concurrency=_READS_AT_ONCE)
     texts = services.storage.texts.with_body_reader(bodies)
-    yield from _make_upload_jobs(services, texts)
-    yield from _make_cleanup_jobs(services)
-    yield from _make_account_jobs(services)
-    yield AddressReviewer(
-        services.store,
-        services.storage.objects,
-        reactor=services.reactor,
-        needs_mark=services.configuration.catalogue.enabled,
+    keeper, watch = _make_journal_jobs(services)
+    own_work = (
+        *_make_upload_jobs(services, texts),
+        *_make_cleanup_jobs(services, watch),
+        *_make_account_jobs(services),
+        *_make_cell_jobs(services),
+        *_make_search_jobs(services, bodies, texts),
+        *_make_description_jobs(services),
+        *_make_event_jobs(services),
     )
-    yield from _make_cell_jobs(services)
-    yield from _make_search_jobs(services, bodies, texts)
-    yield from _make_description_jobs(services)
-    yield from _make_catalogue_jobs(services)
-    yield from _make_event_jobs(services)
+    yield from _pause_unless(Activity.RUN_JOBS, own_work, services)
     yield _make_health_watcher(services)
-    yield from make_relay_jobs(services)
+    yield from _pause_unless(
+        Activity.CONTACT_OTHERS, (make_web_push_job(services), *make_relay_jobs(services)), services
+    )
+    # These stop last, so that the last segment has the work of the others.
+    yield from filter(None, (keeper, watch))
+
+
+def _pause_unless(
+    activity: Activity, jobs: Iterable[BackgroundWorker | None], services: ServerServices
+) -> Iterator[BackgroundWorker]:
+    """Yield jobs that pause while the state of the database does not allow an activity."""
+    gate = services.storage.gate
+    for job in filter(None, jobs):
+        job.may_run = None if gate is None else partial(gate.allows, activity)
+        yield job
 
 
 def _make_upload_jobs(services: ServerServices, texts: TextReader) -> Iterator[BackgroundWorker]:
@@ -127,7 +140,7 @@ def _make_upload_jobs(services: ServerServices, texts: TextReader) -> Iterator[B
     yield uploader
 
 
-def _make_cleanup_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
+def _make_cleanup_jobs(services: ServerServices, watch: WriterWatch) -> Iterator[BackgroundWorker]:
     section, store, objects, clock = (
         services.configuration.cleanup,
         services.store,
@@ -137,7 +150,15 @@ def _make_cleanup_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
     if not section.enabled:
         return
     packer = BodyPacker(store.bodies, objects)
-    yield Collector(store.bodies, objects, clock=clock, settings=section, packer=packer, blobs=store.blobs)
+    yield Collector(
+        store.bodies,
+        objects,
+        clock=clock,
+        settings=section,
+        packer=packer,
+        blobs=store.blobs,
+        permit_deletion=watch.permit_deletion,
+    )
     ages = MessageAgeLimits(section.max_age_restriction, tuple(section.mailbox_max_age.items()))
     if ages != MessageAgeLimits():
         yield Expirer(store.retention, ages, clock=clock, batch_size=section.batch_size)
@@ -228,16 +249,30 @@ def _make_description_jobs(services: ServerServices) -> Iterator[BackgroundWorke
         yield Describer(store.descriptions, renewer, clock=services.reactor, settings=section)
 
 
-def _make_catalogue_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
-    section, store, objects = services.configuration.catalogue, services.store, services.storage.objects
-    writer = CatalogueWriter(store, objects, needs_mark=True) if section.enabled else None
-    if writer is not None:
-        yield CatalogueKeeper(store.catalogue, writer, clock=services.reactor, age=section.interval)
-    yield SupplementWriter(store.catalogue, writer, objects, clock=services.reactor, age=section.interval)
+def _make_journal_jobs(services: ServerServices) -> tuple[JournalKeeper | None, WriterWatch]:
+    configuration, store, objects, reactor = (
+        services.configuration,
+        services.store,
+        services.storage.objects,
+        services.reactor,
+    )
+    section, keep = configuration.catalogue, max(configuration.cleanup.grace_period, KEEP_MIN)
+    keeper = None
+    if section.enabled:
+        writer = JournalWriter(store, objects, reactor, operator_keys=list_operator_keys(configuration))
+        keeper = JournalKeeper(store, writer, reactor=reactor, interval=section.interval, keep=keep)
+    return keeper, WriterWatch(
+        JournalFence(store, objects, needs_journal=section.enabled),
+        keeper,
+        reactor=reactor,
+        interval=section.interval,
+        keep=keep,
+        remove_labels=partial(run_in_own_thread, reactor, remove_labels, configuration),
+    )
 
 
 def _make_event_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
-    """Yield the jobs that follow changes in mailboxes: event scripts and Web Push."""
+    """Yield the job that runs the scripts for events in mailboxes."""
     store = services.store
     if services.event_recorder is not None:
         scripts = EventScriptRunner(
@@ -249,8 +284,6 @@ def _make_event_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
             scripts=store.scripts,
         )
         yield EventRunner(store.mailbox_events, scripts, clock=services.reactor, feed=store.feed)
-    if (sender := make_web_push_job(services)) is not None:
-        yield sender
 
 
 def _make_health_watcher(services: ServerServices) -> HealthWatcher:

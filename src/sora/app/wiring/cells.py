@@ -13,7 +13,7 @@ from sora.app.wiring.storage import CellStores, OpenStorage, open_cell_stores, o
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, Impossible, ObjectStoreUnavailable
 from sora.jobs.moves import LostAccountKeeper
-from sora.mail.catalogue_mark import CatalogueMark
+from sora.recovery.journal.fence import JournalFence
 from sora.storage.interfaces.cells import CELL_NUMBER_MAX, CellRow, LostAccounts, MovePhase, MoveRow, OutdatedAccount
 from sora.storage.postgres.cells.account_revival import revive_lost_accounts
 from sora.storage.postgres.cells.comparison import compare_cell
@@ -30,13 +30,13 @@ if TYPE_CHECKING:
 async def check_for_set_back(storage: OpenStorage) -> None:
     """Let a cell learn whether other tools have restored it, if its object store can be asked from here."""
     store = storage.store
-    if await OwnCell(store.database).is_compared() or not await store.catalogue.may_be_copy():
+    if await OwnCell(store.database).is_compared():
         return
     with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
         if storage.configuration.selected_cell:
             await check_pool_objects(storage.configuration, store)
-        # Only the cell's own nodes know whether it can do without a catalogue.
-        await CatalogueMark(store, storage.objects, needs_mark=True).detect_set_back()
+        # Only the cell's own nodes know whether it can do without a journal.
+        await JournalFence(store, storage.objects).check_if_needed()
 
 
 class CellMaintenance:
@@ -85,7 +85,7 @@ class CellMaintenance:
             await check_for_set_back(await self.reach_cell(cell.name))
 
     async def list_unreviewed_cells(self) -> list[str]:
-        """Return the cells that may have been restored, and whose addresses have not been reviewed since."""
+        """Return the cells that may have been restored, and are not known to be the writers of their object stores."""
         databases = await self.open_databases()
         return [name for name, database in databases.items() if await OwnCell(database).may_have_old_addresses()]
 

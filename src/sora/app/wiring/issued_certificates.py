@@ -1,5 +1,6 @@
 """Builds the jobs that order certificates, and finds the certificate files of a node."""
 
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -55,6 +56,7 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
     from sora.certificates.vault import PrivateKeyVault
     from sora.jobs.certificates import CertificateMirror, CertificateOrders
     from sora.net.dns_client import DnsClient
+    from sora.recovery.states import Activity
 
     certificates = storage.store.certificates
     vault = PrivateKeyVault(storage.objects, storage.store.accounts)
@@ -78,7 +80,9 @@ def make_certificate_jobs(services: "ServerServices", configuration: Configurati
         reactor=reactor,
         can_begin=HostReadiness(section, DnsClient(reactor), reactor).can_begin if section.autoconfig_names else None,
     )
-    return [mirror, CertificateOrders(orders, clock=reactor, on_change=mirror.wake)]
+    ordering = CertificateOrders(orders, clock=reactor, on_change=mirror.wake)
+    ordering.may_run = None if storage.gate is None else partial(storage.gate.allows, Activity.CONTACT_OTHERS)
+    return [mirror, ordering]
 
 
 class HostReadiness:

@@ -10,9 +10,10 @@ from sora.config.model import Configuration
 from sora.config.storage import S3Section
 from sora.core.errors import ConfigurationInvalid
 from sora.storage.disk.file_writing import make_folders
-from sora.storage.disk.object_store import DirectoryObjectStore, find_store_owner
+from sora.storage.disk.object_store import DirectoryObjectStore, find_store_owner, remove_label_files
 from sora.storage.disk.root_access import act_as_owner
 from sora.storage.interfaces.objects import ObjectStore, PackStore
+from sora.storage.overlay import OverlayObjectStore
 from sora.storage.packing import PackingObjectStore
 from sora.storage.postgres.store import PostgresStore
 from sora.storage.s3.section_check import find_s3_complaints
@@ -23,6 +24,7 @@ if TYPE_CHECKING:
 
 OBJECTS_DIRECTORY: Final = "objects"
 """The directory of message bodies in the state directory."""
+_REHEARSAL_DIRECTORY: Final = "rehearsal"
 
 
 def open_objects(
@@ -34,7 +36,10 @@ def open_objects(
     store: PostgresStore | None = None,
 ) -> PackStore:
     """Open the object store, with decryption if keys are configured."""
-    stored = open_stored_objects(configuration, reactor, closers, serving=serving, store=store)
+    is_rehearsal = store is not None and store.is_rehearsal
+    stored = open_stored_objects(
+        configuration, reactor, closers, serving=serving, store=store, is_rehearsal=is_rehearsal
+    )
     return read_bodies_in(stored, configuration, reactor)
 
 
@@ -45,11 +50,13 @@ def open_stored_objects(
     *,
     serving: bool = False,
     store: PostgresStore | None = None,
+    is_rehearsal: bool = False,
 ) -> ObjectStore:
     """Open the object store without decoding: packs are single objects, and encrypted objects stay encrypted.
 
     Unless it is `serving`, root uses the rights of a directory's owner, who may have put links into it. With the
-    `store` whose bodies are in a directory, a disk that is not mounted is told from a new directory.
+    `store` whose bodies are in a directory, a disk that is not mounted is told from a new directory. A rehearsal only
+    reads the object store, and has a directory for its own changes.
     """
     inner: DirectoryObjectStore | S3ObjectStore
     if configuration.s3 is not None:
@@ -66,7 +73,20 @@ def open_stored_objects(
             is_in_use=None if store is None else store.bodies.has_stored_bodies,
         )
     closers.append(inner.close)
-    return inner
+    if not is_rehearsal:
+        return inner
+    state = configuration.embedded.state
+    own = DirectoryObjectStore(
+        state / _REHEARSAL_DIRECTORY, reactor=reactor, owner=None if serving else find_store_owner(state)
+    )
+    closers.append(own.close)
+    return OverlayObjectStore(own, inner)
+
+
+def remove_labels(configuration: Configuration) -> None:
+    """Delete the labels that earlier releases have written beside a directory of objects. This blocks."""
+    if configuration.s3 is None:
+        remove_label_files(configuration.storage.objects or configuration.embedded.state / OBJECTS_DIRECTORY)
 
 
 def read_bodies_in(stored: ObjectStore, configuration: Configuration, reactor: Reactor) -> PackStore:

@@ -12,13 +12,9 @@ from twisted.logger import Logger
 from sora.config.location import has_state
 from sora.config.model import Configuration
 from sora.config.storage import EmbeddedSection
-from sora.core.errors import ConfigurationInvalid
+from sora.core.errors import ConfigurationInvalid, NothingKept
 
 log = Logger()
-
-
-class NothingKept(ConfigurationInvalid):
-    """No server has stored anything in the state directory."""
 
 
 def find_former_state(

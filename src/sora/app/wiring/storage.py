@@ -2,6 +2,7 @@
 
 import math
 from collections.abc import Callable, Collection, Sequence
+from contextlib import suppress
 from functools import cached_property, partial
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
@@ -24,15 +25,18 @@ from sora.app.wiring.database import (
 )
 from sora.app.wiring.objects import make_key_ring, mark_state, open_bucket, open_objects
 from sora.app.wiring.state_directory import require_state
-from sora.app.wiring.unreviewed_addresses import OwnUnreviewedLookup, UnreviewedCellLookup, hold_mail_until_review
 from sora.config.model import Configuration
-from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable
+from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, SoraError
 from sora.core.ids import MailboxId
 from sora.mail.body_reader import READ_TIME, READS_AT_ONCE, CachedBodyReader
 from sora.mail.text_reader import TextReader
+from sora.recovery.journal.fence import JournalFence
+from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
+from sora.recovery.states import list_rehearsal_complaints
 from sora.storage.disk.cache import SegmentCache
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.disk.text_cache import TextCache
+from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import PackStore
 from sora.storage.interfaces.texts import MappedTexts
 from sora.storage.postgres.connection.change_page import ChangePage
@@ -84,6 +88,9 @@ class OpenStorage:
     """The memory in which the processes of the server share changes."""
     has_packs: bool = False
     """Whether the server stores small bodies in packs."""
+
+    gate: OwnDatabaseGate | None = None
+    """Knows the state of the database, in a server that uses mail storage."""
 
     def __attrs_post_init__(self) -> None:
         self.store.policy.texts.source = self
@@ -170,13 +177,25 @@ class OpenStorage:
         """Implement `TextSource` for the store, so that only a search opens the object store."""
         return self.texts.map_texts(mailbox, uids, sections, *functions, deadline=deadline, with_stored=with_stored)
 
+    async def install_gate(self) -> None:
+        """Let a server's mail wait while the database may be an old copy, and check it for the first time."""
+        needs_journal = self.configuration.catalogue.enabled
+        self.gate = OwnDatabaseGate(self.store, lambda: self.objects, self._reactor, needs_journal=needs_journal)
+        self.store.accounts.lookup = self.gate
+        with suppress(SoraError):
+            await self.gate.check_addresses()
+
+    async def compare_with_journal(self) -> JournalRecord:
+        """Do `JournalFence.check`. Raises as that and as `objects`."""
+        return await JournalFence(self.store, self.objects, needs_journal=self.configuration.catalogue.enabled).check()
+
     def doubt_addresses(self) -> None:
         """Let a command refuse to act on addresses while the database, or another cell, may be an old copy."""
         configuration = self.configuration
-        # The settings of this host say nothing about the catalogue of a cell that it has selected.
-        needs_mark = configuration.catalogue.enabled or bool(configuration.selected_cell)
-        self.store.accounts.lookup = OwnUnreviewedLookup(
-            self.store, lambda: self.objects, self._reactor, needs_mark=needs_mark, is_serving=False
+        # The settings of this host say nothing about the journal of a cell that it has selected.
+        needs_journal = configuration.catalogue.enabled or bool(configuration.selected_cell)
+        self.store.accounts.lookup = OwnDatabaseGate(
+            self.store, lambda: self.objects, self._reactor, needs_journal=needs_journal, is_serving=False
         )
         if self.cells is not None:
             self.cells.doubts_addresses = True
@@ -247,7 +266,7 @@ async def open_storage(
         # This opens the object store and the caches, so that a mistake in their settings ends the start.
         store.policy.texts.source = storage.texts
         if configuration.uses_mail_storage():
-            await hold_mail_until_review(store, storage.objects, reactor, needs_mark=configuration.catalogue.enabled)
+            await storage.install_gate()
         if is_cell_node:
             from sora.app.wiring.node_presence import NodePresence, describe_node
 
@@ -330,6 +349,9 @@ async def open_database(
     )
     closers.append(store.stop)
     await store.start()
+    store.is_rehearsal = (await store.journal.read_record()).is_rehearsal
+    if store.is_rehearsal and (complaints := list_rehearsal_complaints(configuration)):
+        raise ConfigurationInvalid(complaints)
     wants_packs = configuration.storage.text_packs is not False
     store.policy.texts.are_packed = wants_packs and await store.is_delta_required(TEXT_PACKS_DELTA)
     if cell is not None:
@@ -366,7 +388,7 @@ class CellStores:
         self._reactor = reactor
         self.is_serving = serving
         self.doubts_addresses = serving
-        """Whether cells that are opened from now on get an `UnreviewedCellLookup`."""
+        """Whether cells that are opened from now on get an `OtherCellGate`."""
         self._cells: dict[str, OpenStorage] = {}
         self._logged_complaints: dict[str, str] = {}
         self._locks: dict[str, DeferredLock] = {}
@@ -439,7 +461,7 @@ class CellStores:
                 checks_objects=not self.is_serving,
             )
             if self.doubts_addresses:
-                store.accounts.lookup = UnreviewedCellLookup(store, name, reactor, is_serving=self.is_serving)
+                store.accounts.lookup = OtherCellGate(store, name, reactor, is_serving=self.is_serving)
         except BaseException:
             await close_all(closers)
             raise

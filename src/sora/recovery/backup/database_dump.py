@@ -2,6 +2,7 @@
 
 import os
 import threading
+from collections.abc import Collection
 from contextlib import closing, suppress
 from datetime import datetime
 from typing import IO, TYPE_CHECKING, Any, Final
@@ -15,6 +16,7 @@ from sora.recovery.backup.repository import BackupFailed, read_chunk
 from sora.storage.postgres.connection import hosts
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import OTHER_CELL_APPLICATION, DatabaseSettings
+from sora.storage.postgres.maintenance.journal import REHEARSAL_KEY, UNFINISHED_KEY
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
@@ -30,9 +32,8 @@ SELECT set_config(name, '0', false) FROM pg_settings WHERE name = 'transaction_t
 _OTHER_CLIENTS: Final = """
 pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid() AND backend_type = 'client backend'
 """
-_END_OTHER_CELLS: Final = f"""
-SELECT pg_terminate_backend(pid) FROM {_OTHER_CLIENTS}
-   AND application_name = '{OTHER_CELL_APPLICATION}' AND usename = current_user
+_END_SERVERS: Final = f"""
+SELECT pg_terminate_backend(pid) FROM {_OTHER_CLIENTS} AND usename = current_user
 """  # noqa: S608  the pieces are constants
 _FACTS: Final = f"""
 SELECT current_schema(), clock_timestamp(),
@@ -42,12 +43,15 @@ SELECT current_schema(), clock_timestamp(),
        to_regclass('schema_version') IS NOT NULL
 """  # noqa: S608  the pieces are constants
 _ACCOUNTS: Final = "SELECT count(*) FROM accounts WHERE id > 0"
-UNFINISHED_KEY: Final = "catalogue restore"
-"""The row of `keys` that has the moment of a backup, from its loading until the end of the restore."""
 WARNINGS_KEY: Final = "catalogue restore warnings"
-"""The row of `keys` that has, for as long, the warnings of the loading as JSON."""
+"""The row of `keys` that has the warnings of a loading as JSON, until the command has shown them."""
 READ_WARNINGS: Final = f"""
 SELECT convert_from(value, 'UTF8')::json FROM keys WHERE name = '{WARNINGS_KEY}'"""  # noqa: S608  a constant
+READ_SALT_KEY: Final = "SELECT value FROM keys WHERE name = 'scram salts'"
+_COUNT_CONTENTS: Final = """
+SELECT (SELECT count(*) FROM accounts WHERE id > 0),
+       (SELECT coalesce(sum(messages), 0) FROM mailboxes WHERE account_id > 0), (SELECT count(*) FROM bodies)
+"""
 _HAS_CELL: Final = "SELECT to_regclass('own_cell') IS NOT NULL"
 _CELL: Final = "SELECT name FROM own_cell"
 _HISTORY: Final = """
@@ -84,6 +88,7 @@ class DatabaseFacts:
     is_sora: bool
     """Whether the tables are those of sora."""
     accounts: int = 0
+    is_rehearsal: bool = False
 
 
 @attrs.frozen
@@ -153,12 +158,15 @@ def _query(settings: DatabaseSettings, statement: str, *parameters: Any) -> list
 def read_facts(settings: DatabaseSettings) -> DatabaseFacts:
     """Return the facts about a database. Raises `BackupFailed`."""
     facts = DatabaseFacts(*_query(settings, _FACTS)[0])
-    return attrs.evolve(facts, accounts=_query(settings, _ACCOUNTS)[0][0]) if facts.is_sora else facts
+    if not facts.is_sora:
+        return facts
+    is_rehearsal = _read_key(settings, REHEARSAL_KEY) is not None
+    return attrs.evolve(facts, accounts=_query(settings, _ACCOUNTS)[0][0], is_rehearsal=is_rehearsal)
 
 
-def disconnect_other_cells(settings: DatabaseSettings) -> None:
-    """End the connections of other cells' nodes, which have prepared statements for replaced tables."""
-    _query(settings, _END_OTHER_CELLS)
+def disconnect_servers(settings: DatabaseSettings) -> None:
+    """End all other connections of sora's role. Servers open them again."""
+    _query(settings, _END_SERVERS)
 
 
 def read_cell_name(settings: DatabaseSettings) -> str:
@@ -171,18 +179,45 @@ def read_history(settings: DatabaseSettings) -> BackupHistory:
     return BackupHistory(*_query(settings, _HISTORY)[0])
 
 
-def is_restore_unfinished(settings: DatabaseSettings, moment: datetime) -> bool:
-    """Tell whether a restore of the backup of `moment` broke off after loading. Raises `BackupFailed`."""
-    statement = "SELECT FROM keys WHERE name = %s AND value = convert_to(%s, 'UTF8')"
-    has_keys = _query(settings, "SELECT to_regclass('keys') IS NOT NULL")[0][0]
-    return has_keys and bool(_query(settings, statement, UNFINISHED_KEY, moment.isoformat()))
+def _read_key(settings: DatabaseSettings, name: str) -> bytes | None:
+    if not _query(settings, "SELECT to_regclass('keys') IS NOT NULL")[0][0]:
+        return None
+    return next((bytes(value) for (value,) in _query(settings, "SELECT value FROM keys WHERE name = %s", name)), None)
 
 
-def finish_restore(settings: DatabaseSettings) -> list[str]:
-    """Record that a restore has ended, and return the warnings of its loading. Raises `BackupFailed`."""
+def read_salt_key(settings: DatabaseSettings) -> bytes | None:
+    """Return the secret of a database; None if it has no such table. Raises `BackupFailed`."""
+    return _read_key(settings, "scram salts")
+
+
+def read_loaded_moment(settings: DatabaseSettings) -> datetime | None:
+    """Return the moment of the state that an interrupted restore has loaded, if any. Raises `BackupFailed`."""
+    text = _read_key(settings, UNFINISHED_KEY)
+    return datetime.fromisoformat(text.decode()) if text else None
+
+
+def end_rehearsed_restore(settings: DatabaseSettings) -> None:
+    """Let a loaded rehearsal serve. Raises `BackupFailed`."""
+    _query(settings, "DELETE FROM keys WHERE name = %s RETURNING 1", UNFINISHED_KEY)
+
+
+def collect_warnings(settings: DatabaseSettings) -> list[str]:
+    """Return the warnings of a loading, and forget them. Raises `BackupFailed`."""
     warnings = [warning for (saved,) in _query(settings, READ_WARNINGS) for warning in saved]
-    _query(settings, "DELETE FROM keys WHERE name IN (%s, %s) RETURNING 1", UNFINISHED_KEY, WARNINGS_KEY)
+    _query(settings, "DELETE FROM keys WHERE name = %s RETURNING 1", WARNINGS_KEY)
     return warnings
+
+
+def count_contents(settings: DatabaseSettings) -> tuple[int, ...]:
+    """Return the numbers of accounts, messages and bodies. Raises `BackupFailed`."""
+    return tuple(map(int, _query(settings, _COUNT_CONTENTS)[0]))
+
+
+def count_saved_since(settings: DatabaseSettings, moment: datetime) -> int:
+    """Return the number of messages that have arrived since a moment. Raises `BackupFailed`."""
+    return int(
+        _query(settings, "SELECT count(*) FROM messages WHERE least(save_date, internal_date) > %s", moment)[0][0]
+    )
 
 
 def find_messages(settings: DatabaseSettings, bodies: list[int]) -> list[AffectedMessage]:
@@ -193,8 +228,9 @@ def find_messages(settings: DatabaseSettings, bodies: list[int]) -> list[Affecte
 class DumpReader:
     """Dumps a database in a thread of its own, and returns the text in chunks."""
 
-    def __init__(self, settings: DatabaseSettings) -> None:
-        """Raises `BackupFailed`."""
+    def __init__(self, settings: DatabaseSettings, only: Collection[str] = ()) -> None:
+        """`only`: the tables to dump, if not all. Raises `BackupFailed`."""
+        self._only = only
         self._connection = connect_to_database(settings)
         self._error: BaseException | None = None
         reading, writing = os.pipe()
@@ -240,6 +276,8 @@ class DumpReader:
         if cursor.fetchall() != relations:
             raise BackupFailed("its schema has just changed: try again")
         for name, is_sequence, columns in relations:
+            if self._only and name not in self._only:
+                continue
             if is_sequence:
                 cursor.execute(sql.SQL("SELECT last_value, is_called FROM {}").format(sql.Identifier(name)))
                 file.write(format_sequence(DumpedSequence(name, *cursor.fetchone())))

@@ -14,10 +14,12 @@ from sora import aio
 from sora.aio import Reactor
 from sora.certificates.vault import VAULT_PREFIX, make_vault_ring
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
+from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.dump_format import DumpedRows, DumpParser
 from sora.recovery.backup.repository import BackedUpObjects, Backup, BackupFailed, BackupRepository
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import find_object_name, find_slot, is_pack_key
+from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.seal import KEY_SIZE, KeyRing, open_sealed_object
 
 MISSING: Final = "object-missing"
@@ -61,6 +63,8 @@ class DumpInventory:
         self.bodies = 0
         self.version = 0
         self.needs_version = 0
+        self.journal_number = 0
+        """The number of the last segment that the database had stored."""
         self.cell = ""
         """The name of the cell that the database is; empty if it is none."""
         self.keys: dict[str, bytes] = {}
@@ -95,8 +99,15 @@ class DumpInventory:
         elif rows.table in _KEY_COLUMNS:
             for key in filter(None, chain.from_iterable(read(*_KEY_COLUMNS[rows.table]))):
                 self._add(NeededContent(key))
-        elif rows.table == "keys":
+        else:
+            self._add_facts(rows)
+
+    def _add_facts(self, rows: DumpedRows) -> None:
+        read: Any = rows.read_values
+        if rows.table == "keys":
             self.keys |= {name: bytes.fromhex(value[2:]) for name, value in read("name", "value")}
+        elif rows.table == "journal_position":
+            self.journal_number = max(int(number) for (number,) in read("number"))
         elif rows.table == "own_cell":
             self.cell += "".join(name for (name,) in read("name"))
         elif rows.table == "schema_version":
@@ -119,6 +130,17 @@ async def read_inventory(repository: BackupRepository, backup: Backup, *, is_str
         inventory.add_chunk(await repository.read_chunk(name), is_last=number == len(backup.dump))
     if not inventory.version:
         raise BackupFailed("the dump has no tables of sora")
+    return inventory
+
+
+def read_present_inventory(database: DatabaseSettings) -> DumpInventory:
+    """Return the objects that a database refers to now. This blocks. Raises `BackupFailed`."""
+    inventory, reader = DumpInventory(), DumpReader(database, ("bodies", "uploaded_blobs", "keys", *_KEY_COLUMNS))
+    try:
+        while chunk := reader.read():
+            inventory.add_chunk(chunk)
+    finally:
+        reader.stop()
     return inventory
 
 

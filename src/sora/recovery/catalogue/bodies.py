@@ -81,7 +81,7 @@ def choose_private_name(name: str, shared_names: Container[str]) -> str:
     return name
 
 
-async def _find_recovery_mailbox(store: MailStore, account: AccountId, folder: str) -> MailboxRow:
+async def find_recovery_mailbox(store: MailStore, account: AccountId, folder: str) -> MailboxRow:
     """Return a private mailbox for mail of an unknown place, which is created if it is missing."""
     rows = (await store.mailboxes.read_listing(account)).mailboxes
     name = choose_private_name(validate_mailbox_name(folder), await list_shared_names(store, account, rows))
@@ -149,7 +149,7 @@ class StrayBodyRestorer:
         store = self._work.store
         if owner.address not in self._folders:
             try:
-                row = await _find_recovery_mailbox(store, owner.id, self._folder)
+                row = await find_recovery_mailbox(store, owner.id, self._folder)
             except SoraError as error:
                 if error.temporary:
                     raise

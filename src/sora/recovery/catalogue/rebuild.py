@@ -108,6 +108,8 @@ async def _rebuild_all(work: RebuildWorkspace) -> RebuildTotals:
         count, _, lost_count = await work.run_in_plan_thread(plan.count_messages, account.owner)
         site.progress.add_expected(count + lost_count)
     if not options.dry_run:
+        everybody = await work.run_in_plan_thread(plan.list_accounts)
+        await work.store.journal.await_addresses([address for one in everybody for address in one.last_addresses])
         total.notices += await _mark_disputed_addresses(work, planned)
     # An account that has lost its address may have an heir, which must exist by then.
     for has_address in (True, False):

@@ -8,6 +8,7 @@ from typing import Final
 from sora.core.errors import Corrupt
 from sora.recovery.catalogue import layout
 from sora.recovery.catalogue.layout import PREFIX
+from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.objects import ObjectStore
 
 _WHOLE_MARK: Final = re.compile(rb"0|[0-9]+\.0")
@@ -29,6 +30,12 @@ async def list_catalogue_names(objects: ObjectStore) -> list[str]:
         async for name in _iterate_databases(objects)
         if await _has_catalogue(objects, name) and not await _has_objects(objects, name, "retired")
     ]
+
+
+async def list_earlier_catalogues(journal: JournalStore, objects: ObjectStore) -> list[str]:
+    """Return the catalogues of other databases than this one, which may have mail that it lacks."""
+    own = (await journal.read_catalogue_state())["name"]
+    return [name for name in await list_catalogue_names(objects) if name != own]
 
 
 async def read_mark(objects: ObjectStore, name: str) -> float | None:

@@ -1,4 +1,4 @@
-"""Restores single accounts from a backup's database into the live one, and changes no other account.
+"""Restores single accounts from another state of the database into the live one, and changes no other account.
 
 A message that the account still has, in any mailbox, is not added again. Lost mailboxes get their former UIDVALIDITY
 and UIDs, so that clients do not download messages again, unless they get new mail before they are complete.
@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from sora.core.address import find_released_address
-from sora.core.errors import AccountExists, NoSuchAccount, SoraError
+from sora.core.errors import AccountExists, MailboxExists, NoSuchAccount, NotPermitted, SoraError
 from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
@@ -72,6 +72,24 @@ class AccountRestoreResult:
     problems: list[str] = attrs.Factory(list)
     not_restored: list[str] = attrs.Factory(list)
     """The parts that an account which was created again has not got back."""
+
+
+@attrs.frozen
+class SharedPast:
+    """What the live account had too. In a merge of two timelines, that does not return: it was deleted on purpose."""
+
+    uids: Mapping[str, int]
+    """The highest UID that both had, by UIDVALIDITY."""
+    deletion_times: Mapping[MessageFingerprint, float]
+    """When the live account has deleted the messages that it can still restore."""
+    has_save_dates: bool
+    """Whether the source knows when its messages were saved."""
+
+    def has_message(self, mailbox: MailboxRow, row: FetchRow, fingerprint: MessageFingerprint) -> bool:
+        """Return whether the live account has had a message of the source since it was saved there."""
+        saved_at = row.save_date.timestamp() if row.save_date is not None and self.has_save_dates else 0.0
+        is_deleted = self.deletion_times.get(fingerprint, -1.0) >= saved_at
+        return is_deleted or row.uid <= self.uids.get(str(mailbox.uid_validity), 0)
 
 
 @attrs.frozen
@@ -144,15 +162,33 @@ class AccountRestore:
         else:
             account = await read_receiving_account(self._target, into)
         result.account = account.address
-        importer = MailboxImporter(
-            self._target.messages,
-            self._target.mailboxes,
-            self._appender,
-            account=account.id,
-            address=account.address,
+        if not result.created:
+            await self._add_scripts_and_contacts(former, account)
+        await self.restore_mail(former, account, result)
+        return result
+
+    def _make_importer(self, account: AccountRow) -> MailboxImporter:
+        target = self._target
+        return MailboxImporter(
+            target.messages, target.mailboxes, self._appender, account=account.id, address=account.address
         )
-        await self._add_scripts_and_contacts(former, account)
-        mailboxes = await self._find_missing(former, account, importer, result)
+
+    async def count_later_mail(self, former: AccountRow, account: AccountRow | None, past: SharedPast) -> int:
+        """Return how many messages `restore_mail` would add."""
+        if account is None:
+            return former.messages
+        mailboxes = await self._find_missing(former, account, AccountRestoreResult(former.address), past)
+        return sum(len(one.missing) for one in mailboxes)
+
+    async def restore_mail(
+        self, former: AccountRow, account: AccountRow, result: AccountRestoreResult, past: SharedPast | None = None
+    ) -> list[str]:
+        """Add the mailboxes and messages that an account lacks, and return remarks on mail that is in another place.
+
+        With a `past`, only later ones are added, and a mailbox with new readers has a private one beside it.
+        """
+        importer, remarks = self._make_importer(account), []
+        mailboxes = await self._find_missing(former, account, result, past)
         deleted = await self._target.recoveries.list_former_mailboxes(account.id)
         present = (await self._target.mailboxes.read_listing(account.id)).mailboxes
         existing = {row.id for row in present}
@@ -162,6 +198,8 @@ class AccountRestore:
         originals = {(one.row.id, one.row.uid_validity) for one in mailboxes}
         for one in mailboxes:
             mailbox = one.row
+            if past is not None and not one.missing and str(mailbox.uid_validity) in past.uids:
+                continue
             try:
                 # Not even the backup shows whether an inherited right was withdrawn before the loss.
                 row = await importer.find_or_create_mailbox(
@@ -171,10 +209,14 @@ class AccountRestore:
                 # An existing mailbox keeps its purpose: as a trash it would be emptied, with the user's own mail.
                 if row.id not in existing and mailbox.special_use is not None:
                     await importer.assign_special_uses({mailbox.special_use: row.name})
-                if one.missing:
-                    await check_no_new_readers(
-                        MailboxInStore(self._source, former, mailbox), MailboxInStore(self._target, account, row)
+                if one.missing and (
+                    private := await self._avoid_new_readers(former, mailbox, account, row, is_merge=past is not None)
+                ):
+                    remarks.append(
+                        f"{row.name} has more readers than it had later, so its later mail is in {private.name}"
                     )
+                    await self._restore_mailbox(importer, one, private, account, former, result, lost=None)
+                    continue
                 if row.uid_validity == mailbox.uid_validity:
                     was_lost = row.uid_next < mailbox.uid_next
                 else:
@@ -193,15 +235,29 @@ class AccountRestore:
                 if error.temporary:
                     raise
                 result.problems.append(f"{mailbox.name}: {error}")
-        return result
+        return remarks
+
+    async def _avoid_new_readers(
+        self, former: AccountRow, mailbox: MailboxRow, account: AccountRow, row: MailboxRow, *, is_merge: bool
+    ) -> MailboxRow | None:
+        """Return None if `row` may get the messages of `mailbox`, else a private one. Raises `NotPermitted`."""
+        target = row
+        while True:
+            try:
+                await check_no_new_readers(
+                    MailboxInStore(self._source, former, mailbox), MailboxInStore(self._target, account, target)
+                )
+                return None if target is row else target
+            except NotPermitted:
+                if not is_merge:
+                    raise
+            name = f"{target.name} (later)"
+            target = await self._make_importer(account).find_or_create_mailbox(name, subscribed=True, private=True)
 
     # ------------------------------------------------------------ the account
 
     async def _find_or_create_account(self, former: AccountRow, result: AccountRestoreResult) -> AccountRow:
-        """Return the live account. If it has to be created, it gets its former passwords, aliases and filter.
-
-        It is created together with a mailbox that marks it as unfinished, so that a repeated run completes it.
-        """
+        """Return the live account. If it has to be created, it gets its former passwords, aliases and filter."""
         live = await self._target.accounts.find_account(former.permanent_id)
         if live is not None and former.address not in (live.address, *live.aliases):
             is_restorable = live.status is AccountStatus.DELETED and not live.is_purged
@@ -209,31 +265,45 @@ class AccountRestore:
                 return await self._revive_account(former, live, result)
             _check_not_deleted(live)
             raise BackupFailed(f"{former.address} is called {live.address} now: name this address with --into")
-        digest = hashlib.sha256(f"{former.id} {former.created_at.timestamp()}".encode()).hexdigest()
-        marker = NewMailbox(f"Unfinished restore {digest[:12]}")
-        login = await self._source.accounts.find_login_account(former.address)
-        credentials = login.credentials if login is not None else ()
         try:
-            await self._target.accounts.create(
-                former.address,
-                None,
-                [marker] if former.address.startswith("(") else [NewMailbox(INBOX, subscribed=True), marker],
-                created_at=former.created_at,
-                permanent_id=former.permanent_id,
-            )
+            account = await self.create_account(former, former.address)
         except AccountExists as error:
-            if (account := await self._find_live_account(former)) is None:
+            if (found := await self._find_live_account(former)) is None:
                 raise BackupFailed(str(error)) from None
+            account = found
             _check_same_account(former, account)
             _check_not_deleted(account)
-            listing = await self._target.mailboxes.read_listing(account.id)
-            if all(row.name != marker.name for row in listing.mailboxes):
-                return account
-        result.created, result.not_restored = True, list_lost_parts(by_rebuild=False)
-        account = await self._target.accounts.read_account(former.address)
-        await self._restore_settings(former, account, credentials, result)
-        await self._target.mailboxes.delete(account.id, marker.name, IMPORT_ACTOR)
+        await self.finish_account(former, account, result)
         return account
+
+    async def create_account(self, former: AccountRow, address: str) -> AccountRow:
+        """Create an account with a mailbox that marks it as unfinished. Raises `AccountExists`."""
+        marker = _make_marker(former)
+        await self._target.accounts.create(
+            address,
+            None,
+            [marker] if address.startswith("(") else [NewMailbox(INBOX, subscribed=True), marker],
+            created_at=former.created_at,
+            permanent_id=former.permanent_id,
+        )
+        return await self._target.accounts.read_account(address)
+
+    async def mark_unfinished(self, former: AccountRow, account: AccountRow) -> None:
+        """Let `finish_account` treat an existing account as if it had just been created."""
+        with suppress(MailboxExists):
+            await self._target.mailboxes.create(account.id, _make_marker(former))
+
+    async def finish_account(self, former: AccountRow, account: AccountRow, result: AccountRestoreResult) -> bool:
+        """Give an unfinished account its passwords, aliases, filters and contacts. Returns False for another."""
+        marker, listing = _make_marker(former), await self._target.mailboxes.read_listing(account.id)
+        if all(row.name != marker.name for row in listing.mailboxes):
+            return False
+        result.created, result.not_restored = True, list_lost_parts(by_rebuild=False)
+        login = await self._source.accounts.find_login_account(former.address)
+        await self._restore_settings(former, account, login.credentials if login is not None else (), result)
+        await self._add_scripts_and_contacts(former, account)
+        await self._target.mailboxes.delete(account.id, marker.name, IMPORT_ACTOR)
+        return True
 
     async def _revive_account(self, former: AccountRow, live: AccountRow, result: AccountRestoreResult) -> AccountRow:
         """Bring back an account whose deletion has freed its address. No second account can have its permanent id."""
@@ -254,7 +324,7 @@ class AccountRestore:
         result: AccountRestoreResult,
     ) -> None:
         """Give a created account what it had besides its mail. Each step can be repeated."""
-        if former.status is not AccountStatus.ACTIVE:
+        if former.status is not AccountStatus.ACTIVE or account.address != former.address:
             await self._target.accounts.set_status(account.id, AccountStatus.SUSPENDED)
             result.suspended = True
         source, target = self._source, self._target
@@ -355,13 +425,13 @@ class AccountRestore:
     # ------------------------------------------------------------ messages
 
     async def _find_missing(
-        self, former: AccountRow, account: AccountRow, importer: MailboxImporter, result: AccountRestoreResult
+        self, former: AccountRow, account: AccountRow, result: AccountRestoreResult, past: SharedPast | None
     ) -> list[_FormerMailbox]:
         """Return the mailboxes of the backup, each with the messages that the account lacks."""
-        rows, present_by_mailbox = await self._read_present(account, importer)
+        rows, present_by_mailbox = await self._read_present(account, self._make_importer(account))
         names = {(row.id, row.uid_validity): row.name for row in rows}
         counts = {row.name: Counter(present_by_mailbox[row.id].values()) for row in rows}
-        mailboxes = []
+        mailboxes, shared = [], set()
         former_rows = (await self._source.mailboxes.read_listing(former.id)).mailboxes
         if _is_same_account(former, account):
             # A mailbox from an earlier restore has a new id, but its former UIDVALIDITY.
@@ -376,6 +446,8 @@ class AccountRestore:
                     result.problems.append(f"{mailbox.name}, UID {row.uid}: the backup has no body for it")
                 else:
                     one.messages[row.uid] = fingerprint
+                    if past is not None and past.has_message(mailbox, row, fingerprint):
+                        shared.add((mailbox.id, row.uid))
             one.missing[:] = _subtract_present(one, one.messages, counts.get(one.present_name, Counter()))
             mailboxes.append(one)
         # The remaining messages were moved or copied to these mailboxes after the backup.
@@ -383,6 +455,7 @@ class AccountRestore:
         for one in mailboxes:
             one.missing[:] = _subtract_present(one, one.missing, moved)
             result.present += len(one.messages) - len(one.missing)
+            one.missing[:] = [uid for uid in one.missing if (one.row.id, uid) not in shared]
         return mailboxes
 
     async def _read_present(
@@ -408,7 +481,9 @@ class AccountRestore:
         opened = await self._source.mailboxes.open(former.id, mailbox.name, claim_recent=False)
         uids = opened.columns.uids
         for start in range(0, len(uids), PAGE):
-            for row in await self._source.messages.fetch(mailbox.id, uids[start : start + PAGE], _LOCATION):
+            for row in await self._source.messages.fetch(
+                mailbox.id, uids[start : start + PAGE], _LOCATION | FetchWant.SAVE_DATE
+            ):
                 yield row
 
     async def _restore_mailbox(
@@ -492,6 +567,11 @@ async def read_receiving_account(store: MailStore, address: str) -> AccountRow:
         raise BackupFailed(f"--into needs an existing account, and no account has the address {address}") from None
     _check_not_deleted(account)
     return account
+
+
+def _make_marker(former: AccountRow) -> NewMailbox:
+    digest = hashlib.sha256(f"{former.id} {former.created_at.timestamp()}".encode()).hexdigest()
+    return NewMailbox(f"Unfinished restore {digest[:12]}")
 
 
 def _is_same_account(former: AccountRow, account: AccountRow) -> bool:

@@ -1,4 +1,4 @@
-"""Replaces the tables of a database by those of a dump, in one transaction. Everything here blocks.
+"""Replaces the tables of a database by those of a dump or of the journal, in one transaction. Everything here blocks.
 
 The tables are created by this program's own deltas, up to the version of the dump. The dump supplies only rows and the
 values of sequences, as data. The functions follow with the next migration.
@@ -7,9 +7,10 @@ values of sequences, as data. The functions follow with the next migration.
 import io
 import json
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager, suppress
 from datetime import UTC, datetime
+from enum import Enum, auto
 from importlib.resources import files
 from typing import Any, Final
 
@@ -17,12 +18,15 @@ import psycopg2
 from psycopg2 import sql
 
 from sora.mail.importing import MODSEQ_GAP, UNKNOWN_SKIPS, count_skipped_numbers
-from sora.recovery.backup.database_dump import READ_WARNINGS, UNFINISHED_KEY, WARNINGS_KEY, connect_to_database
+from sora.recovery.backup.database_dump import READ_SALT_KEY, READ_WARNINGS, WARNINGS_KEY, connect_to_database
 from sora.recovery.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
 from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.journal.content import JournalBlock, JournalHeader
+from sora.recovery.journal.listing import JournalPoint
+from sora.recovery.journal.replay import JournalReplay
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from sora.storage.postgres.mail.mailbox_rows import MAILBOX_COLUMNS
+from sora.storage.postgres.maintenance.journal import REHEARSAL_KEY, UNFINISHED_KEY
 from sora.storage.postgres.schema import definitions
 from sora.storage.postgres.schema.migrate import CREATE_VERSIONS, load_deltas
 
@@ -90,12 +94,9 @@ SELECT 3, format('ALTER TABLE %1$s DISABLE TRIGGER USER; TRUNCATE %1$s', oid::re
   FROM tables
 ORDER BY 1
 """
-# No node holds a lease any longer. The object store's catalogue is written again, because it may describe a later state
-# or be lost.
-_END: Final = """
-UPDATE leases SET until = now() WHERE until > now();
-DELETE FROM catalogued;
-"""
+# No node holds a lease any longer.
+_END: Final = "UPDATE leases SET until = now() WHERE until > now()"
+_BEGIN_REHEARSAL: Final = f"INSERT INTO keys VALUES ('{REHEARSAL_KEY}', '') ON CONFLICT DO NOTHING"  # noqa: S608  a constant
 _READ_SEQUENCES: Final = (
     "SELECT json_object_agg(sequencename, last_value)::text FROM pg_sequences WHERE schemaname = current_schema()"
 )
@@ -216,6 +217,16 @@ def _list_own_relations() -> set[str]:
     return {name for text in texts for name in _RELATION_NAME.findall(text)}
 
 
+class LoadPurpose(Enum):
+    """What a loaded database is for."""
+
+    SERVICE = auto()
+    """Clients may know later UIDs and modseqs, so these are skipped. It waits until it has taken the journal over."""
+    REHEARSAL = auto()
+    READING = auto()
+    """It is a temporary copy, which stays exactly as it was saved."""
+
+
 class DumpLoader:
     """Loads one dump. The methods raise `BackupFailed`; the database is then unchanged."""
 
@@ -228,6 +239,8 @@ class DumpLoader:
         self._former_numbers: tuple[str | None, str | None] = (None, None)
         self._deleted_numbers: str | None = None
         self._former_epoch = 0
+        self._former_salt_key: bytes | None = None
+        self._replay: JournalReplay
         self._former_safeguards: tuple[dict[str, str], list[str]] | None = None
         self._former_warnings: list[str] = []
         """Those of an interrupted restore, which nobody has seen."""
@@ -249,6 +262,7 @@ class DumpLoader:
             )
             (self._deleted_numbers,) = self._read_row(_READ_DELETED_NUMBERS) or (None,)
             (self._former_epoch,) = self._read_row("SELECT number FROM database_epoch") or (0,)
+            (self._former_salt_key,) = self._read_row(READ_SALT_KEY) or (None,)
             self._former_safeguards = self._read_safeguards()
             (self._former_warnings,) = self._read_row(READ_WARNINGS) or ([],)
             views = self._read_names(_VIEWS)
@@ -317,17 +331,17 @@ class DumpLoader:
         if self._kinds.get(table) not in ("r", "p"):
             self._skipped.add(table)
         elif table != _FUNCTIONS_TABLE:
-            self._add_unknown_columns(table, rows.columns)
+            self._add_unknown_columns(table, rows.columns, "text")
             columns = sql.SQL(", ").join(map(sql.Identifier, rows.columns))
             statement = sql.SQL("COPY {} ({}) FROM STDIN").format(sql.Identifier(table), columns)
             self._cursor.copy_expert(statement, io.BytesIO(rows.text), size=262_144)
 
-    def _add_unknown_columns(self, table: str, columns: tuple[str, ...]) -> None:
+    def _add_unknown_columns(self, table: str, columns: Sequence[str], kind: str) -> None:
         """Add the operator's own columns to a table until the commit, so that its rows can be loaded."""
         self._cursor.execute(sql.SQL("SELECT * FROM {} LIMIT 0").format(sql.Identifier(table)))
         for column in set(columns) - {table_column.name for table_column in self._cursor.description}:
             names = sql.Identifier(table), sql.Identifier(column)
-            self._cursor.execute(sql.SQL("ALTER TABLE {} ADD {} text").format(*names))
+            self._cursor.execute(sql.SQL("ALTER TABLE {} ADD {} {}").format(*names, sql.SQL(kind)))
             self._resumptions.append(sql.SQL("ALTER TABLE {} DROP {}").format(*names).as_string(self._cursor))
             self._skipped.add(f"{table}.{column}")
 
@@ -337,18 +351,38 @@ class DumpLoader:
             return
         self._cursor.execute("SELECT setval(%s, %s, %s)", (sequence.name, sequence.value, sequence.is_called))
 
-    def commit(self, moment: datetime, *, keeps_numbers: bool) -> None:
-        """Build the indexes, check the references and commit.
+    def begin_replay(self, base: JournalHeader, secret_key: bytes | None) -> None:
+        """Prepare the empty tables for a point of the journal."""
+        with _explain_errors():
+            for table, columns in base.columns.items():
+                # Every value in the binary format is a valid `bytea`.
+                self._add_unknown_columns(table, columns, "bytea")
+            self._replay = JournalReplay(self._cursor, base, secret_key)
 
-        Without `keeps_numbers`, the numbers that clients may have seen since `moment`, that of the dump, are skipped.
-        """
+    def write_blocks(self, header: JournalHeader, blocks: list[JournalBlock]) -> None:
+        """Load the next object of the point. Raises `JournalDamaged`."""
+        with _explain_errors():
+            self._replay.write_blocks(header, blocks)
+
+    def finish_replay(self, point: JournalPoint) -> None:
+        """Apply the segments of the point."""
+        with _explain_errors():
+            self._replay.finish(point, self._former_salt_key)
+
+    def commit(self, moment: datetime, purpose: LoadPurpose) -> None:
+        """Build the indexes, check the references and commit. `moment` is that of the saved state."""
+        keeps_numbers = purpose is LoadPurpose.READING
         with _explain_errors():
             if not keeps_numbers:
                 self._skip_numbers(count_skipped_numbers((datetime.now(UTC) - moment).total_seconds()))
-                self._cursor.execute(RENAME_CATALOGUE, {"moment": moment.timestamp()})
                 self._cursor.execute(_SET_KEY, (UNFINISHED_KEY, moment.isoformat()))
             for statement in (*reversed(self._resumptions), _END):
                 self._cursor.execute(statement)
+            if purpose is LoadPurpose.REHEARSAL:
+                self._cursor.execute(_BEGIN_REHEARSAL)
+                if "own_cell" in self._kinds:
+                    # A cell would need the real cell directory.
+                    self._cursor.execute("DELETE FROM own_cell")
             if keeps_numbers:
                 self._cursor.execute("INSERT INTO unbroken DEFAULT VALUES")
             elif "sessions" in self._kinds:
@@ -359,7 +393,7 @@ class DumpLoader:
                 if "provider_links" in self._kinds:
                     # In older schemas, the migration gives each account a new generation.
                     self._cursor.execute(_RAISE_GENERATIONS)
-            if "text_packs" in self._kinds:
+            if "text_packs" in self._kinds and not keeps_numbers:
                 # Backups leave out text packs. The job makes those again that the object store does not have.
                 self._cursor.execute("UPDATE text_packs SET needs_check = true")
             if not keeps_numbers:

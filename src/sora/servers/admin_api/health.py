@@ -11,6 +11,7 @@ from http import HTTPStatus
 import attrs
 
 from sora.core.errors import SoraError, Temporary
+from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.servers.admin_api.caller import AdministrationCaller, ConfiguredServer
 from sora.servers.http.operation import NoParameters, OperationList, path
 from sora.servers.http.problem import RequestProblem
@@ -44,6 +45,7 @@ class Component(Enum):
     JOBS = "jobs"
     RELAY = "relay"
     CERTIFICATES = "certificates"
+    JOURNAL = "journal"
     BACKUPS = "backups"
     DISK = "disk"
     REPLICATION = "replication"
@@ -138,6 +140,20 @@ async def _check_certificates(caller: AdministrationCaller) -> tuple[Status, str
     return Status.DEGRADED if is_late else Status.HEALTHY, f"that of {name} ends on {first:%Y-%m-%d}"
 
 
+async def _check_journal(caller: AdministrationCaller) -> tuple[Status, str]:
+    journal = caller.services.store.journal
+    record = await journal.read_record()
+    state, explanation = find_state(record), explain_state(record)
+    if state is DatabaseState.WAITING:
+        raise Temporary(f"all mail waits: {explanation}")
+    if explanation is not None:
+        return Status.DEGRADED, explanation
+    if not record.is_attended:
+        return Status.HEALTHY, "no node writes it"
+    lag = await journal.measure_lag()
+    return Status.DEGRADED if lag > LAG_MAX else Status.HEALTHY, f"it is {lag:,.0f} s behind"
+
+
 async def _check_backups(caller: AdministrationCaller) -> tuple[Status, str]:
     last = await caller.services.store.backups.last()
     if last is None:
@@ -202,6 +218,7 @@ _CHECKS: dict[Component, Callable[[AdministrationCaller], Awaitable[tuple[Status
     Component.JOBS: _check_jobs,
     Component.RELAY: _check_relay,
     Component.CERTIFICATES: _check_certificates,
+    Component.JOURNAL: _check_journal,
     Component.BACKUPS: _check_backups,
     Component.DISK: _check_disk,
     Component.REPLICATION: _check_replication,
@@ -227,7 +244,7 @@ def _make_timeout_error() -> Exception:
 
 @OPERATIONS.add("GET", "/health/overview", in_domain=False)
 async def get_health(caller: AdministrationCaller, command: NoParameters) -> Overview:
-    """Show the state of storage, replication, queues, certificates, backups, disk, user directory and cells."""
+    """Show the state of storage, replication, queues, certificates, journal, backups, disk, directory and cells."""
     from sora import __version__, aio
 
     storage = caller.services.storage

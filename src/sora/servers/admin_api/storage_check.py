@@ -73,7 +73,7 @@ def make_storage_check(caller: AdministrationCaller, *, contents: bool = False) 
         now=services.now,
         sealed=services.sealed,
         contents=contents,
-        origins=services.store.catalogue,
+        journal=services.store.journal,
     )
 
 
@@ -104,16 +104,11 @@ async def check_storage(caller: AdministrationCaller, command: CheckPart) -> Che
 @OPERATIONS.add("POST", "/check", in_domain=False)
 async def repair_storage(caller: AdministrationCaller, command: RepairPart) -> CheckedPart:
     """Check one part, and repair what can be repaired."""
-    from sora import aio
-    from sora.mail.rebuild.awaited_mail import check_no_mail_is_awaited, check_no_orphan_is_late
-
-    store, objects = caller.services.store, caller.services.storage.objects
-    if command.discard_orphans:
-        await check_no_mail_is_awaited(store, objects)
     check = make_storage_check(caller, contents=command.contents)
-    findings, position = await _check_part(caller, check, command)
     if command.discard_orphans:
-        await check_no_orphan_is_late(store, objects, aio.get_reactor(), check.orphans)
+        await caller.services.store.accounts.check_addresses()
+        await check.give_up_declined_mail()
+    findings, position = await _check_part(caller, check, command)
     mended = [(finding, await check.repair(finding, discard_orphans=command.discard_orphans)) for finding in findings]
     return _make_part_answer(check, mended, position)
 

@@ -10,6 +10,7 @@ and each directory is synced once. Files get their final name only when they are
 import errno
 import os
 import secrets
+import shutil
 import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Sequence
@@ -370,6 +371,11 @@ def _may_hold(folder: str, prefix: str, after: str) -> bool:
     if not (folder.startswith(prefix) or prefix.startswith(folder)):
         return False
     return folder > after or after.startswith(folder)
+
+
+def remove_label_files(path: Path) -> None:
+    """Delete the labels of the store in a directory, which name the owners of mail that may have been deleted."""
+    shutil.rmtree(path / _LABELS, ignore_errors=True)
 
 
 def _list_folder(path: Path) -> list[str]:

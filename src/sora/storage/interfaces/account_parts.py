@@ -80,6 +80,8 @@ class AccountPart(Enum):
 
 CELL_DATA: Final = ("the delivery trace", "the audit trail", "masters", "API keys", "certificates")
 """What belongs to a database and to no account. It stays behind in a move, and only a whole backup restores it."""
+SECRETS: Final = ("passwords", "second factors", "masters", "API keys", "certificates")
+"""What the journal restores only with the key of its secrets."""
 
 
 def list_lost_parts(*, by_rebuild: bool) -> list[str]:

@@ -24,7 +24,6 @@ from sora.storage.interfaces.api_keys import ApiKeyStore
 from sora.storage.interfaces.audit_trail import AuditTrail
 from sora.storage.interfaces.backups import Backups
 from sora.storage.interfaces.blobs import UploadedBlobs
-from sora.storage.interfaces.catalogue import CatalogueStore
 from sora.storage.interfaces.certificates import CertificateStore
 from sora.storage.interfaces.checks import CheckStore
 from sora.storage.interfaces.contacts import ContactStore
@@ -35,6 +34,7 @@ from sora.storage.interfaces.departures import Departures
 from sora.storage.interfaces.descriptions import DescriptionStore
 from sora.storage.interfaces.grants import GrantStore
 from sora.storage.interfaces.identities import IdentityStore
+from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.leases import LeaseStore
 from sora.storage.interfaces.mailbox_events import MailboxEventStore
 from sora.storage.interfaces.masters import MasterStore
@@ -502,7 +502,7 @@ class MailStore(TransactionalStore, Protocol):
     mailbox_events: MailboxEventStore
     recoveries: RecoveryStore
     deleted_mail: DeletedMailStore
-    catalogue: CatalogueStore
+    journal: JournalStore
     backups: Backups
     replication: ReplicationReader
     leases: LeaseStore

@@ -8,8 +8,6 @@ from sora.storage.packs import PackedBody, PackMember
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
-LABEL_MAX: Final = 1_400
-"""The greatest length of an object's label. S3 stores 2 KB of metadata, and sealing makes a label longer."""
 _PAGE_SIZE: Final = 1_000
 
 

@@ -35,7 +35,6 @@ from sora.storage.postgres.feed.forwarded_feed import ForwardedFeed
 from sora.storage.postgres.mail.annotations import PostgresAnnotations
 from sora.storage.postgres.mail.blobs import PostgresUploadedBlobs
 from sora.storage.postgres.mail.bodies import PostgresBodies
-from sora.storage.postgres.mail.catalogue import PostgresCatalogue
 from sora.storage.postgres.mail.deleted_mail import PostgresDeletedMail
 from sora.storage.postgres.mail.deliveries import PostgresDeliveries
 from sora.storage.postgres.mail.departures import PostgresDepartures
@@ -55,6 +54,7 @@ from sora.storage.postgres.mail.uploads import PostgresUploads
 from sora.storage.postgres.maintenance.backups import PostgresBackups
 from sora.storage.postgres.maintenance.certificates import PostgresCertificates
 from sora.storage.postgres.maintenance.consistency_checks import PostgresChecks
+from sora.storage.postgres.maintenance.journal import PostgresJournal
 from sora.storage.postgres.maintenance.leases import PostgresLeases
 from sora.storage.postgres.maintenance.replication import PostgresReplication
 from sora.storage.postgres.maintenance.stuck_items import PostgresStuckItems
@@ -158,12 +158,14 @@ class PostgresStore(MailStore):
         self.recoveries = PostgresRecovery(*parts)
         self.deleted_mail = PostgresDeletedMail(*parts)
         self.retention = PostgresRetention(*parts)
-        self.catalogue = PostgresCatalogue(*parts)
+        self.journal = PostgresJournal(*parts)
         self.backups = PostgresBackups(*parts)
         self.replication = PostgresReplication(self.database, settings, reactor)
         self.stuck_items = PostgresStuckItems(*parts)
         self.leases = PostgresLeases(*parts)
         self.certificates = PostgresCertificates(*parts)
+        self.is_rehearsal = False
+        """Whether `restore --rehearse` has made the database."""
         self.user_directory: Any = None
         """The `UserDirectory` that stands behind the lookups of accounts, if one is configured."""
 

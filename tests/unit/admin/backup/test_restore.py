@@ -9,11 +9,11 @@ from types import SimpleNamespace
 from typing import Any
 
 import attrs
+from sora.admin.backup.restore import ChosenBackup, RestoreRun, choose_backup, make_state_directory
 from twisted.trial import unittest
 
 from sora import aio
 from sora.admin.backup import restore
-from sora.admin.backup.restore import ChosenBackup, RestoreRun, choose_backup, make_state_directory
 from sora.config.model import Configuration
 from sora.config.storage import EmbeddedSection
 from sora.recovery.backup.database_dump import BackupHistory

@@ -3,13 +3,13 @@
 from datetime import timedelta
 from ipaddress import ip_address
 
+from sora.mail.catalogue import make_mark_key
 from twisted.internet.defer import succeed
 
 from sora.admin.configuration_check import RemarkSeverity
 from sora.admin.doctor.host_probe import WaitingMail
 from sora.admin.quickstart.self_test import TrialFailed
 from sora.admin.quickstart.sender_rewriting import REVERSE_MAP
-from sora.mail.catalogue import make_mark_key
 from sora.storage.interfaces.backups import BackupRecord
 from tests.unit.admin.doctor.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
 

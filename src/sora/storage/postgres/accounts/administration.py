@@ -147,15 +147,11 @@ WITH gone AS (
 )
 SELECT id FROM accounts WHERE id = %(account)s
 """)
-# A restore must know who had the address last, so the catalogue learns of this within a minute.
 _ADD_ALIAS: Final = SqlStatement("""
-WITH due AS (UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = %(account)s)
 INSERT INTO addresses (address, account_id, is_primary) SELECT %(address)s, id, false FROM accounts
  WHERE id = %(account)s RETURNING account_id
 """)
-# A rebuild must not give the address back, so the catalogue learns of this within a minute.
 _REMOVE_ALIAS: Final = SqlStatement("""
-WITH due AS (UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = %(account)s)
 DELETE FROM addresses WHERE address = %(address)s AND account_id = %(account)s AND NOT is_primary RETURNING address
 """)
 _RESTART_GRACE_PERIOD: Final = SqlStatement("""

@@ -16,7 +16,7 @@ from sora.storage.interfaces.cells import (
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.postgres.cells.own_cell import PASSWORD_ACCESS, OwnCell
 from sora.storage.postgres.connection.database_client import DatabaseClient
-from sora.storage.postgres.mail.catalogue import READ_RESTORED_MOMENT
+from sora.storage.postgres.maintenance.journal import READ_RESTORED_MOMENT
 from sora.storage.postgres.moves.leftovers import discard_owners_of_returned_domains
 from sora.storage.postgres.moves.marks import SourceMarks
 

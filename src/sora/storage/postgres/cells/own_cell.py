@@ -20,7 +20,7 @@ from sora.storage.postgres.connection.failures import translate_error
 from sora.storage.postgres.connection.opening import ConnectionOpener
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import format_integers
-from sora.storage.postgres.mail.catalogue import IS_ORIGINAL, READ_NEEDS_REVIEW
+from sora.storage.postgres.maintenance.journal import IS_CHECKED, IS_WAITING
 from sora.storage.postgres.rows import clean_text
 
 PAGE_SIZE: Final = 500
@@ -32,8 +32,8 @@ _BEFORE_ALL_IDS: Final = PermanentId("00000000-0000-0000-0000-000000000000")
 _IDENTITY: Final = "SELECT name, number FROM own_cell"
 _SET_IDENTITY: Final = "INSERT INTO own_cell (name, number) VALUES (%(name)s, %(number)s)"
 _IS_NOT_LOADED: Final = "SELECT FROM cell_comparison WHERE is_compared AND written_by = xmin::text"
-_IS_COMPARED: Final = f"{_IS_NOT_LOADED} AND epoch = current_epoch() AND {IS_ORIGINAL} IS NOT FALSE"
-_MAY_HAVE_OLD_ADDRESSES: Final = f"{READ_NEEDS_REVIEW} OR {IS_ORIGINAL} IS NOT TRUE AND NOT EXISTS ({_IS_COMPARED})"
+_IS_COMPARED: Final = f"{_IS_NOT_LOADED} AND epoch = current_epoch() AND {IS_CHECKED} IS NOT FALSE"
+_MAY_HAVE_OLD_ADDRESSES: Final = f"SELECT {IS_WAITING} OR {IS_CHECKED} IS NOT TRUE AND NOT EXISTS ({_IS_COMPARED})"
 _MARK_COMPARED: Final = "SELECT note_restore(); SELECT record_comparison(true)"
 _OBJECT_STORE: Final = "SELECT objects FROM own_cell"
 _SET_OBJECT_STORE: Final = "UPDATE own_cell SET objects = %(name)s"
@@ -228,7 +228,7 @@ class OwnCell:
         return bool(await self._database.fetch(_IS_COMPARED))
 
     async def may_have_old_addresses(self) -> bool:
-        """Return True from a possible restore until that is ruled out, or the addresses are reviewed."""
+        """Return True from a possible restore until that is ruled out, or the database is the writer again."""
         return bool((await self._database.fetch(_MAY_HAVE_OLD_ADDRESSES))[0][0])
 
     async def was_loaded(self) -> bool:

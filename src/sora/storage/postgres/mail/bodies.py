@@ -35,11 +35,6 @@ SELECT count(*), coalesce(sum(size), 0)::bigint,
   FROM staged_bodies
 """)
 _DISCARDED: Final = SqlStatement("DELETE FROM discarded_objects WHERE object_key = ANY (%(keys)s::text[])")
-LOCATION_COLUMNS: Final = """
-a.address, b.name, b.special_use, b.uid_validity, m.uid, m.internal_date, m.flags, coalesce(m.keywords, '{}'), m.trace,
-o.permanent_id::text, b.id
-"""
-"""The fields of `CatalogueLocation`, from an address `a`, a mailbox `b`, a message `m` and an account `o`."""
 _KEYS: Final = SqlStatement("SELECT id, object_key FROM bodies WHERE id = ANY (%(bodies)s::bigint[])")
 _WITHIN: Final = SqlStatement("""
 SELECT id, hash, size, object_key, stored FROM bodies

@@ -56,8 +56,6 @@ SELECT account_id FROM addresses AS a WHERE is_primary AND split_part(address, '
 """
 # Account 0 owns the deleted views.
 _CREATE_ACCOUNTS: Final = f"INSERT INTO accounts (id) SELECT unnest(0::bigint || {_ACCOUNTS}) ON CONFLICT DO NOTHING"
-# The catalogue may still describe an earlier stay of the accounts.
-_OUTDATE_RECORDS: Final = f"UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = ANY ({_ACCOUNTS})"
 # An owner of a domain's mailboxes that has left, or that only logs changes, makes way for the accounts that arrive.
 _REPLACED_OWNERS: Final = f"""
 SELECT a.account_id FROM unnest(%(domains)s::text[]) AS d
@@ -356,7 +354,7 @@ class TargetMarks(MoveMarks):
             former = {row[0] for row in await transaction.fetch(_TAKE_PERMANENT_IDS, values)}
             if unwanted := owners | former | (states.keys() - set(accounts)):
                 await self._discard(transaction, unwanted)
-            await transaction.fetch(f"{_CREATE_ACCOUNTS}; {_OUTDATE_RECORDS}", values)
+            await transaction.fetch(_CREATE_ACCOUNTS, values)
             await self._mark(transaction, accounts, "arriving")
 
         await self.database.transact(mark)

@@ -58,6 +58,8 @@ _BURIALS_DELTA: Final = 44
 """The delta that programs must know to read bulk tombstones, which are written only if older programs cannot start."""
 TEXT_PACKS_DELTA: Final = 65
 """The delta that programs must know to read summaries and text packs. The same rule applies."""
+JOURNAL_DELTA: Final = 92
+"""The delta with the tables of the journal."""
 _SHUT_OUT: Final = "UPDATE schema_version SET compat_version = version WHERE version = %(version)s"
 
 WAIT_MAX: Final = 120.0
@@ -186,9 +188,13 @@ async def _update_functions(
     change = definitions.make_update(functions, installed_functions, version=steps[-1].version, needed=needed)
     if change is not None:
         # Few starts get here.
+        from sora.storage.postgres.schema import journal_tables
         from sora.storage.postgres.schema.moved_tables import make_guards_sql
 
         sql, record = change
+        if steps[-1].version >= JOURNAL_DELTA:
+            tables = journal_tables.read_recorded_tables(await connection.query(journal_tables.DESCRIBE_TABLES))
+            sql += journal_tables.make_triggers_sql(tables)
         await _apply_step(connection, f"{sql}\n{make_guards_sql()}", definitions.RECORD, record)
 
 

@@ -164,6 +164,7 @@ LOCAL_TABLES: Final = (
     # Where this cell keeps bodies and their texts.
     *("staged_bodies", "discarded_objects", "text_packs", "packed_texts", "waiting_texts", "catalogued"),
     *("unlabelled_messages", "awaited_addresses", "stuck_items"),
+    *("journal_notes", "journal_position", "journal_watch", "unmerged_states"),
     # What has happened in this cell.
     *("deliveries", "audit_events", "master_uses", "api_calls", "backups", "directory_sync"),
     # The administration of this cell and its nodes.

@@ -19,8 +19,6 @@ BEGIN
     END IF;
     UPDATE addresses SET is_primary = false WHERE account_id = account AND is_primary AND address <> wanted;
     UPDATE addresses SET is_primary = true WHERE address = wanted AND NOT is_primary;
-    -- A rebuild must not take the next holder of the former address for this account.
-    UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = account;
     RETURN true;
 END $$;
 COMMENT ON FUNCTION make_address_primary IS
@@ -36,7 +34,6 @@ BEGIN
         RETURN false;
     END IF;
     PERFORM announce_names(account);
-    UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = account;
     RETURN true;
 END $$;
 COMMENT ON FUNCTION mark_given_up IS
@@ -47,7 +44,6 @@ CREATE OR REPLACE FUNCTION confirm_address(account bigint, name text) RETURNS vo
 BEGIN
     UPDATE addresses SET is_given_up = false, given_at = now() WHERE address = name AND account_id = account;
     PERFORM announce_names(account);
-    UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = account;
 END $$;
 COMMENT ON FUNCTION confirm_address IS 'Let an account keep an address that `mark_given_up` has marked.';
 
@@ -102,8 +98,6 @@ BEGIN
     UPDATE accounts SET status = wanted, deleted_at = CASE WHEN wanted = 'deleted' THEN coalesce(deleted_at, now()) END
      WHERE id = account;
     PERFORM announce_names(account);
-    -- A rebuild must not undo this, so the catalogue learns of it within a minute.
-    UPDATE catalogued SET looked_at = 'epoch' WHERE account_id = account;
     IF (had = 'deleted') <> (wanted = 'deleted') THEN
         PERFORM log_principal(domain_of(account), 'R' || account, CASE wanted WHEN 'deleted' THEN 'DELETE' ELSE 'INSERT' END);
         IF EXISTS (SELECT FROM grants AS g JOIN mailboxes AS b ON b.id = g.mailbox_id WHERE b.account_id = account) THEN

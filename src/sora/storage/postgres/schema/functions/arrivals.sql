@@ -304,15 +304,7 @@ BEGIN
         UPDATE bodies AS b SET condemned_at = now() WHERE b.id = ANY (new_body_ids) AND b.id <> ALL (used_body_ids);
     END IF;
 
-    -- Step 5: a label describes only a few messages that its body has when it is uploaded.
-    IF cardinality(new_body_ids) < cardinality(mailbox_ids) THEN
-        PERFORM note_unlabelled(
-            ARRAY(SELECT DISTINCT b.account_id FROM mailboxes AS b WHERE b.id = ANY (changed_mailbox_ids)),
-            ARRAY(SELECT u.id FROM unnest(used_body_ids) AS u (id)
-                   GROUP BY u.id HAVING count(*) > 1 OR u.id <> ALL (new_body_ids)));
-    END IF;
-
-    -- Step 6: tell other nodes. It is an assignment, because PERFORM would cost ten times as much.
+    -- Step 5: tell other nodes. It is an assignment, because PERFORM would cost ten times as much.
     ignored := announce(changed_mailbox_ids, changed_modseqs);
 END $$;
 COMMENT ON FUNCTION add_messages IS

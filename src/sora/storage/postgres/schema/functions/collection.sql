@@ -98,9 +98,6 @@ BEGIN
                 IF NOT FOUND THEN
                     UPDATE discarded_objects SET since = now()
                      WHERE object_key = ANY (ARRAY(SELECT object_key FROM uploaded_blobs WHERE account_id = account));
-                    INSERT INTO catalogued (account_id, looked_at, purged_id)
-                    SELECT id, 'epoch', permanent_id FROM accounts WHERE id = account
-                        ON CONFLICT (account_id) DO UPDATE SET looked_at = 'epoch', purged_id = excluded.purged_id;
                     DELETE FROM accounts WHERE id = account;
                 END IF;
             END IF;

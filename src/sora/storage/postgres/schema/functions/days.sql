@@ -7,6 +7,7 @@ DECLARE
     part text;
     ended text;
     dropped text[] := '{}';
+    deleted_count bigint;
 BEGIN
     -- One node does this at a time. The others need not wait, because nothing is left to do.
     IF NOT pg_try_advisory_xact_lock(hashtext('sora ' || divided)) THEN
@@ -35,6 +36,10 @@ BEGIN
         dropped := dropped || ended;
     END LOOP;
     EXECUTE format('DELETE FROM %I WHERE at < $1', divided || '_other') USING now() - make_interval(secs => kept);
+    GET DIAGNOSTICS deleted_count = ROW_COUNT;
+    IF deleted_count > 0 OR cardinality(dropped) > 0 THEN
+        INSERT INTO journal_notes (relation) VALUES ('expired ' || divided);
+    END IF;
     RETURN QUERY SELECT unnest(dropped);
 EXCEPTION WHEN lock_not_available THEN
     -- A backup reads the table. All writers would wait in line behind this function, and the next run is soon enough.

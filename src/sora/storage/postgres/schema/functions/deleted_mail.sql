@@ -410,8 +410,6 @@ BEGIN
            t.thread_id, t.internal_date, t.size, t.flags & ~8,
            CASE WHEN t.keywords IS NOT NULL THEN spell_keywords(merged, t.keywords) END, t.trace
       FROM tombstones AS t WHERE t.ctid = ANY (total.places) ORDER BY t.uid;
-    PERFORM note_unlabelled(ARRAY[target.account_id], array_agg(t.body_id))
-       FROM tombstones AS t WHERE t.ctid = ANY (total.places);
     UPDATE mailboxes AS u SET uid_next = u.uid_next + total.n, highest_modseq = fresh, messages = u.messages + total.n,
            unseen = u.unseen + total.unseen, recent = u.recent + total.n, size = u.size + total.size, keywords = merged
      WHERE u.id = target_id;

@@ -89,3 +89,9 @@ BEGIN
 END $$;
 COMMENT ON FUNCTION keep_member_copy IS
     'Keep earlier programs from claiming the copy for members of a forward, which they would hand to the relay.';
+
+CREATE OR REPLACE FUNCTION next_catalogued(age double precision, step integer)
+RETURNS TABLE (account_id bigint, address text, state text, noted text) LANGUAGE sql AS $$
+    SELECT 0::bigint, '', '', '' WHERE false
+$$;
+COMMENT ON FUNCTION next_catalogued IS 'Give earlier programs no account for their catalogue, which the journal replaces.';

@@ -71,7 +71,7 @@ BEGIN
            coalesce(sum((flags & 1 = 0)::integer), 0) AS unseen, coalesce(sum((flags & 8 <> 0)::integer), 0) AS deleted,
            coalesce(sum(size), 0) AS size, coalesce(sum(size) FILTER (WHERE flags & 8 <> 0), 0) AS deleted_size,
            coalesce(sum((uid >= source.recent_from)::integer), 0) AS recent, bool_or(keywords IS NOT NULL) AS worded,
-           array_agg(body_id) AS bodies, max(uid) AS last_uid
+           max(uid) AS last_uid
       INTO total FROM messages WHERE ctid = ANY (find_message_rows(source_id, runs));
     uid_validity := target.uid_validity;
     source_octets := total.octets;
@@ -134,15 +134,6 @@ BEGIN
                internal_date, size, flags,
                CASE WHEN keywords IS NOT NULL THEN spell_keywords(merged, keywords) END, trace
           FROM messages WHERE ctid = ANY (total.places) ORDER BY uid;
-    END IF;
-
-    IF NOT moving OR source.account_id <> target.account_id THEN
-        PERFORM note_unlabelled(ARRAY[target.account_id], total.bodies);
-    END IF;
-    -- A label that is not written yet may have room only for the copies.
-    IF NOT moving AND source.account_id <> target.account_id THEN
-        PERFORM note_unlabelled(ARRAY[source.account_id],
-                                ARRAY(SELECT s.body_id FROM staged_bodies AS s WHERE s.body_id = ANY (total.bodies)));
     END IF;
 
     IF source.account_id = target.account_id THEN

@@ -1,1 +1,0 @@
-"""Rebuilds the database from the object store."""

@@ -1,1 +1,0 @@
-"""Reads what the object store knows of a lost time, for restores, rebuilds and a server that starts after one."""

@@ -1,0 +1,122 @@
+"""The content of bases, segments and parts: one Zstandard frame with a checksum, and in it a series of blocks.
+
+    block: length of the title (2) | length of the data (4) | title: KIND TABLE | data
+
+A base or segment begins with a block of the kind `header`. Rows are in PostgreSQL's binary format for COPY, without its
+header and trailer. They are only ever loaded as data. Everything here may block for the size of a part.
+"""
+
+import json
+import struct
+from collections.abc import Iterable
+from enum import Enum
+from typing import Any, Final
+
+import attrs
+import zstandard
+
+from sora.core.errors import Corrupt
+
+FORMAT: Final = 1
+PART_SIZE: Final = 4_194_304
+"""Octets of rows, before compression, from which a part is stored."""
+COPY_HEADER: Final = b"PGCOPY\n\xff\r\n\0" + bytes(8)
+COPY_TRAILER: Final = b"\xff\xff"
+_LENGTHS: Final = struct.Struct(">HI")
+_INFLATED_MAX: Final = 2**31
+"""PostgreSQL has no larger row."""
+_LEVEL: Final = -3
+"""Most octets of segments are bodies that wait for their upload. Level 1 would take three times as long for them."""
+
+
+class BlockKind(Enum):
+    """What a block has."""
+
+    HEADER = "header"
+    KEYS = "keys"
+    """The keys whose rows a segment replaces. A key without rows was deleted."""
+    ROWS = "rows"
+    SEALED = "sealed"
+    """Encrypted rows of a secret table."""
+    CLEAR = "clear"
+    """What is left of these rows without their secrets."""
+
+
+@attrs.frozen
+class JournalBlock:
+    """Some keys or rows of a table."""
+
+    kind: BlockKind
+    table: str
+    data: bytes = attrs.field(repr=False)
+
+
+@attrs.frozen(kw_only=True)
+class JournalHeader:
+    """What a base or a segment says about itself."""
+
+    key: str
+    """The key of its object."""
+    database: str
+    """The random name that a database shares with its copies and backups."""
+    cell: str
+    version: int
+    """The version of the schema."""
+    secret_key: str
+    """The id of the key of its secret rows."""
+    sequences: dict[str, int]
+    columns: dict[str, list[str]] = attrs.Factory(dict)
+    """In a base: the columns of each table. All segments of its timeline have the same."""
+    expired: dict[str, str] = attrs.Factory(dict)
+    """The daily tables whose old rows were dropped, each with the time of its oldest remaining row."""
+    changes_access: bool = False
+    """Whether a segment changes more than mail: accounts, addresses, passwords or rights."""
+    known: dict[str, dict[str, int]] | None = None
+    """In the base of a replaced database that was not the writer: its `KnownUids`."""
+    parts: list[tuple[str, str]] = attrs.Factory(list)
+    """The key and the BLAKE3 hash of each part, in their order. The object's own blocks follow them."""
+
+
+def encode_blocks(blocks: Iterable[JournalBlock], header: JournalHeader | None = None) -> bytes:
+    """Return the content of a part or, with a header, of a base or segment."""
+    if header is not None:
+        values = attrs.asdict(header) | {"format": FORMAT}
+        blocks = [JournalBlock(BlockKind.HEADER, "", json.dumps(values).encode()), *blocks]
+    pieces = []
+    for block in blocks:
+        title = f"{block.kind.value} {block.table}".encode()
+        pieces += [_LENGTHS.pack(len(title), len(block.data)), title, block.data]
+    return zstandard.ZstdCompressor(level=_LEVEL, write_checksum=True).compress(b"".join(pieces))
+
+
+def decode_blocks(packed: bytes) -> list[JournalBlock]:
+    """Return the blocks of an object. Raises `Corrupt`."""
+    blocks, start = [], 0
+    try:
+        if not 0 <= zstandard.frame_content_size(packed) <= _INFLATED_MAX:
+            raise ValueError("its size")
+        data = zstandard.ZstdDecompressor().decompress(packed)
+        while start < len(data):
+            title_size, size = _LENGTHS.unpack_from(data, start)
+            middle = start + _LENGTHS.size + title_size
+            kind, _, table = data[middle - title_size : middle].decode().partition(" ")
+            blocks.append(JournalBlock(BlockKind(kind), table, data[middle : middle + size]))
+            start = middle + size
+    except (zstandard.ZstdError, struct.error, ValueError):
+        raise Corrupt("is damaged") from None
+    return blocks
+
+
+def decode_entry(key: str, packed: bytes) -> tuple[JournalHeader, list[JournalBlock]]:
+    """Return the header and the other blocks of the base or segment with a key. Raises `Corrupt`."""
+    try:
+        first, *blocks = decode_blocks(packed)
+        values: dict[str, Any] = json.loads(first.data)
+        if values["format"] != FORMAT:
+            raise Corrupt("was written by a newer version of sora")
+        header = JournalHeader(**{name: values[name] for name in attrs.fields_dict(JournalHeader)})
+    except (KeyError, RecursionError, TypeError, ValueError):
+        raise Corrupt("is damaged") from None
+    if header.key != key:
+        raise Corrupt("has the content of another object")
+    return header, blocks

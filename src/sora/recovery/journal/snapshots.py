@@ -1,0 +1,318 @@
+"""Reads the rows for a segment or a base from one snapshot of the database. Everything here blocks.
+
+Each snapshot is taken while `journal_position` is locked, so snapshots have the order of their numbers. The position of
+a segment is committed before the segment is stored. So every copy of the database that knows the position also has all
+that the segment has, and a database that does not know it was set back.
+"""
+
+# ruff: noqa: S608  the pieces are constants, and names from PostgreSQL's catalog
+
+import os
+import socket
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from typing import Any, Final
+
+import attrs
+import psycopg2
+from blake3 import blake3
+
+from sora.core.errors import Busy, DatabaseUnavailable
+from sora.recovery.backup.database_dump import connect_to_database
+from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.journal import content
+from sora.recovery.journal.content import BlockKind, JournalBlock, JournalHeader
+from sora.recovery.journal.names import PARTS_PREFIX, BaseName, JournalPosition, SegmentName
+from sora.recovery.journal.secret_keys import SEALED_ROWS_NAME, derive_secret_key, name_key
+from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.connection.statement import quote_identifier
+from sora.storage.postgres.schema import journal_tables
+from sora.storage.postgres.schema.journal_tables import DAILY_TABLES, EVERYTHING, SECRET_TABLES, RecordedTable
+from sora.storage.postgres.schema.migrate import load_deltas
+from sora.storage.seal import KeyRing, seal_object
+
+_ACCESS_TABLES: Final = frozenset(
+    (
+        *("accounts", "addresses", "forwards", "holds", "move_marks", "administrators", "provider_links"),
+        *("grants", "groups", "group_members", "second_factor_domains", "passwordless_domains"),
+        *("masters", "api_keys", "second_factor_keys"),
+    )
+)
+_CREDENTIAL_TABLES: Final = ("secrets", "second_factors")
+"""Each use changes their rows. Only a row that is gone takes access away."""
+_ATTEMPTS_MAX: Final = 100
+
+# A node that hangs must not keep the others from writing.
+_BEGIN: Final = """
+SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;
+SET LOCAL lock_timeout = '5s'; SET LOCAL jit = off; SET LOCAL idle_in_transaction_session_timeout = '{patience}'
+"""
+_LOCK: Final = "LOCK journal_position IN EXCLUSIVE MODE"
+_FACTS: Final = """
+SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_version),
+       (SELECT max(version) FROM schema_functions), (SELECT encode(value, 'hex') FROM keys WHERE name = 'catalogue'),
+       (SELECT value FROM keys WHERE name = 'scram salts'), coalesce((SELECT name FROM own_cell), ''),
+       position, timeline, layout, coalesce(weight, 0), coalesce(cardinality(attempts) > 0, false),
+       ARRAY(SELECT DISTINCT relation FROM journal_notes)
+  FROM (SELECT) AS one LEFT JOIN journal_position ON true
+"""
+_SEQUENCES: Final = """
+SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = current_schema() AND last_value IS NOT NULL
+"""
+_ADD_ATTEMPT: Final = f"""
+INSERT INTO journal_position DEFAULT VALUES ON CONFLICT DO NOTHING;
+UPDATE journal_position
+   SET number = number + 1,
+       attempts = attempts[cardinality(attempts) - {_ATTEMPTS_MAX}:] || (number + 1 || '-' || %(token)s);
+UPDATE journal_notes SET cut = (SELECT number FROM journal_position) WHERE cut IS NULL;
+SELECT number FROM journal_position
+"""
+
+
+@attrs.frozen
+class _Snapshot:
+    """The values of `_FACTS`, and the recorded tables."""
+
+    moment: float
+    version: int
+    functions_version: int
+    database: str
+    salt_key: bytes = attrs.field(converter=bytes, repr=False)
+    cell: str
+    position: str | None
+    timeline: str | None
+    stored_layout: str | None
+    weight: int
+    has_attempts: bool
+    noted: list[str]
+    tables: list[RecordedTable]
+
+    @property
+    def secret_key(self) -> bytes:
+        return derive_secret_key(self.salt_key)
+
+    @property
+    def layout(self) -> str:
+        """A text that changes when segments no longer fit the earlier bases."""
+        facts = (self.version, self.functions_version, self.database, name_key(self.secret_key), self.tables)
+        return blake3(repr(facts).encode()).hexdigest(16)
+
+    @property
+    def needs_timeline(self) -> bool:
+        return self.position is None or self.layout != self.stored_layout or EVERYTHING in self.noted
+
+
+@attrs.frozen
+class ReadEntry:
+    """A base or a segment whose parts are stored, and whose own object is not yet."""
+
+    data: bytes = attrs.field(repr=False)
+    size: int
+    """The octets of that object and of all parts."""
+    secret_key: bytes = attrs.field(repr=False)
+    layout: str
+
+
+@attrs.frozen
+class BaseSnapshot:
+    """A base whose snapshot is taken."""
+
+    name: BaseName
+    timeline: str
+    weight: int
+
+
+class _BlockSink:
+    """Collects the output of COPY statements in blocks, and stores a part whenever they are large enough."""
+
+    def __init__(self, number: int, secret_key: bytes, store_part: Callable[[str, bytes], None]) -> None:
+        self.blocks: list[JournalBlock] = []
+        self.parts: list[tuple[str, str]] = []
+        self.stored_size = 0
+        self.collected_size = 0
+        self._number = number
+        self._ring = KeyRing([secret_key])
+        self._store_part = store_part
+        self._title = (BlockKind.ROWS, "")
+        self._rows: list[bytes] = []
+        self._next_part = content.PART_SIZE
+        self._is_first = True
+
+    def copy_rows(self, cursor: Any, kind: BlockKind, table: str, query: str) -> int:
+        """Add the rows of a query, and return their number."""
+        self._title, self._is_first = (kind, table), True
+        cursor.copy_expert(f"COPY ({query}) TO STDOUT (FORMAT binary)", self)
+        self._end_block()
+        return int(cursor.rowcount)
+
+    def write(self, row: bytes) -> None:
+        """psycopg2 calls this with each row. The first one follows the header, and the trailer comes alone."""
+        if self._is_first:
+            row, self._is_first = row.removeprefix(content.COPY_HEADER), False
+        if row == content.COPY_TRAILER:
+            return
+        self._rows.append(row)
+        self.collected_size += len(row)
+        if self.collected_size >= self._next_part:
+            self._end_block()
+            key, data = JournalPosition(self._number).make_key(PARTS_PREFIX), content.encode_blocks(self.blocks)
+            self._store_part(key, data)
+            self.parts.append((key, blake3(data).hexdigest()))
+            self.stored_size += len(data)
+            self.blocks, self._next_part = [], self.collected_size + content.PART_SIZE
+
+    def _end_block(self) -> None:
+        if self._rows:
+            data, self._rows = b"".join(self._rows), []
+            if self._title[0] is BlockKind.SEALED:
+                data = seal_object(self._ring, SEALED_ROWS_NAME, data)
+            self.blocks.append(JournalBlock(*self._title, data))
+
+
+class SnapshotReader:
+    """One connection to the primary. Methods raise `DatabaseUnavailable`, `Busy` and the errors of `store_part`."""
+
+    def __init__(self, settings: DatabaseSettings, store_part: Callable[[str, bytes], None]) -> None:
+        self._settings = settings
+        self._store_part = store_part
+        self._connection: Any = None
+        self._socket: socket.socket | None = None
+        self._is_aborted = False
+        self._snapshot: _Snapshot
+        self._sink: _BlockSink | None = None
+
+    @property
+    def progress(self) -> object:
+        """A value that changes while rows arrive. Any thread may read it."""
+        return self._sink and self._sink.collected_size
+
+    def abort(self) -> None:
+        """End the connection at once, and with it a running method. Any thread may call this."""
+        self._is_aborted = True
+        if self._socket is not None:
+            with suppress(OSError), self._socket:
+                self._socket.shutdown(socket.SHUT_RDWR)
+
+    @contextmanager
+    def _use_connection(self) -> Iterator[Any]:
+        try:
+            if self._connection is None:
+                self._connection = connect_to_database(self._settings)
+                self._socket = socket.socket(fileno=os.dup(self._connection.fileno()))
+            if self._is_aborted:
+                self.abort()
+            yield self._connection.cursor()
+        except (psycopg2.errors.LockNotAvailable, psycopg2.errors.SerializationFailure):
+            raise Busy("another node writes the journal, or the schema is being changed") from None
+        except (psycopg2.Error, BackupFailed) as error:
+            raise DatabaseUnavailable(f"the journal cannot read the database: {str(error).strip()}") from None
+
+    def _take_snapshot(self, cursor: Any) -> _Snapshot:
+        cursor.execute(_FACTS)
+        facts = cursor.fetchone()
+        cursor.execute(journal_tables.DESCRIBE_TABLES)
+        snapshot = self._snapshot = _Snapshot(*facts, journal_tables.read_recorded_tables(cursor.fetchall()))  # type: ignore[call-arg]
+        if snapshot.version > load_deltas()[-1].version:
+            raise Busy("the database has a newer schema, so only upgraded nodes write the journal")
+        return snapshot
+
+    def _copy_table(self, cursor: Any, sink: _BlockSink, table: RecordedTable, rows: str) -> int:
+        """Add the rows of a table, which are called `rows` in SQL, and return their number."""
+        query = f"SELECT {table.column_names} FROM {rows}"
+        if (clear := SECRET_TABLES.get(table.name)) is None:
+            return sink.copy_rows(cursor, BlockKind.ROWS, table.name, query)
+        values = (
+            f"({clear.replaced[name]})::{kind}" if name in clear.replaced else quote_identifier(name)
+            for name, kind in table.columns
+        )
+        sink.copy_rows(
+            cursor, BlockKind.CLEAR, table.name, f"SELECT {', '.join(values)} FROM {rows} WHERE {clear.condition}"
+        )
+        return sink.copy_rows(cursor, BlockKind.SEALED, table.name, query)
+
+    def _finish_entry(self, cursor: Any, sink: _BlockSink, key: str, **fields: Any) -> ReadEntry:
+        cursor.execute(_SEQUENCES)
+        snapshot = self._snapshot
+        header = JournalHeader(
+            key=key,
+            database=snapshot.database,
+            cell=snapshot.cell,
+            version=snapshot.version,
+            secret_key=name_key(snapshot.secret_key),
+            sequences=dict(cursor.fetchall()),
+            parts=sink.parts,
+            **fields,
+        )
+        self._connection.commit()
+        data, self._sink = content.encode_blocks(sink.blocks, header), None
+        return ReadEntry(data, len(data) + sink.stored_size, snapshot.secret_key, snapshot.layout)
+
+    # ------------------------------------------------------------ segments
+
+    def read_segment(self) -> tuple[SegmentName, ReadEntry] | None:
+        """Return the next segment, which the database then has as its last attempt; None if nothing has changed."""
+        with self._use_connection() as cursor:
+            cursor.execute(f"{_BEGIN.format(patience='2min')}; {_LOCK}")
+            snapshot = self._take_snapshot(cursor)
+            if not (snapshot.noted or snapshot.needs_timeline):
+                self._connection.rollback()
+                return None
+            position = JournalPosition(0)
+            cursor.execute(_ADD_ATTEMPT, {"token": position.token})
+            position = attrs.evolve(position, number=cursor.fetchone()[0])
+            after = None if snapshot.needs_timeline else JournalPosition.parse(snapshot.position or "")
+            name = SegmentName(position, after, snapshot.moment)
+            sink = self._sink = _BlockSink(position.number, snapshot.secret_key, self._store_part)
+            fields = {} if after is None else self._copy_noted_rows(cursor, sink)
+            return name, self._finish_entry(cursor, sink, name.key, **fields)
+
+    def _copy_noted_rows(self, cursor: Any, sink: _BlockSink) -> dict[str, Any]:
+        """Add the noted keys and their rows, and return the fields of the header that describe them."""
+        noted, expired = self._snapshot.noted, {}
+        changes_access = not _ACCESS_TABLES.isdisjoint(noted)
+        for table in (table for table in self._snapshot.tables if table.name in noted):
+            keys = table.select_noted_keys()
+            key_count = sink.copy_rows(cursor, BlockKind.KEYS, table.name, keys)
+            # `OFFSET 0` makes the planner look up each key, however small it believes the table to be.
+            matches = f"({table.key_values}) = ({', '.join(f'k.{name}' for name in table.key_names)})"
+            rows = (
+                f"(SELECT r.* FROM ({keys}) AS k, LATERAL (SELECT * FROM {table.name} WHERE {matches} OFFSET 0) AS r)"
+            )
+            row_count = self._copy_table(cursor, sink, table, f"{rows} AS t")
+            changes_access |= table.name in _CREDENTIAL_TABLES and row_count != key_count
+        for name in (name for name in DAILY_TABLES if f"expired {name}" in noted):
+            cursor.execute(f"SELECT coalesce(min(at), 'infinity')::text FROM {name}")
+            (expired[name],) = cursor.fetchone()
+        return {"expired": expired, "changes_access": changes_access}
+
+    # ------------------------------------------------------------ bases
+
+    def begin_base(self, position: JournalPosition | None = None) -> BaseSnapshot | None:
+        """Take the snapshot for a base at the last segment, or at a `position` outside the chain of segments.
+
+        Returns None if a segment must be stored first. Further segments may be stored while `read_base` runs.
+        """
+        with self._use_connection() as cursor:
+            cursor.execute(journal_tables.DESCRIBE_TABLES)
+            tables = ", ".join(table.name for table in journal_tables.read_recorded_tables(cursor.fetchall()))
+            self._connection.commit()
+            # The locks precede the snapshot, so that no table is rewritten or truncated after it.
+            cursor.execute(f"{_BEGIN.format(patience='10min')}; LOCK {tables} IN ACCESS SHARE MODE")
+            cursor.execute(f"SAVEPOINT locked; {_LOCK}")
+            snapshot = self._take_snapshot(cursor)
+            cursor.execute("ROLLBACK TO locked")
+            if position is None and (snapshot.needs_timeline or snapshot.has_attempts):
+                self._connection.rollback()
+                return None
+            name = BaseName(position or JournalPosition.parse(snapshot.position or ""), snapshot.moment)
+            return BaseSnapshot(name, snapshot.timeline or "", snapshot.weight)
+
+    def read_base(self, name: BaseName, known: dict[str, dict[str, int]] | None = None) -> ReadEntry:
+        """Return all rows in the snapshot of `begin_base`."""
+        with self._use_connection() as cursor:
+            tables = self._snapshot.tables
+            sink = self._sink = _BlockSink(name.position.number, self._snapshot.secret_key, self._store_part)
+            for table in tables:
+                self._copy_table(cursor, sink, table, table.name)
+            columns = {table.name: [column for column, _ in table.columns] for table in tables}
+            return self._finish_entry(cursor, sink, name.key, columns=columns, known=known)

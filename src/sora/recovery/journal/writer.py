@@ -1,0 +1,173 @@
+"""Stores segments and bases. Servers and restores both use this, and several nodes may do so at the same time."""
+
+from collections.abc import Callable, Sequence
+from typing import Any, Final, TypeVar
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import LoopingCall
+from twisted.internet.threads import blockingCallFromThread
+
+from sora import aio
+from sora.aio import Reactor
+from sora.core.errors import Busy, DatabaseUnavailable, Temporary
+from sora.recovery.backup.database_dump import pin_primary
+from sora.recovery.journal.fence import JournalFence
+from sora.recovery.journal.names import JournalPosition
+from sora.recovery.journal.secret_keys import store_secret_key
+from sora.recovery.journal.snapshots import BaseSnapshot, ReadEntry, SnapshotReader
+from sora.recovery.states import Activity, explain_state, find_state, is_allowed
+from sora.storage.held_lease import hold_lease
+from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.postgres.store import PostgresStore
+
+T = TypeVar("T")
+_SILENCE_MAX: Final = 60.0
+"""Seconds without a row after which a database counts as frozen."""
+_SEGMENT_WEIGHT_MIN: Final = 65_536
+"""Replaying a segment costs at least as much as loading so many octets of a base."""
+_LEASE_SECONDS: Final = 5.0
+"""The lease only keeps nodes from wasting work. A segment is right without it."""
+_ATTEMPT_PAUSE: Final = 0.25
+_ATTEMPTS_MAX: Final = 120
+
+
+class NotTheWriter(Temporary):
+    """The state of the database does not allow it to write the journal."""
+
+    code = Temporary.code
+
+
+class JournalWriter:
+    """Writes the journal of one database. Methods raise `Busy`, `NotTheWriter` and the errors of both stores."""
+
+    def __init__(
+        self, store: PostgresStore, objects: ObjectStore, reactor: Reactor, *, operator_keys: Sequence[bytes]
+    ) -> None:
+        """The key of the secret rows is stored encrypted with each of the `operator_keys`."""
+        self._store = store
+        self._objects = objects
+        self._reactor = reactor
+        self._operator_keys = operator_keys
+        self._fence = JournalFence(store, objects)
+        self._segment_reader: SnapshotReader | None = None
+        self._stored_secret_key = b""
+
+    def close(self) -> None:
+        """Close the connection that reads segments. The next segment opens another."""
+        if self._segment_reader is not None:
+            self._segment_reader.abort()
+            self._segment_reader = None
+
+    async def write_segment(self) -> None:
+        """Store all that has changed as the next segment, which begins a timeline if one is needed."""
+        record = await self._fence.check()
+        if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
+            raise NotTheWriter(explain_state(record) or "")
+        async with hold_lease(self._store.leases, "journal", seconds=_LEASE_SECONDS, clock=self._reactor) as lease:
+            if lease is None:
+                raise Busy("another node is writing a segment")
+            await self._store_segment()
+
+    async def _store_segment(self) -> None:
+        reader = self._segment_reader = self._segment_reader or await self._open_reader()
+        try:
+            if (read := await self._run(reader, reader.read_segment)) is None:
+                return
+            name, entry = read
+            if str(name.position) not in (await self._store.journal.read_record()).attempts:
+                raise DatabaseUnavailable("the journal has read from a database that is no longer the primary")
+        except BaseException:
+            self.close()
+            raise
+        await self._store_entry(name.key, entry)
+        if (record := await self._fence.check()).hold is not None:
+            await self._objects.delete([name.key])
+            raise NotTheWriter(record.hold)
+        weight = max(entry.size, _SEGMENT_WEIGHT_MIN)
+        if not await self._store.journal.confirm_segment(
+            str(name.position), layout=entry.layout, weight=weight, is_start=name.after is None
+        ):
+            raise Busy("another node has begun a later segment")
+
+    async def begin_base(self) -> "Deferred[None] | None":
+        """Take the snapshot for a base, and return its storing. None: a segment must be stored first."""
+        reader = await self._open_reader()
+        try:
+            snapshot = await self._run(reader, reader.begin_base)
+        except BaseException:
+            reader.abort()
+            raise
+        if snapshot is None:
+            reader.abort()
+            return None
+        return aio.start(self._store_base(reader, snapshot))
+
+    async def _store_base(self, reader: SnapshotReader, snapshot: BaseSnapshot) -> None:
+        try:
+            entry = await self._run(reader, reader.read_base, snapshot.name)
+        finally:
+            reader.abort()
+        self._stored_secret_key = b""
+        await self._store_entry(snapshot.name.key, entry)
+        await self._store.journal.record_base(snapshot.timeline, size=entry.size, weight=snapshot.weight)
+
+    async def write_everything(self) -> None:
+        """Store a segment, and a base if the timeline lacks one, so that the journal can restore the present state."""
+        for attempt in range(_ATTEMPTS_MAX, -1, -1):
+            try:
+                await self.write_segment()
+                if not (await self._store.journal.read_record()).has_base and (storing := await self.begin_base()):
+                    await storing
+                if not (await self._store.journal.read_record()).has_base:
+                    raise Busy("the journal has no base yet")
+            except Busy:
+                if not attempt:
+                    raise
+                await aio.sleep(self._reactor, _ATTEMPT_PAUSE)
+            else:
+                return
+
+    async def save_copy(self, number: int) -> None:
+        """Store a base of a database that is not the writer, beside the segment `number`. No segment continues it."""
+        known = await self._store.journal.read_known_uids(is_recorded=False)
+        reader = await self._open_reader()
+        try:
+            snapshot = await self._run(reader, reader.begin_base, JournalPosition(number))
+            if snapshot is not None:
+                await self._store_entry(
+                    snapshot.name.key, await self._run(reader, reader.read_base, snapshot.name, known)
+                )
+        finally:
+            reader.abort()
+
+    async def _store_entry(self, key: str, entry: ReadEntry) -> None:
+        if entry.secret_key != self._stored_secret_key:
+            await store_secret_key(self._objects, entry.secret_key, self._operator_keys)
+            self._stored_secret_key = entry.secret_key
+        await self._objects.put(key, entry.data)
+
+    async def _open_reader(self) -> SnapshotReader:
+        def store_part(key: str, data: bytes) -> None:
+            put: Callable[..., Any] = self._objects.put
+            blockingCallFromThread(self._reactor, put, key, data)
+
+        return SnapshotReader(await pin_primary(self._store.pool.settings, self._reactor), store_part)
+
+    async def _run(self, reader: SnapshotReader, method: Callable[..., T], *arguments: Any) -> T:
+        """Run a method of a reader in a thread, and end its connection if no row arrives for too long."""
+
+        last_progress: object = object()
+
+        def watch() -> None:
+            nonlocal last_progress
+            if reader.progress == last_progress:
+                reader.abort()
+            last_progress = reader.progress
+
+        timer = LoopingCall(watch)
+        timer.clock = self._reactor
+        timer.start(_SILENCE_MAX)
+        try:
+            return await aio.run_in_own_thread(self._reactor, method, *arguments)
+        finally:
+            timer.stop()

@@ -1,0 +1,255 @@
+"""Adds to the live database what another state of it has in addition: later accounts, addresses and mail.
+
+This is the one way in which two timelines meet. It goes by permanent ids, removes nothing, can be repeated, and reports
+what it cannot place. An address never passes from one account to another here: its mail waits for the operator.
+"""
+
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from typing import Final
+
+import attrs
+
+from sora import aio
+from sora.core.errors import AccountElsewhere, AccountExists, NoSuchAccount, OverQuota, SoraError
+from sora.core.password_marker import is_marker
+from sora.mail.account_report import AccountReport
+from sora.mail.account_settings import list_missing_members
+from sora.mail.importing import count_skipped_numbers
+from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
+from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult, SharedPast
+from sora.recovery.restore.host import RestoreHost
+from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address, iterate_account_pages
+from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
+from sora.storage.interfaces.mail_store import BodyReader
+from sora.storage.postgres.maintenance.journal import KnownUids
+from sora.storage.postgres.store import PostgresStore
+
+_NEW: Final = "it is new here"
+
+
+@attrs.frozen(kw_only=True)
+class MergeSource:
+    """Another state of the database, in a temporary server."""
+
+    store: PostgresStore
+    bodies: BodyReader
+    moment: float
+    known: KnownUids
+    """What the live database had too when the two parted. If it lacks any of that now, it was deleted on purpose."""
+    is_from_catalogue: bool = False
+    """Such a state has new times of saving, and before schema 76 also new permanent ids."""
+
+
+@attrs.frozen
+class StateMerge:
+    """Merges one state into the database of `site`. Methods raise the temporary errors of the stores."""
+
+    _host: RestoreHost
+    _site: RebuildSite
+    _source: MergeSource
+    _options: RebuildOptions
+    _total: RebuildTotals
+
+    async def _iterate_accounts(self) -> AsyncIterator[tuple[AccountRow, AccountRow | None]]:
+        """Yield each account of the source that is not purged, and the same one in the live database."""
+        async for page in iterate_account_pages(self._source.store.accounts):
+            for former in page:
+                if not former.is_purged:
+                    yield former, await self._find_same_account(self._site.store, former)
+
+    async def _find_same_account(self, store: PostgresStore, former: AccountRow) -> AccountRow | None:
+        if (live := await store.accounts.find_account(former.permanent_id)) is not None:
+            return live
+        is_domain_owner = former.address.startswith(DOMAIN_OWNER_NAME)
+        if not (is_domain_owner or self._source.is_from_catalogue):
+            return None
+        holder = await _find_holder(store, former.address)
+        if holder is None or is_domain_owner:
+            return holder
+        own = {row.uid_validity for row in (await store.mailboxes.read_listing(holder.id)).mailboxes}
+        listing = await self._source.store.mailboxes.read_listing(former.id)
+        return holder if any(row.uid_validity in own for row in listing.mailboxes) else None
+
+    # ------------------------------------------------------------ addresses
+
+    async def adopt_early_accounts(self) -> None:
+        """Let the accounts that the operator has created in a new database stand for those with their addresses."""
+        store = self._site.store
+        async for former, live in self._iterate_accounts():
+            is_free = live is None and former.status is not AccountStatus.DELETED and store.cell is None
+            holder = await _find_holder(store, former.address) if is_free else None
+            if (
+                holder is not None
+                and holder.address == former.address
+                and former.address not in former.given_up_addresses
+            ):
+                await self._make_restore(self._site).mark_unfinished(former, holder)
+                await store.journal.set_permanent_id(holder.id, former.permanent_id)
+
+    async def review_addresses(self, *, expects_mail: bool) -> None:
+        """Keep mail from the former holders of addresses. The source must be the later state.
+
+        With `expects_mail`, accounts get their later addresses, and the mail of later accounts waits for them.
+        """
+        store, pairs = self._site.store, [pair async for pair in self._iterate_accounts() if _differs(*pair)]
+        # A database that has no account in common with the source says nothing about who had an address last.
+        is_related = await self._has_common_account()
+        for former, live in pairs:
+            lacking = _list_addresses(former) - _list_addresses(live)
+            is_expected = expects_mail and former.status is not AccountStatus.DELETED
+            for address in sorted(lacking):
+                if (holder := await _find_holder(store, address)) is not None:
+                    if is_related:
+                        await self._give_up_address(holder, address, former.address if live else "a newer account")
+                elif live is None and is_expected:
+                    await store.journal.await_addresses([address])
+                elif live is not None and is_expected and live.status is not AccountStatus.DELETED:
+                    with suppress(AccountExists):
+                        await store.accounts.add_alias(live.id, address)
+            if live is not None:
+                await self._review_account(former, live)
+
+    async def _has_common_account(self) -> bool:
+        async for _, live in self._iterate_accounts():
+            if live is not None:
+                return True
+        return False
+
+    async def _review_account(self, former: AccountRow, live: AccountRow) -> None:
+        store, doubtful = self._site.store, set(former.given_up_addresses)
+        if is_marker(await store.credentials.find_main_hash(live.id) or ""):
+            # In a user directory, the next holder may have no account yet.
+            doubtful |= _list_addresses(live) - _list_addresses(former)
+        for address in sorted(doubtful):
+            await self._give_up_address(await store.accounts.find_account(live.permanent_id) or live, address, None)
+        if live.status is AccountStatus.DELETED and former.status is not AccountStatus.DELETED:
+            await store.accounts.restart_grace_period(live.id, deleted_before=self._site.reactor.seconds())
+            self._total.notices.append(f"{live.address}: it is deleted, but was in use later: see `accounts restore`")
+
+    async def _give_up_address(self, holder: AccountRow, address: str, last_holder: str | None) -> None:
+        accounts = self._site.store.accounts
+        if holder.status is AccountStatus.DELETED:
+            await accounts.release_addresses([address])
+        elif address not in holder.given_up_addresses and await accounts.mark_given_up(holder.id, address):
+            self._total.notices.append(f"{holder.address}: {describe_given_up_address(address, last_holder)}")
+
+    # ------------------------------------------------------------ mail
+
+    async def merge_mail(self) -> bool:
+        """Bring in the later accounts and mail, and return whether nothing is left that a repetition could bring."""
+        only = self._options.only
+        pairs = [pair async for pair in self._iterate_accounts() if not only or pair[0].address in only]
+        results = await aio.run_for_each(pairs, lambda pair: self._merge_account(*pair), concurrency=self._site.jobs)
+        for address in sorted(only - {former.address for former, _ in pairs}):
+            self._total.problems.append(f"{address}: the object store knows no such account")
+            self._options.on_problem(self._total.problems[-1])
+        # Only now are all members of lists here.
+        for result in results:
+            if result is not None and result.created and not self._options.dry_run:
+                with suppress(NoSuchAccount):
+                    account = await self._site.store.accounts.read_account(result.account)
+                    missing = await list_missing_members(self._site.store, account.id)
+                    self._total.notices += [f"{account.address}: {problem}" for problem in missing]
+        return not only and not any(result.problems for result in results if result is not None)
+
+    async def _merge_account(self, former: AccountRow, live: AccountRow | None) -> AccountRestoreResult | None:
+        site, result = self._site, AccountRestoreResult(former.address)
+        known = self._source.known.get((live or former).permanent_id)
+        remarks: list[str] = []
+        try:
+            if live is None and (other := await self._host.find_other_cell(site.store, former.permanent_id)):
+                site, live = other, await self._find_same_account(other.store, former)
+                if live is None:
+                    raise NoSuchAccount("its cell does not serve it: run `sora-admin cells sync`")
+            if live is None and (known is not None or former.status is AccountStatus.DELETED):
+                return None
+            if live is not None and (live.is_purged or not await self._may_have_later_mail(former, known)):
+                return None
+            restore = self._make_restore(site)
+            account = await self._complete_account(restore, former, live, result, remarks)
+            deleted = {} if live is None else await site.store.journal.read_deletion_times(live.id)
+            past = SharedPast(known or {}, deleted, has_save_dates=not self._source.is_from_catalogue)
+            if self._options.dry_run or account is None:
+                result.messages = await restore.count_later_mail(former, live, past)
+            else:
+                remarks += await restore.restore_mail(former, account, result, past)
+        except SoraError as error:
+            if error.temporary and not isinstance(error, OverQuota):
+                raise
+            result.problems.append(str(error))
+        self._report_account(result, remarks)
+        return result
+
+    async def _may_have_later_mail(self, former: AccountRow, known: dict[str, int] | None) -> bool:
+        listing = await self._source.store.mailboxes.read_listing(former.id)
+        return known is None or any(
+            (uid := known.get(str(row.uid_validity))) is None or (row.messages and row.uid_next - 1 > uid)
+            for row in listing.mailboxes
+        )
+
+    async def _complete_account(
+        self,
+        restore: AccountRestore,
+        former: AccountRow,
+        live: AccountRow | None,
+        result: AccountRestoreResult,
+        remarks: list[str],
+    ) -> AccountRow | None:
+        """Return the live account, which is created if it is missing; None in a dry run."""
+        if self._options.dry_run:
+            return live
+        if live is None:
+            parking = f"recovered-{former.permanent_id[:8]}@{former.address.rpartition('@')[2]}"
+            try:
+                live = await restore.create_account(former, former.address)
+            except AccountExists:
+                # The holder of its address may be another person, so the operator decides.
+                live = await restore.create_account(former, parking)
+                self._total.notices.append(
+                    f"{former.address}: another account has this address, so it is called {parking}"
+                )
+        result.account = live.address
+        if await restore.finish_account(former, live, result):
+            remarks.append(_NEW)
+            # A repetition would find these again: aliases that others have, and given-up ones.
+            self._total.notices += [f"{live.address}: {problem}" for problem in result.problems]
+            result.problems.clear()
+        return live
+
+    def _make_restore(self, site: RebuildSite) -> AccountRestore:
+        source = self._source
+        skipped = count_skipped_numbers(site.reactor.seconds() - source.moment)
+        return AccountRestore(
+            source.store, source.bodies, site.store, site.appender, site.describe, site.show, skipped=skipped
+        )
+
+    def _report_account(self, result: AccountRestoreResult, remarks: list[str]) -> None:
+        total = self._total
+        if result.messages or result.created or result.problems:
+            total.accounts += 1
+            total.messages += result.messages
+            total.problems += [f"{result.account}: {problem}" for problem in result.problems]
+            total.notices += [f"{result.account}: {remark}" for remark in remarks if remark != _NEW]
+            report = AccountReport(result.account, "the object store", messages=result.messages, known=result.present)
+            self._site.on_report(attrs.evolve(report, problems=result.problems, remarks=remarks))
+
+
+def _list_addresses(account: AccountRow | None) -> set[str]:
+    """Return the addresses of an account, without the names of domain owners and those of freed addresses."""
+    return set() if account is None else {one for one in (account.address, *account.aliases) if not one.startswith("(")}
+
+
+def _differs(former: AccountRow, live: AccountRow | None) -> bool:
+    return live is None or (_list_addresses(former), former.given_up_addresses, former.status) != (
+        _list_addresses(live),
+        live.given_up_addresses,
+        live.status,
+    )
+
+
+async def _find_holder(store: PostgresStore, address: str) -> AccountRow | None:
+    try:
+        return await store.accounts.read_account(address)
+    except (NoSuchAccount, AccountElsewhere):
+        return None

@@ -1,0 +1,92 @@
+"""The states of a database, and what may happen in each. docs/design/recovery.md has the same table with its reasons.
+
+An object store has one writer. Every other database in front of it may be an old copy, in which passwords, addresses
+and deleted bodies are those of an earlier time. A situation that fits no other state is `WAITING`: give a rare chain of
+events no state of its own.
+"""
+
+from enum import Enum, auto
+from typing import Final
+
+from sora.config.model import Configuration
+from sora.storage.interfaces.journal import JournalRecord
+
+LAG_MAX: Final = 300.0
+"""Seconds from which health and `doctor` report that the journal is behind, as the alert `SoraJournalBehind` does."""
+
+
+class DatabaseState(Enum):
+    """How a database stands to the journal in its object store."""
+
+    WRITER = "writer"
+    """It has written the newest segment."""
+    LACKS_MAIL = "lacks mail"
+    """It is the writer, and the object store has mail of another timeline that waits for `import-s3`."""
+    UNCHECKED = "unchecked"
+    """PostgreSQL was started or copied, and the object store has not yet shown that the database is the writer."""
+    WAITING = "waits for the operator"
+    """Another database has written the newest segment, or a restore is not finished."""
+    REHEARSAL = "rehearsal"
+    """`restore --rehearse` has made it. It only reads the object store."""
+
+
+class Activity(Enum):
+    """What a state allows or forbids."""
+
+    USE_ADDRESSES = auto()
+    """Deliver or send mail, change an account, or sign in with a token or certificate that only names an address."""
+    SIGN_IN = auto()
+    """Sign in with a password, which proves its account."""
+    RUN_JOBS = auto()
+    CONTACT_OTHERS = auto()
+    """Hand mail to the relay, send push messages, order certificates."""
+    WRITE_JOURNAL = auto()
+    DELETE_OBJECTS = auto()
+
+
+_ALLOWED: Final = {
+    DatabaseState.WRITER: frozenset(Activity),
+    DatabaseState.LACKS_MAIL: frozenset(Activity) - {Activity.DELETE_OBJECTS},
+    DatabaseState.UNCHECKED: frozenset({Activity.SIGN_IN}),
+    DatabaseState.WAITING: frozenset[Activity](),
+    DatabaseState.REHEARSAL: frozenset({Activity.USE_ADDRESSES, Activity.SIGN_IN, Activity.RUN_JOBS}),
+}
+
+
+def is_allowed(state: DatabaseState, activity: Activity) -> bool:
+    """Return whether a database in a state may do something."""
+    return activity in _ALLOWED[state]
+
+
+def find_state(record: JournalRecord) -> DatabaseState:
+    """Return the state that a database has recorded. `JournalFence.check` compares it with the object store first."""
+    if record.is_rehearsal and not record.is_unfinished:
+        return DatabaseState.REHEARSAL
+    if record.is_unfinished or record.hold is not None:
+        return DatabaseState.WAITING
+    if not record.is_checked:
+        return DatabaseState.UNCHECKED
+    return DatabaseState.LACKS_MAIL if record.lacks_mail else DatabaseState.WRITER
+
+
+def explain_state(record: JournalRecord) -> str | None:
+    """Return why a database is not simply the writer, and the commands that continue; None if it is."""
+    return {
+        DatabaseState.WAITING: (
+            "a restore or an import is not finished: repeat its command, or run `sora-admin import-s3`"
+            if record.is_unfinished
+            else record.hold
+        ),
+        DatabaseState.REHEARSAL: "this is a rehearsal: it changes nothing in the object store, and sends no mail",
+        DatabaseState.UNCHECKED: "the database may have been restored, and the object store must answer to tell",
+        DatabaseState.LACKS_MAIL: (
+            "the object store has mail that this database lacks, and nothing is deleted there until"
+            " `sora-admin import-s3` has brought it in"
+        ),
+    }.get(find_state(record))
+
+
+def list_rehearsal_complaints(configuration: Configuration) -> list[str]:
+    """Return the settings by which a rehearsal would reach into the real installation."""
+    sections = {"cells": configuration.cells is not None, "cluster": configuration.cluster.enabled}
+    return [f"a rehearsal must not join the real nodes: remove [{name}]" for name, is_set in sections.items() if is_set]

@@ -1,0 +1,188 @@
+"""Declares which tables the journal records, and makes the triggers that note the keys of their changed rows.
+
+Every table of `moved_tables.py` is recorded, unless it is in `LEFT_OUT`. Its primary key comes from PostgreSQL's
+catalog, so a new table or column needs no code here. A table with passwords or keys belongs in `SECRET_TABLES`.
+"""
+
+# ruff: noqa: S608  the pieces are constants, and names from PostgreSQL's catalog
+
+from collections.abc import Iterable, Sequence
+from typing import Any, Final
+
+import attrs
+
+from sora.storage.postgres.connection.statement import quote_identifier
+from sora.storage.postgres.schema.moved_tables import BODY_TABLES, DERIVED_TABLES, LOCAL_TABLES, MOVED_TABLES
+
+LEFT_OUT: Final = frozenset(
+    (
+        # The server makes these again.
+        *DERIVED_TABLES,
+        *("schema_functions", "cell_comparison", "directory_sync"),
+        # These describe running processes.
+        *("leases", "describing", "destinations", "stuck_items", "challenges", "unbroken", "queued_notices"),
+        # Every restore ends all sign-ins.
+        *("sessions", "push_subscriptions"),
+        # These belong to the journal itself, or only to earlier programs.
+        *("journal_notes", "journal_position", "journal_watch", "catalogued", "unlabelled_messages"),
+    )
+)
+RECORDED: Final = frozenset({table.name for table in MOVED_TABLES}.union(BODY_TABLES, LOCAL_TABLES) - LEFT_OUT)
+LEFT_OUT_COLUMNS: Final = {"domain_quotas": "counted_at"}
+"""Columns that a job changes regularly, so that an idle server would store segments."""
+DAILY_TABLES: Final = ("deliveries", "audit_events")
+"""`keep_days` drops their old partitions, which fires no trigger. It writes a note named `expired TABLE` instead."""
+EVERYTHING: Final = "*"
+"""The name of a note which says that notes are missing, so that a new timeline must begin."""
+
+
+@attrs.frozen
+class ClearRows:
+    """The rows and values of a secret table that may be stored without encryption."""
+
+    condition: str = "false"
+    replaced: dict[str, str] = attrs.Factory(dict)
+    """The SQL that stands in place of each secret column."""
+
+
+SECRET_TABLES: Final = {
+    # A marker only says which person of the user directory signs in.
+    "secrets": ClearRows(
+        "starts_with(hash, '{DIRECTORY}')",
+        {"hash": "split_part(hash, ' ', 1) || ' '", "scram": "NULL", "former_scrams": "'{}'"},
+    ),
+    # A restore without secrets must know whose password is not enough. The id of a recovery code is its digest.
+    "second_factors": ClearRows("true", {"id": "gen_random_uuid()::text", "data": "''"}),
+    "keys": ClearRows("name = 'catalogue'"),
+    "second_factor_keys": ClearRows(),
+    "masters": ClearRows(),
+    "api_keys": ClearRows(),
+    "api_calls": ClearRows(),
+}
+
+_STAND_IN_KEYS: Final = {
+    "annotations": (("coalesce(mailbox_id, 0)", "bigint"), ("coalesce(account_id, 0)", "bigint")),
+    "grants": (("mailbox_id", "bigint"),),
+    "left_rows": (("account_id", "bigint"),),
+    "second_factors": (("account_id", "bigint"),),
+    "database_epoch": (("0::bigint", "bigint"),),
+    **dict.fromkeys(DAILY_TABLES, (("id", "bigint"), ("at", "timestamptz"))),
+}
+"""For tables whose primary key is missing or secret. All rows with one value of such a key are recorded together."""
+_INTEGER_KEYS_MAX: Final = 3
+
+DESCRIBE_TABLES: Final = """
+SELECT c.relname::text,
+       (SELECT json_agg(json_build_array(attname, format_type(atttypid, NULL), attnum = ANY (i.indkey)) ORDER BY attnum)
+          FROM pg_attribute WHERE attrelid = c.oid AND attnum > 0 AND NOT attisdropped AND attgenerated = '')
+  FROM pg_class AS c LEFT JOIN pg_index AS i ON i.indrelid = c.oid AND i.indisprimary
+ WHERE relnamespace = current_schema()::regnamespace AND relkind IN ('r', 'p') AND NOT relispartition ORDER BY 1
+"""
+"""Returns the rows for `read_recorded_tables`."""
+
+_CREATE_FUNCTION: Final = """
+CREATE OR REPLACE FUNCTION {name}() RETURNS trigger LANGUAGE plpgsql AS $$
+BEGIN
+    {statement};
+    RETURN NULL;
+END $$;
+COMMENT ON FUNCTION {name} IS 'Write a note for the journal.';
+"""
+_CREATE_TRIGGER: Final = """
+DO $$ BEGIN
+    IF NOT EXISTS (SELECT FROM pg_trigger WHERE tgrelid = '{table}'::regclass AND tgname = '{name}') THEN
+        CREATE TRIGGER {name} AFTER {event} ON {table} {how} EXECUTE FUNCTION {function}();
+    END IF;
+END $$;
+"""
+_TRANSITIONS: Final = {"insert": ("new",), "delete": ("old",), "update": ("old", "new")}
+
+
+@attrs.frozen
+class RecordedTable:
+    """A table whose rows the journal records."""
+
+    name: str
+    columns: tuple[tuple[str, str], ...]
+    """The name and the type of each column."""
+    key: tuple[tuple[str, str], ...]
+    """The SQL and the type of each part of its key."""
+
+    @property
+    def column_names(self) -> str:
+        """The SQL for the names of all columns, separated by commas."""
+        return ", ".join(quote_identifier(name) for name, _ in self.columns)
+
+    @property
+    def key_names(self) -> list[str]:
+        """The names under which the parts of the key are selected."""
+        return [f"key{number}" for number in range(1, len(self.key) + 1)]
+
+    @property
+    def key_values(self) -> str:
+        """The SQL for the parts of the key of a row, separated by commas."""
+        return ", ".join(value for value, _ in self.key)
+
+    @property
+    def _has_integer_key(self) -> bool:
+        return len(self.key) <= _INTEGER_KEYS_MAX and all(kind == "bigint" for _, kind in self.key)
+
+    def select_keys(self, source: str) -> str:
+        """Return the query for the keys of all rows in `source`."""
+        named = (f"{value} AS {name}" for (value, _), name in zip(self.key, self.key_names, strict=True))
+        return f"SELECT {', '.join(named)} FROM {source}"
+
+    def select_noted_keys(self, condition: str = "true") -> str:
+        """Return the query for the distinct keys in the notes `n` that meet a condition."""
+        if self._has_integer_key:
+            keys = f"unnest({', '.join(f'n.{name}' for name in self.key_names)}) AS k ({', '.join(self.key_names)})"
+        else:
+            typed = (f"{name} {kind}" for name, (_, kind) in zip(self.key_names, self.key, strict=True))
+            keys = f"jsonb_to_recordset(n.others) AS k ({', '.join(typed)})"
+        return f"SELECT DISTINCT k.* FROM journal_notes AS n, {keys} WHERE n.relation = '{self.name}' AND {condition}"
+
+    def insert_note(self, sources: Iterable[str]) -> str:
+        """Return the statement that notes the keys of all rows in some tables, if there are any."""
+        columns, values = "others", "jsonb_agg(k)"
+        if self._has_integer_key:
+            columns, values = ", ".join(self.key_names), ", ".join(f"array_agg({name})" for name in self.key_names)
+        keys = " UNION ALL ".join(map(self.select_keys, sources))
+        return (
+            f"INSERT INTO journal_notes (relation, {columns})"
+            f" SELECT '{self.name}', {values} FROM ({keys}) AS k HAVING count(*) > 0"
+        )
+
+
+def read_recorded_tables(rows: Iterable[Sequence[Any]]) -> list[RecordedTable]:
+    """Return the recorded ones among the tables that `DESCRIBE_TABLES` has found."""
+    return [
+        RecordedTable(
+            name,
+            tuple((column, kind) for column, kind, _ in columns if column != LEFT_OUT_COLUMNS.get(name)),
+            _STAND_IN_KEYS.get(name)
+            or tuple((quote_identifier(column), kind) for column, kind, is_key in columns if is_key),
+        )
+        for name, columns in rows
+        if name in RECORDED
+    ]
+
+
+def make_triggers_sql(tables: Iterable[RecordedTable]) -> str:
+    """Return the SQL that creates the missing triggers of the journal, and renews their functions."""
+    everything = f"INSERT INTO journal_notes (relation) VALUES ('{EVERYTHING}')"
+    statements = [_CREATE_FUNCTION.format(name="journal_truncate", statement=everything)]
+    for table in tables:
+        triggers = [("truncate", "", "journal_truncate")]
+        for event, sides in _TRANSITIONS.items():
+            function, sources = f"journal_{event}_{table.name}", [f"{side}_rows" for side in sides]
+            if event == "update" and table.name in LEFT_OUT_COLUMNS:
+                rows = f"SELECT {table.column_names} FROM"
+                sources = [f"({rows} {one} EXCEPT {rows} {other}) AS r" for one, other in (sources, sources[::-1])]
+            statements.append(_CREATE_FUNCTION.format(name=function, statement=table.insert_note(sources)))
+            how = "REFERENCING " + " ".join(f"{side} TABLE AS {side}_rows" for side in sides)
+            triggers.append((event, how, function))
+        statements += [
+            _CREATE_TRIGGER.format(table=table.name, name=f"journal_{event}", event=event, how=how, function=function)
+            for event, how, function in triggers
+        ]
+    return "".join(statements)
