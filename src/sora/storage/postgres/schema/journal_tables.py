@@ -6,7 +6,8 @@ catalog, so a new table or column needs no code here. A table with passwords or 
 
 # ruff: noqa: S608  the pieces are constants, and names from PostgreSQL's catalog
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
+from functools import partial
 from typing import Any, Final
 
 import attrs
@@ -95,6 +96,14 @@ DO $$ BEGIN
     END IF;
 END $$;
 """
+_BY_ROW: Final = frozenset(
+    (
+        ("mailboxes", "update"),
+        *((name, "insert") for name in ("bodies", "staged_bodies", "waiting_texts", "body_texts")),
+    )
+)
+"""Frequent changes of one row or a few. A trigger for each row is cheaper for these."""
+_UNLESS_MOVING: Final = "FOR EACH ROW WHEN (current_setting('sora.notes_former_keys', true) IS DISTINCT FROM 'on')"
 _TRANSITIONS: Final = {"insert": ("new",), "delete": ("old",), "update": ("old", "new")}
 
 
@@ -143,14 +152,21 @@ class RecordedTable:
 
     def insert_note(self, sources: Iterable[str]) -> str:
         """Return the statement that notes the keys of all rows in some tables, if there are any."""
-        columns, values = "others", "jsonb_agg(k)"
+        keys = f"({' UNION ALL '.join(map(self.select_keys, sources))}) AS k"
+        columns, values = "others", f"(SELECT jsonb_agg(k) FROM {keys})"
         if self._has_integer_key:
-            columns, values = ", ".join(self.key_names), ", ".join(f"array_agg({name})" for name in self.key_names)
-        keys = " UNION ALL ".join(map(self.select_keys, sources))
+            # Each array has the rows in the same order. Aggregates would take twice as long.
+            columns = ", ".join(self.key_names)
+            values = ", ".join(f"ARRAY(SELECT {name} FROM {keys})" for name in self.key_names)
         return (
             f"INSERT INTO journal_notes (relation, {columns})"
-            f" SELECT '{self.name}', {values} FROM ({keys}) AS k HAVING count(*) > 0"
+            f" SELECT '{self.name}', {values} WHERE EXISTS (SELECT FROM {keys})"
         )
+
+    def insert_row_note(self, sides: Sequence[str]) -> str:
+        """Return the statement that notes an integer key in a trigger for each row. `sides` are `old` and `new`."""
+        values = ", ".join(f"ARRAY[{', '.join(f'{side}.{column}' for side in sides)}]" for column, _ in self.key)
+        return f"INSERT INTO journal_notes (relation, {', '.join(self.key_names)}) VALUES ('{self.name}', {values})"
 
 
 def read_recorded_tables(rows: Iterable[Sequence[Any]]) -> list[RecordedTable]:
@@ -167,22 +183,34 @@ def read_recorded_tables(rows: Iterable[Sequence[Any]]) -> list[RecordedTable]:
     ]
 
 
+def _describe_triggers(table: RecordedTable) -> Iterator[tuple[str, str, str, str]]:
+    """Yield the name, the event, the further clauses and the statement of each trigger of a table."""
+    for event, sides in _TRANSITIONS.items():
+        if (table.name, event) in _BY_ROW:
+            yield event, event, "FOR EACH ROW", table.insert_row_note(sides)
+            continue
+        if (table.name, event) == ("messages", "update"):
+            # Nearly all changes are of flags, and keep the key. A move notes the former keys itself, all at once.
+            sides = ("new",)
+            yield "rekey", "UPDATE OF mailbox_id, uid", _UNLESS_MOVING, table.insert_row_note(["old"])
+        sources = [f"{side}_rows" for side in sides]
+        if event == "update" and table.name in LEFT_OUT_COLUMNS:
+            rows = f"SELECT {table.column_names} FROM"
+            sources = [f"({rows} {one} EXCEPT {rows} {other}) AS r" for one, other in (sources, sources[::-1])]
+        transitions = " ".join(f"{side} TABLE AS {side}_rows" for side in sides)
+        yield event, event, f"REFERENCING {transitions}", table.insert_note(sources)
+
+
 def make_triggers_sql(tables: Iterable[RecordedTable]) -> str:
     """Return the SQL that creates the missing triggers of the journal, and renews their functions."""
+    truncate = "journal_truncate"
     everything = f"INSERT INTO journal_notes (relation) VALUES ('{EVERYTHING}')"
-    statements = [_CREATE_FUNCTION.format(name="journal_truncate", statement=everything)]
+    statements = [_CREATE_FUNCTION.format(name=truncate, statement=everything)]
     for table in tables:
-        triggers = [("truncate", "", "journal_truncate")]
-        for event, sides in _TRANSITIONS.items():
-            function, sources = f"journal_{event}_{table.name}", [f"{side}_rows" for side in sides]
-            if event == "update" and table.name in LEFT_OUT_COLUMNS:
-                rows = f"SELECT {table.column_names} FROM"
-                sources = [f"({rows} {one} EXCEPT {rows} {other}) AS r" for one, other in (sources, sources[::-1])]
-            statements.append(_CREATE_FUNCTION.format(name=function, statement=table.insert_note(sources)))
-            how = "REFERENCING " + " ".join(f"{side} TABLE AS {side}_rows" for side in sides)
-            triggers.append((event, how, function))
-        statements += [
-            _CREATE_TRIGGER.format(table=table.name, name=f"journal_{event}", event=event, how=how, function=function)
-            for event, how, function in triggers
-        ]
+        create_trigger = partial(_CREATE_TRIGGER.format, table=table.name)
+        statements.append(create_trigger(name=truncate, event="TRUNCATE", how="", function=truncate))
+        for name, event, how, statement in _describe_triggers(table):
+            function = f"journal_{name}_{table.name}"
+            statements.append(_CREATE_FUNCTION.format(name=function, statement=statement))
+            statements.append(create_trigger(name=f"journal_{name}", event=event, how=how, function=function))
     return "".join(statements)

@@ -10,6 +10,9 @@ CREATE TABLE journal_notes (
     cut       bigint,
     noted_at  timestamptz NOT NULL DEFAULT now()
 ) WITH (autovacuum_vacuum_scale_factor = 0, autovacuum_vacuum_threshold = 5000, vacuum_truncate = false);
+-- Compressing the keys of 1,000 messages takes five times as long as deleting these.
+ALTER TABLE journal_notes ALTER key1 SET STORAGE EXTERNAL, ALTER key2 SET STORAGE EXTERNAL, ALTER key3 SET STORAGE EXTERNAL,
+                          ALTER others SET STORAGE EXTERNAL;
 COMMENT ON TABLE journal_notes IS
     'The keys of the rows that one statement has changed, until a segment has these rows. Keys of integers are in key1 '
     'to key3, all others in `others`. `cut` is the number of the first segment that was made of the note.';

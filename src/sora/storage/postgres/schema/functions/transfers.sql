@@ -112,21 +112,29 @@ BEGIN
         END IF;
         left_at := CASE WHEN source_id = target_id THEN fresh ELSE source.highest_modseq + 1 END;
         -- For the source's owner, a message that moves to another account is deleted, and can be restored.
-        INSERT INTO tombstones (mailbox_id, uid, modseq, account_id, body_id, email_id, thread_id, internal_date, save_date,
-                                size, flags, keywords, trace, how, who_account, who_address, protocol, session)
-        SELECT source_id, uid, left_at, source.account_id, body_id, email_id, thread_id, internal_date, save_date, size, flags,
-               keywords, trace, CASE WHEN source.account_id = target.account_id THEN 'move' ELSE 'expunge' END,
-               who_account, who_address, protocol, session
-          FROM messages WHERE ctid = ANY (total.places) ORDER BY uid;
+        WITH gone AS (
+            INSERT INTO tombstones (mailbox_id, uid, modseq, account_id, body_id, email_id, thread_id, internal_date,
+                                    save_date, size, flags, keywords, trace, how, who_account, who_address, protocol, session)
+            SELECT source_id, uid, left_at, source.account_id, body_id, email_id, thread_id, internal_date, save_date, size,
+                   flags, keywords, trace, CASE WHEN source.account_id = target.account_id THEN 'move' ELSE 'expunge' END,
+                   who_account, who_address, protocol, session
+              FROM messages WHERE ctid = ANY (total.places) ORDER BY uid
+            RETURNING uid
+        )
+        -- The journal's trigger for changed keys would write a note for each row (`journal_tables.py`).
+        INSERT INTO journal_notes (relation, key1, key2)
+        SELECT 'messages', array_fill(source_id, ARRAY[cardinality(total.places)]), ARRAY(SELECT uid FROM gone);
         IF source.attic_id IS NOT NULL AND source.account_id <> target.account_id THEN
             PERFORM add_to_deleted_view(source.attic_id, source_id, left_at, NULL);
         END IF;
         -- Updating the rows is cheaper than inserting new ones, and needs no check of foreign keys.
+        PERFORM set_config('sora.notes_former_keys', 'on', true);
         UPDATE messages AS m
            SET mailbox_id = target_id, uid = target.uid_next + k.ordinal - 1, modseq = fresh, save_date = now(),
                keywords = CASE WHEN m.keywords IS NOT NULL THEN spell_keywords(merged, m.keywords) END
           FROM unnest(total.places) WITH ORDINALITY AS k (place, ordinal)
          WHERE m.ctid = k.place;
+        PERFORM set_config('sora.notes_former_keys', '', true);
     ELSE
         INSERT INTO messages (mailbox_id, uid, body_id, modseq, email_id, thread_id, internal_date, size, flags,
                               keywords, trace)
