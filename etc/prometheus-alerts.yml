@@ -159,6 +159,23 @@ groups:
           summary: "A background job of {{ $labels.instance }} keeps failing at {{ $value }} items."
           action: "sora-admin health --detailed names the job, the oldest item and its error."
 
+      - alert: SoraJournalBehind
+        expr: sora_journal_lag_seconds > 300
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The journal of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind: so much would be lost with the database."
+          action: "Check the object store. The log says why the job 'catalogue', which writes the journal, fails."
+
+      - alert: SoraDatabaseWaits
+        expr: sora_database_waits == 1
+        # After a fail-over that has lost only mail, the database goes on by itself within a minute.
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "The database of {{ $labels.instance }} waits for you, and so do all mail and all sign-ins."
+          action: "sora-admin doctor journal names the reason, and the commands that continue."
+
       - alert: SoraBackupOld
         # It needs one backup by sora-admin backup to begin: other tools have alerts of their own.
         expr: time() - (sora_last_backup_seconds > 0) > 2 * 86400

@@ -90,6 +90,27 @@ tests:
         eval_time: 52h
         exp_samples:
           - {labels: '{instance="old"}', value: 1}
+  - name: a journal raises one when it stays more than five minutes behind
+    interval: 1m
+    input_series:
+      - {series: 'sora_journal_lag_seconds{instance="stuck"}', values: "0+60x10"}
+      - {series: 'sora_journal_lag_seconds{instance="slow"}', values: "300x10"}
+      - {series: 'sora_journal_lag_seconds{instance="well"}', values: "5x10"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="SoraJournalBehind", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{instance="stuck"}', value: 1}
+  - name: a waiting database raises one, unless it goes on by itself
+    interval: 1m
+    input_series:
+      - {series: 'sora_database_waits{instance="set-back"}', values: "0 1x5"}
+      - {series: 'sora_database_waits{instance="failed-over"}', values: "0 0 0 1 0 0"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="SoraDatabaseWaits", alertstate="firing"})
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{instance="set-back"}', value: 1}
   - name: a move raises one when it hangs, but not while it runs
     interval: 1m
     input_series:
