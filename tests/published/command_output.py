@@ -54,6 +54,7 @@ from sora.storage.interfaces.schema import SchemaStatus
 
 OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "backup.command": ("backup", []),
+    "backup.import_command": ("import-s3", [RebuildTotals]),
     "backup.restore_command": ("restore", [AccountRestoreResult, BackupCheckResult]),
     "commands.accounts": ("accounts", [Account]),
     "commands.administrators": ("administrators", [AdministratorRow]),
@@ -94,7 +95,6 @@ OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "migration.bulk_run": ("imports", [AccountReport]),
     "migration.maildir.migrate_command": ("migrate-maildir", []),
     "move.command": ("move", [MoveReport]),
-    "rebuild.command": ("import-s3", [RebuildTotals]),
     "terminal": ("messages", []),
 }
 """For each module of `sora.admin` that prints JSON: its lasting name in the list, and the classes that it prints."""
