@@ -10,10 +10,13 @@ _HEAD: Final = """# What comes back
 
 <!-- `make docs` writes this page from storage/interfaces/account_parts.py. -->
 
-A [whole restore](../operate/restore-database.md) brings everything back, and a
-[move](../operate/move-accounts.md) takes all parts of an account along. This table is for an account that is gone, and
-returns by [`restore --email`](../operate/restore-account.md) or by
-[`import-s3`](../operate/rebuild-database.md).
+A [whole restore](../operate/restore-database.md) brings everything back, and so does
+[`import-s3`](../operate/rebuild-database.md) from a journal. A [move](../operate/move-accounts.md) takes all parts of
+an account along. This table is for an account that is gone, and returns in another way:
+
+* By [`restore --email`](../operate/restore-account.md). The same holds for an account that is newer than the restored
+  moment, and comes with [the later mail](backup-rules.md#later-mail).
+* By `import-s3` from the catalogue in [a bucket of an earlier release](older-versions.md#buckets-of-earlier-releases).
 """
 
 
@@ -21,7 +24,7 @@ def make_parts_page() -> str:
     """Return the page."""
     rules = [part.value for part in AccountPart]
     rows = [(rule.title, rule.restore.value, rule.rebuild.value, rule.remark) for rule in rules]
-    table = make_table(("part", "`restore --email`", "`import-s3`", "remark"), rows)
+    table = make_table(("part", "`restore --email`", "from a catalogue", "remark"), rows)
     end = f"Only a whole restore brings back what belongs to no account: {', '.join(CELL_DATA)}."
     return "\n".join([_HEAD, *table, "", end, "These also stay in their cell when accounts move.", ""])
 

@@ -14,7 +14,7 @@ from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
 from tests.integration.database import PORT, DatabaseTests, binaries, server
 
-PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "backup-rules.md"
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "reference" / "other-backup-tools.md"
 
 
 class RestoreTests(DatabaseTests):

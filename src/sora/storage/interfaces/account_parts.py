@@ -2,6 +2,8 @@
 
 Every table with rows of accounts names its part in `storage/postgres/schema/moved_tables.py`, and a move copies all of
 them. The manual's table and the last lines of the commands are made from this file.
+
+A point of the journal has all parts. A rebuild is what `import-s3` does with the catalogue of an earlier release.
 """
 
 from enum import Enum
@@ -25,9 +27,9 @@ class PartRule:
 
     title: str
     restore: PartFate
-    """By `sora-admin restore --email`."""
+    """By `sora-admin restore --email`, and by the merge of a later account."""
     rebuild: PartFate
-    """By `sora-admin import-s3`."""
+    """By `sora-admin import-s3` from a bucket of an earlier release."""
     remark: str = ""
 
 
@@ -53,15 +55,15 @@ class AccountPart(Enum):
         "link to the user directory",
         _RETURNS,
         _RETURNS,
-        "A rebuild leaves an account that had a second factor unlinked, or the password alone would open it.",
+        "From a catalogue, an account that had a second factor stays unlinked, or the password alone would open it.",
     )
     DOMAIN_RULES = PartRule(
         "the domain's rules for signing in",
         _RETURNS,
         _RETURNS,
-        "In a restore, only if the domain has no other account.",
+        "With `--email`, only if the domain has no other account.",
     )
-    PASSWORDS = PartRule("passwords", _RETURNS, _LOST, "The object store has no secrets.")
+    PASSWORDS = PartRule("passwords", _RETURNS, _LOST, "A catalogue has no secrets.")
     SECOND_FACTORS = PartRule("second factors", _RETURNS, _LOST)
     RIGHTS = PartRule("rights in shared mailboxes", _LOST, _LOST, "They may have been withdrawn since.")
     GROUPS = PartRule("groups", _LOST, _LOST, "The sync restores those of a user directory.")
@@ -79,7 +81,7 @@ class AccountPart(Enum):
 
 
 CELL_DATA: Final = ("the delivery trace", "the audit trail", "masters", "API keys", "certificates")
-"""What belongs to a database and to no account. It stays behind in a move, and only a whole backup restores it."""
+"""What belongs to a database and to no account. It stays behind in a move, and only a whole restore has it."""
 SECRETS: Final = ("passwords", "second factors", "masters", "API keys", "certificates")
 """What the journal restores only with the key of its secrets."""
 
