@@ -34,10 +34,16 @@ systemctl() {
     case "$*" in
         'start sora') start_server sora /etc/sora.toml ;;
         'stop sora') stop_server sora ;;
+        'stop sora-rehearsal') stop_server sora-rehearsal ;;
         # After a reload, the next command must find the new settings, as it does for a person.
         'restart sora' | 'reload sora') stop_server sora && start_server sora /etc/sora.toml ;;
         *) echo "this host cannot run: systemctl $*"; return 1 ;;
     esac
+}
+
+# systemd-run --unit NAME … --config CONFIGURATION
+systemd-run() {
+    start_server "$2" "${@: -1}"
 }
 
 journalctl() {
@@ -71,7 +77,6 @@ set_up_host() {
     systemctl start sora
     quickstart
     wait_for has_uploaded
-    find /var/lib/sora/objects/objects -type f \( -path '*/domain+/*' -o -path '*/pack+/*' \) > /srv/test-messages
     create_account bob@example.org
     sora-admin mailboxes create --email ann@example.org --mailbox Projects
     for subject in 'Lunch on Friday' 'Invoice 2041'; do send_mail ann@example.org "$subject"; done
@@ -209,12 +214,42 @@ act_as_thief() {
 
 # ---------------------------------------------------------------- losses
 
-wait_for_catalogue() {
-    # The test messages of quickstart have labels only if they were uploaded before they were deleted.
-    xargs rm < /srv/test-messages
-    printf '[catalogue]\ninterval = "1s"\n' | add_settings
-    systemctl restart sora
-    wait_for sh -c 'cd /var/lib/sora/objects/objects/catalogue+/*+ && [ -e whole ] && [ "$(ls accounts+ | wc -l)" = 2 ]'
+wait_for_journal() {
+    wait_for has_uploaded
+    wait_for has_no_notes
+}
+
+has_no_notes() {
+    run_sql 'SELECT * FROM journal_notes' | grep -F '(0 rows)'
+}
+
+# Thirty seconds before the next command, the journal has a state without this mistake.
+make_mistake() {
+    wait_for_journal
+    sleep 30
+    sora-admin accounts delete --email bob@example.org --yes
+    send_mail ann@example.org 'After the mistake'
+}
+
+# Goes back to a copy of PostgreSQL's files that lacks an account.
+set_database_back() {
+    systemctl stop sora
+    cp -a /var/lib/sora/postgres /srv/page/postgres
+    systemctl start sora
+    create_account carl@example.org
+    systemctl stop sora
+    rm -r /var/lib/sora/postgres
+    mv /srv/page/postgres /var/lib/sora/
+    systemctl start sora
+}
+
+read_rehearsed_mail() {
+    python3 -c "
+import imaplib
+imap = imaplib.IMAP4('127.0.0.1', 1143)
+imap.login('ann@example.org', '$PASSWORD')
+imap.select()
+assert b'After the backup' in imap.fetch('*', 'BODY[]')[1][0][1]"
 }
 
 lose_bodies() {
