@@ -168,7 +168,7 @@ groups:
           action: "Check the object store. The log says why the job 'catalogue', which writes the journal, fails."
 
       - alert: SoraDatabaseWaits
-        expr: sora_database_waits == 1
+        expr: sora_waiting_for_operator == 1
         # After a fail-over that has lost only mail, the database goes on by itself within a minute.
         for: 2m
         labels: {severity: critical}

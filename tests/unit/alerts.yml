@@ -104,8 +104,8 @@ tests:
   - name: a waiting database raises one, unless it goes on by itself
     interval: 1m
     input_series:
-      - {series: 'sora_database_waits{instance="set-back"}', values: "0 1x5"}
-      - {series: 'sora_database_waits{instance="failed-over"}', values: "0 0 0 1 0 0"}
+      - {series: 'sora_waiting_for_operator{instance="set-back"}', values: "0 1x5"}
+      - {series: 'sora_waiting_for_operator{instance="failed-over"}', values: "0 0 0 1 0 0"}
     promql_expr_test:
       - expr: count by (instance) (ALERTS{alertname="SoraDatabaseWaits", alertstate="firing"})
         eval_time: 3m

@@ -274,8 +274,8 @@ JOURNAL_LAG: Final = REGISTRY.add_gauge(
     "Shows the age of the oldest change that would be lost with the database, because the journal lacks it.",
     highest=True,
 )
-DATABASE_WAITS: Final = REGISTRY.add_gauge(
-    "sora_database_waits",
+WAITING_FOR_OPERATOR: Final = REGISTRY.add_gauge(
+    "sora_waiting_for_operator",
     "Shows 1 while the database waits for the operator after a restore or a fail-over, and takes no mail.",
     highest=True,
 )

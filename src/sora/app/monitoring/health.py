@@ -26,20 +26,23 @@ METRICS_TIMEOUT: Final = 1.0
 NO_WORKER_ANSWERS: Final = "no worker answers"
 NO_WORKER_SERVES: Final = "no worker serves"
 DATABASE_SILENT: Final = "the database does not answer"
+DATABASE_WAITS: Final = "the database waits for its operator: `sora-admin doctor journal` says why"
 NO_STANDBY_CONFIRMS: Final = "the database or its synchronous standby does not answer"
 
 
 async def check_database(database: "DatabaseClient", clock: Reactor) -> str:
     """Return why this process cannot serve; commits over a connection of the pool that sessions use."""
+    from sora.storage.postgres.maintenance.journal import IS_WAITING
+
     try:
-        await aio.timeout(aio.start(database.commit_probe()), DATABASE_TIMEOUT, clock, TimeoutError)
+        is_waiting = await aio.timeout(aio.start(database.commit_probe(IS_WAITING)), DATABASE_TIMEOUT, clock, TimeoutError)
     except Busy:
         return "no database connection is free"
     except StorageFull:
         return "the database takes no changes"
     except (TimeoutError, SoraError):
         return NO_STANDBY_CONFIRMS if database.needs_standby else DATABASE_SILENT
-    return ""
+    return DATABASE_WAITS if is_waiting else ""
 
 
 async def wait_for_health(health: "Deferred[str]", clock: Reactor) -> str:

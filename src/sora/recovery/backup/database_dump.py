@@ -198,7 +198,7 @@ def read_loaded_moment(settings: DatabaseSettings) -> datetime | None:
 
 def end_rehearsed_restore(settings: DatabaseSettings) -> None:
     """Let a loaded rehearsal serve. Raises `BackupFailed`."""
-    _query(settings, "DELETE FROM keys WHERE name = %s RETURNING 1", UNFINISHED_KEY)
+    _query(settings, "DELETE FROM journal_watch; DELETE FROM keys WHERE name = %s RETURNING 1", UNFINISHED_KEY)
 
 
 def collect_warnings(settings: DatabaseSettings) -> list[str]:

@@ -185,7 +185,7 @@ class WriterWatch(BackgroundWorker):
         is_written = (self._keeper is not None or record.is_attended) and not record.is_rehearsal
         lag = await self._journal.measure_lag()
         metrics.JOURNAL_LAG.set(lag if is_written else 0)
-        metrics.DATABASE_WAITS.set(find_state(record) is DatabaseState.WAITING)
+        metrics.WAITING_FOR_OPERATOR.set(find_state(record) is DatabaseState.WAITING)
         # The notes of a database that waits show which mail only it has.
         if lag <= LAG_MAX or find_state(record) is DatabaseState.WAITING:
             return

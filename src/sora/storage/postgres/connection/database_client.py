@@ -25,7 +25,7 @@ _TRIES: Final = 4
 _ASK_FOR_STANDBY: Final = SqlStatement(f"SELECT {REQUIRES_STANDBY}")
 _SEND_NOTICES: Final = SqlStatement(f"SELECT {REQUIRES_STANDBY}, send_queued_notices(%(id)s::xid8, %(id)s::xid8)")
 """Also answers `_ASK_FOR_STANDBY`, which follows such a commit anyway, so that the notices cost no round trip."""
-_PROBE: Final = "SELECT FROM schema_version LIMIT 1 FOR KEY SHARE"
+_PROBE: Final = "SELECT {} FROM schema_version LIMIT 1 FOR KEY SHARE"
 """A row lock is written to the WAL like a change. This one does not wait for other nodes' probes."""
 
 
@@ -128,9 +128,12 @@ class DatabaseClient:
                     self._change_page.write_change(mailboxes)
         return rows
 
-    async def commit_probe(self) -> None:
-        """Commit a transaction that changes nothing but waits for disk and standby. Raises as `change`."""
-        await self._commit_statement(_PROBE, None)
+    async def commit_probe(self, condition: str = "false") -> bool:
+        """Commit a transaction that changes nothing but waits for disk and standby. Raises as `change`.
+
+        Returns whether an SQL `condition` holds, which thus costs no round trip of its own.
+        """
+        return any(holds for (holds,) in await self._commit_statement(_PROBE.format(condition), None))
 
     async def wait_for_standby(self) -> None:
         """Wait until a required standby has all earlier commits. A statement that writes nothing does not wait."""
