@@ -4,6 +4,8 @@ from typing import Final
 
 LIMITED_INPUTS: Final = {
     "sora.recovery.restore.database_load.": "it needs a database, and the search covers its parser in dump_format",
+    "sora.recovery.journal.replay.": "it needs a database, and the search covers its parser in content",
+    "sora.storage.postgres.schema.journal_tables.": "its input is the names of sora's own tables",
     "sora.config.locate.": "the operator's own file, which the parser of TOML has accepted",
     "sora.protocols.imap.listing.": "the patterns of one LIST have at most 1,024 characters (IMAP_PATTERN_MAX)",
     "sora.protocols.sasl.passwords.": "the hash determines the cost, and few threads compute hashes",

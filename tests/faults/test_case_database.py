@@ -133,12 +133,16 @@ class FailoverTests(DatabaseFaultCase):
         await self.start_server()
         self.assertEqual(await self.deliver(message("known to both")), 250)
         session = await self.open_imap()
+        # A standby that lacks the beginning of the journal would wait for the operator.
+        await self.until(lambda: self.sql("SELECT FROM journal_watch WHERE base_at IS NOT NULL") == [()])
         await in_thread(self.standby.halt)
         self.primary.execute("postgres", "ALTER SYSTEM SET synchronous_standby_names = ''")
         self.primary.execute("postgres", "SELECT pg_reload_conf()")
         for number in range(2):
             self.assertEqual(await self.deliver(message(f"lost {number}")), 250)
         await self.check_session(session, [1, 2, 3])
+        # The journal gets ahead of the standby.
+        await self.until(lambda: not self.sql("SELECT FROM journal_notes WHERE relation = 'messages'"), 30.0)
         await in_thread(self.primary.halt, signal.SIGKILL)
         await in_thread(self.standby.start)
         await in_thread(self.standby.promote)

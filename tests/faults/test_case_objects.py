@@ -1,20 +1,27 @@
 """D8, U8: with any fault of the object store, no mail is lost and commands that need no body still work."""
 
 import random
+import re
 import shutil
+from collections.abc import Callable
 from typing import Any
 
 from twisted.internet import reactor
 
 from sora import aio
 from tests.faults.database_fault_case import DatabaseFaultCase
-from tests.faults.faulty_s3 import TEMPORARY_FAULTS, AnswerFault, RandomS3Faults
+from tests.faults.faulty_s3 import TEMPORARY_FAULTS, AnswerFault, RandomS3Faults, S3Fault
 from tests.integration.s3.fake_s3 import Fault
 from tests.integration.serving import message
 
 QUICK = '[uploader]\nwake_interval = "0.1s"\nretry_interval = "0.1s"\nretry_max = "1s"\nlease = "1s"\n'
 NO_CACHE = "[local_cache]\nenabled = false\nmemory = 0\n"
 SMALL = "[storage]\nstaging_max = 4000\n"
+
+
+def fail_bodies(faults: list[Any]) -> Callable[[Any], S3Fault]:
+    """Return a `choose_fault` that uses up some faults, except on the requests for the journal and the catalogue."""
+    return lambda request: faults.pop(0) if faults and not re.search(b"journal|catalogue", request.uri) else Fault.NONE
 
 
 class ObjectsTests(DatabaseFaultCase):
@@ -30,6 +37,10 @@ class ObjectsTests(DatabaseFaultCase):
         text = super().text(*tables, state=state)
         assert slow in text
         return text.replace(slow, QUICK)
+
+    def list_body_keys(self) -> list[str]:
+        """Return the keys in the bucket, without those of the journal."""
+        return [key for key in self.s3.s3.objects if "journal/" not in key]
 
     async def wait_for_staged_count(self, count: int) -> None:
         """Wait until so many bodies are staged."""
@@ -93,12 +104,12 @@ class TemporaryFaultTests(ObjectsTests):
                 await self.start_with_s3()
             before = len(await self.read_uids())
             lies = [fault] * 3
-            self.s3.s3.choose_fault = lambda _, lies=lies: lies.pop(0) if lies else Fault.NONE  # type: ignore[misc]
+            self.s3.s3.choose_fault = fail_bodies(lies)
             self.assertEqual(await self.deliver(message(f"mood {fault.name}")), 250)
             await self.wait_for_staged_count(0)
             self.assertEqual(lies, [])
-            self.assertEqual(len(self.s3.s3.objects), before + 1)
-            self.assertTrue(all(len(data) > 50 for data, _ in self.s3.s3.objects.values()))
+            self.assertEqual(len(self.list_body_keys()), before + 1)
+            self.assertTrue(all(len(self.s3.s3.objects[key][0]) > 50 for key in self.list_body_keys()))
 
     # Covers D8 of docs/develop/test-cases.md.
     async def test_bad_s3_response_during_imap_fetch_fails_only_the_affected_message(self) -> None:
@@ -109,7 +120,7 @@ class TemporaryFaultTests(ObjectsTests):
         session = await self.open_imap()
         for fault in (AnswerFault.WRONG_OCTETS, AnswerFault.WRONG_LENGTH, Fault.FORBIDDEN):
             faults = [fault]
-            self.s3.s3.choose_fault = lambda _, faults=faults: faults.pop(0) if faults else Fault.NONE  # type: ignore[misc]
+            self.s3.s3.choose_fault = fail_bodies(faults)
             answer = await session.command("UID FETCH 1:3 (BODY.PEEK[])")
             self.assertEqual(answer.status, "NO", fault)
             self.assertEqual(len([line for line in answer.untagged if b"From: bob" in line]), 2, fault)
@@ -125,10 +136,10 @@ class TemporaryFaultTests(ObjectsTests):
         await self.command_ok(session, "EXPUNGE")
         await self.until(lambda: self.sql("SELECT 1 FROM bodies WHERE condemned_at IS NOT NULL") == [(1,)])
         refusals = [AnswerFault.ERROR_IN_200, Fault.RESET, Fault.UNAVAILABLE]
-        self.s3.s3.choose_fault = lambda _: refusals.pop(0) if refusals else Fault.NONE
+        self.s3.s3.choose_fault = fail_bodies(refusals)
         self.sql("UPDATE bodies SET condemned_at = condemned_at - interval '2 days'")
         await self.until(lambda: self.sql("SELECT count(*) FROM discarded_objects") == [(0,)] and not refusals, 30.0)
-        self.assertEqual((self.s3.s3.objects, self.sql("SELECT count(*) FROM bodies")), ({}, [(0,)]))
+        self.assertEqual((self.list_body_keys(), self.sql("SELECT count(*) FROM bodies")), ([], [(0,)]))
 
 
 class S3OutageTests(ObjectsTests):

@@ -35,8 +35,8 @@ ORPHAN_AGE: Final = 86_400.0
 _BY_OBJECT: Final = frozenset({"body-without-bytes", "staged-though-stored", "wrong-staged-size"})
 """Findings about a body that can only be repaired after reading its object."""
 _SLICE: Final = re.compile(r"(accounts|mailboxes|bodies):([0-9]{1,18})-([0-9]{0,18})\Z", re.ASCII)
-_KNOWS_ITS_OBJECTS: Final = (DatabaseState.WRITER, DatabaseState.LACKS_MAIL)
-"""In the other states, objects without a body may be the mail of the real database."""
+_LACKS_OBJECTS: Final = (DatabaseState.WAITING, DatabaseState.REHEARSAL)
+"""In these states, objects without a body may be the mail of the real database."""
 _OBJECTS: Final = "objects"
 _ALL_WITHIN: Final = "/~"
 """Added to a pack's key, this sorts after the keys of all bodies in the pack."""
@@ -217,11 +217,7 @@ class StorageCheck:
                 slot = find_slot(ref.object_key)
                 named.add(ref.object_key if slot is None else slot.pack)
         old = [key for key, _, modified in listed if key in sizes and key not in named and modified < before]
-        if (
-            old
-            and self._journal is not None
-            and find_state(await self._journal.read_record()) not in _KNOWS_ITS_OBJECTS
-        ):
+        if old and self._journal is not None and find_state(await self._journal.read_record()) in _LACKS_OBJECTS:
             old = []
         known_keys: Deferred[set[str]] | None = self._audit.find_known_keys(old) if old else None
         orphaned_keys = set(old) - (await known_keys if known_keys is not None else set())

@@ -229,8 +229,11 @@ class MigrateTests(unittest.TestCase):
     async def test_every_sql_function_is_valid_and_uniquely_named(self) -> None:
         await migrate.migrate_database(self.settings, reactor)
         names = {function.name for function in definitions.load_functions()}
+        # The journal's triggers have generated functions.
+        generated = "SELECT tgfoid FROM pg_trigger WHERE starts_with(tgname, 'journal_')"
+        written = f"pronamespace = 'public'::regnamespace AND oid NOT IN ({generated})"
         self.assertEqual(
-            self.sql("SELECT proname::text FROM pg_proc WHERE pronamespace = 'public'::regnamespace ORDER BY 1"),
+            self.sql(f"SELECT proname::text FROM pg_proc WHERE {written} ORDER BY 1"),  # noqa: S608  constants
             [(name,) for name in sorted(names)],
         )
         # They were created without body checks, because they call each other.

@@ -168,12 +168,11 @@ class BodyTests(ServiceTests):
         _, answers = await self.serve(KEYS.format(active="k2", **keys))
         await in_thread(answers.deliver, message("second", BIG))
         self.assertEqual(await in_thread(answers.inbox), [message("first", 2000), message("second", BIG)])
-        self.assertEqual(len([path for path in self.objects() if "catalogue+" not in path.parts]), 2)
-        labels = list((self.state / "objects" / "labels").iterdir())
-        for path in (*self.objects(), *labels):
+        self.assertEqual(len([path for path in self.objects() if "journal+" not in path.parts]), 2)
+        for path in self.objects():
+            self.assertTrue(path.read_bytes().startswith(b"\x89sora-S1"), path)
             for word in (b"Subject", b"anna", b"INBOX"):
                 self.assertNotIn(word, path.read_bytes())
-        self.assertEqual(len(labels), 1)
 
     async def test_body_of_a_message_to_many_recipients_in_one_domain_is_stored_once(self) -> None:
         others = [f"user{number}@example.org" for number in range(5)]

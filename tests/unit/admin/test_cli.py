@@ -23,6 +23,7 @@ from sora.mail.body_reader import CachedBodyReader
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.checks import CheckFinding, IdSlice
+from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.model import BodyRef
 from tests.memory.store import MemoryObjects, MemoryStore, UncachedBodyReader
 
@@ -47,6 +48,9 @@ class MemoryStorage:
 
     def make_bulk_reader(self) -> CachedBodyReader:
         return CachedBodyReader(self.store.bodies, self.objects, clock=Clock(), memory_max=0)
+
+    async def compare_with_journal(self) -> JournalRecord:
+        return await self.store.journal.read_record()
 
     def doubt_addresses(self) -> None:
         """A store in memory is never a copy."""

@@ -35,7 +35,9 @@ async def check_database(database: "DatabaseClient", clock: Reactor) -> str:
     from sora.storage.postgres.maintenance.journal import IS_WAITING
 
     try:
-        is_waiting = await aio.timeout(aio.start(database.commit_probe(IS_WAITING)), DATABASE_TIMEOUT, clock, TimeoutError)
+        is_waiting = await aio.timeout(
+            aio.start(database.commit_probe(IS_WAITING)), DATABASE_TIMEOUT, clock, TimeoutError
+        )
     except Busy:
         return "no database connection is free"
     except StorageFull:

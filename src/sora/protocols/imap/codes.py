@@ -60,6 +60,7 @@ _ERROR_CODES: Final[dict[type[BaseException], tuple[bytes, bytes]]] = {
     errors.TooManyAnnotations: (b"NO", b"METADATA TOOMANY"),
     errors.CharsetUnknown: (b"NO", responses.badcharset_code(KNOWN_CHARSETS)),
     errors.ConfigurationInvalid: (b"NO", b"SERVERBUG"),
+    errors.NothingKept: (b"NO", b"SERVERBUG"),
     errors.SoraError: (b"NO", b"CANNOT"),
 }
 _LIMIT_REASONS: Final = frozenset(("CROWDED", "CROWDED_ADDRESS", "GUESSING"))

@@ -69,8 +69,8 @@ class JournalHeader:
     """In a base: the columns of each table. All segments of its timeline have the same."""
     expired: dict[str, str] = attrs.Factory(dict)
     """The daily tables whose old rows were dropped, each with the time of its oldest remaining row."""
-    changes_access: bool = False
-    """Whether a segment changes more than mail: accounts, addresses, passwords or rights."""
+    access_changes: list[str] | None = None
+    """In a segment: the names of its notes about accounts, addresses, passwords or rights. None: these are many."""
     known: dict[str, dict[str, int]] | None = None
     """In the base of a replaced database that was not the writer: its `KnownUids`."""
     parts: list[tuple[str, str]] = attrs.Factory(list)

@@ -16,7 +16,7 @@ import attrs
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectStoreUnavailable, Temporary
-from sora.recovery.journal import names
+from sora.recovery.journal import content, names
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.states import DatabaseState, find_state
 from sora.storage.interfaces.journal import JournalRecord
@@ -29,6 +29,11 @@ _OTHER_WRITER: Final = (
     "another database has written the newest segment of the journal, so this one is an old copy, or was replaced."
     " If the other one is in use, stop this server. Otherwise `sora-admin restore --replace --at latest` continues from"
     " the journal, and `sora-admin import-s3` keeps this database and adds the mail that it lacks"
+)
+_OLDER_STORE: Final = (
+    "the object store has a journal, but not the last segment of this database, so it is an older copy or belongs to"
+    " another database. Check the configuration, or wait until it is copied. If its newer objects are lost for good,"
+    " `sora-admin import-s3` lets this database go on, and `sora-admin check` names the bodies that are missing"
 )
 _LOST_DATABASE: Final = (
     "the database is new, but the object store has the accounts of another one. `sora-admin restore` or"
@@ -58,14 +63,17 @@ class JournalFence:
     needs_journal: bool = True
     """False if the operator vouches for the database whenever the object store cannot."""
 
-    async def check(self) -> JournalRecord:
-        """Compare the database with the journal, record the result, and return the record."""
+    async def check(self, *, stored: JournalPosition | None = None) -> JournalRecord:
+        """Compare the database with the journal, record the result, and return the record.
+
+        `stored` is a segment that the caller has just stored. If it is not listed, the object store is unavailable.
+        """
         journal = self.store.journal
         record = await journal.read_record()
         if record.is_rehearsal or record.is_unfinished:
             return record
         try:
-            record, hold = await self._find_hold(record)
+            record, hold = await self._find_hold(record, stored)
         except ObjectStoreUnavailable:
             if self.needs_journal:
                 raise
@@ -81,7 +89,9 @@ class JournalFence:
         record = await self.store.journal.read_record()
         return await self.check() if find_state(record) is DatabaseState.UNCHECKED else record
 
-    async def _find_hold(self, earlier: JournalRecord) -> tuple[JournalRecord, str | None]:
+    async def _find_hold(
+        self, earlier: JournalRecord, stored: JournalPosition | None
+    ) -> tuple[JournalRecord, str | None]:
         """Return the newest record, and why the database must wait."""
         listed = await self._list_segments(_find_first_number(earlier))
         # Other nodes of this database may have stored segments meanwhile.
@@ -90,15 +100,17 @@ class JournalFence:
         if any(one.position.number >= first and str(one.position) not in own for one in listed):
             is_new = not (record.has_begun or await self.store.accounts.list_accounts(limit=1))
             return record, _LOST_DATABASE if is_new else _OTHER_WRITER
+        if stored is not None and not _has_position(listed, str(stored)):
+            raise ObjectStoreUnavailable("the object store does not list a segment that it has just accepted")
         if not record.has_begun:
             return record, await self._compare_with_catalogue()
         if earlier.position is None or record.position != earlier.position or _has_position(listed, record.position):
             return record, None
-        if await self._list_segments(0):
-            return record, _OTHER_WRITER
+        if (others := await self._list_segments(0)) and not (record.is_checked and await self._is_own(others[0])):
+            return record, _OLDER_STORE
         if not record.is_checked:
             raise JournalMissing
-        # The object store has lost the journal while the database was in use.
+        # The object store has lost the last segments while the database was in use.
         await self.store.journal.take_over(first)
         return await self.store.journal.read_record(), None
 
@@ -107,6 +119,14 @@ class JournalFence:
             prefix=names.LOG_PREFIX, after=names.make_number_prefix(names.LOG_PREFIX, first)
         )
         return [segment for key, _, _ in page if (segment := names.parse_segment_key(key)) is not None]
+
+    async def _is_own(self, segment: SegmentName) -> bool:
+        """Return whether this database, or one that it descends from, has written a segment."""
+        try:
+            header, _ = content.decode_entry(segment.key, await self.objects.get(segment.key) or b"")
+        except Corrupt:
+            return False
+        return header.database == await self.store.journal.read_database_name()
 
     async def _compare_with_catalogue(self) -> str | None:
         """Return why a database without a journal must wait, by what earlier releases have left in the object store."""

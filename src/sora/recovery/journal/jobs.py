@@ -13,6 +13,7 @@ from twisted.python.failure import Failure
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, Corrupt, ObjectStoreUnavailable, SoraError
+from sora.core.events import EVERYONE_FEED_ID
 from sora.jobs.worker import BackgroundWorker
 from sora.observe import metrics
 from sora.recovery.journal import fence as fences
@@ -156,14 +157,21 @@ class WriterWatch(BackgroundWorker):
         self._period = self._interval * _ROUNDS_IN_PERIOD
         self._next_cleanup = reactor.seconds() + self._period
         self._reported_hold: str | None = None
+        self._writer_copy: str | None = None
+        """The copy of the database that this process has last known as the writer."""
         self._examined_position: str | None = None
         """The position from which the database was found unable to go on by itself."""
+
+    def subscribe_to_feed(self) -> Callable[[], None]:
+        """Hear of a new connection to the database, which may lead to another copy of it."""
+        return self._fence.store.feed.subscribe(EVERYONE_FEED_ID, lambda _: self.wake())
 
     async def step(self) -> bool:
         """Run one round. The writer asks the object store only when its sign of life is due."""
         record = await self._journal.read_record()
         await self._watch_lag(record)
         is_writer = is_allowed(find_state(record), Activity.WRITE_JOURNAL)
+        self._writer_copy = record.copy_name if is_writer else self._writer_copy
         # The sign is claimed a round early, so that two are at most a period apart.
         early = self._period - self._interval
         if is_writer and not await self._journal.claim_sign_of_life(early, writes_journal=self._keeper is not None):
@@ -204,7 +212,11 @@ class WriterWatch(BackgroundWorker):
         An asynchronous standby can lack the last segment of its primary. Mail should not stop for that.
         """
         lost = await self._list_lost_segments(record)
-        if not lost or await fences.is_writer_alive(self._objects, self._reactor, lambda _: None):
+        # If the writer was exchanged under this very process, the signs of life are its own.
+        has_failed_over = self._writer_copy not in (None, record.copy_name)
+        if not lost or (
+            not has_failed_over and await fences.is_writer_alive(self._objects, self._reactor, lambda _: None)
+        ):
             return False
         async with hold_lease(self._fence.store.leases, "restore", seconds=self._period, clock=self._clock) as lease:
             if lease is None or await self._journal.read_record() != record:
@@ -214,7 +226,7 @@ class WriterWatch(BackgroundWorker):
             await self._journal.begin_epoch()
             await self._journal.take_over(lost[0].number)
         log.warn(
-            "the database lacks the last {count} segments, which change no account, address or right, and goes on:"
+            "the database lacks {count} segments, but no change of an account, address or right, and goes on:"
             " `sora-admin import-s3` brings in their mail",
             event="address-reviewed",
             count=len(lost),
@@ -222,7 +234,7 @@ class WriterWatch(BackgroundWorker):
         return True
 
     async def _list_lost_segments(self, record: JournalRecord) -> list[JournalPosition]:
-        """Return the segments after the database's own, newest first; none unless they are few and change only mail."""
+        """Return the segments that the database lacks, newest first; none unless it lacks only a little mail."""
         from sora.recovery.journal.replay import JournalReader
 
         if record.position is None or record.position == self._examined_position:
@@ -232,15 +244,14 @@ class WriterWatch(BackgroundWorker):
         for segment in listing.iterate_back(listing.head.position) if listing.head else ():
             if str(segment.position) in (record.position, *record.attempts):
                 return lost
+            if segment.after is None or len(lost) == _LOST_SEGMENTS_MAX:
+                break
             try:
-                if (
-                    segment.after is None
-                    or len(lost) == _LOST_SEGMENTS_MAX
-                    or (await reader.read_entry(segment.key))[0].changes_access
-                ):
-                    break
+                changes = (await reader.read_entry(segment.key))[0].access_changes
             except Corrupt as error:
                 log.error("the journal cannot be read: {why}", event="records-unreadable", why=error)
+                break
+            if changes is None or not await self._journal.has_all_notes(changes):
                 break
             lost.append(segment.position)
         self._examined_position = record.position

@@ -16,6 +16,7 @@ from typing import Any, Final
 import attrs
 import psycopg2
 from blake3 import blake3
+from psycopg2 import errors
 
 from sora.core.errors import Busy, DatabaseUnavailable
 from sora.recovery.backup.database_dump import connect_to_database
@@ -26,6 +27,7 @@ from sora.recovery.journal.names import PARTS_PREFIX, BaseName, JournalPosition,
 from sora.recovery.journal.secret_keys import SEALED_ROWS_NAME, derive_secret_key, name_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.connection.statement import quote_identifier
+from sora.storage.postgres.maintenance.journal import NOTE_NAME
 from sora.storage.postgres.schema import journal_tables
 from sora.storage.postgres.schema.journal_tables import DAILY_TABLES, EVERYTHING, SECRET_TABLES, RecordedTable
 from sora.storage.postgres.schema.migrate import load_deltas
@@ -40,6 +42,7 @@ _ACCESS_TABLES: Final = frozenset(
 )
 _CREDENTIAL_TABLES: Final = ("secrets", "second_factors")
 """Each use changes their rows. Only a row that is gone takes access away."""
+_ACCESS_CHANGES_MAX: Final = 100
 _ATTEMPTS_MAX: Final = 100
 
 # A node that hangs must not keep the others from writing.
@@ -59,6 +62,7 @@ SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_versi
 _SEQUENCES: Final = """
 SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = current_schema() AND last_value IS NOT NULL
 """
+_NAME_NOTES: Final = f"SELECT DISTINCT {NOTE_NAME} FROM journal_notes WHERE relation = ANY (%s) LIMIT %s"
 _ADD_ATTEMPT: Final = f"""
 INSERT INTO journal_position DEFAULT VALUES ON CONFLICT DO NOTHING;
 UPDATE journal_position
@@ -170,7 +174,7 @@ class _BlockSink:
 
 
 class SnapshotReader:
-    """One connection to the primary. Methods raise `DatabaseUnavailable`, `Busy` and the errors of `store_part`."""
+    """One connection to the primary. Methods raise `BackupFailed`, temporary errors, and those of `store_part`."""
 
     def __init__(self, settings: DatabaseSettings, store_part: Callable[[str, bytes], None]) -> None:
         self._settings = settings
@@ -202,8 +206,10 @@ class SnapshotReader:
             if self._is_aborted:
                 self.abort()
             yield self._connection.cursor()
-        except (psycopg2.errors.LockNotAvailable, psycopg2.errors.SerializationFailure):
+        except (errors.LockNotAvailable, errors.SerializationFailure):
             raise Busy("another node writes the journal, or the schema is being changed") from None
+        except (psycopg2.DataError, errors.DataCorrupted, errors.IndexCorrupted, psycopg2.ProgrammingError) as error:
+            raise BackupFailed(f"the database is damaged, or refuses the journal: {str(error).strip()}") from None
         except (psycopg2.Error, BackupFailed) as error:
             raise DatabaseUnavailable(f"the journal cannot read the database: {str(error).strip()}") from None
 
@@ -269,7 +275,7 @@ class SnapshotReader:
     def _copy_noted_rows(self, cursor: Any, sink: _BlockSink) -> dict[str, Any]:
         """Add the noted keys and their rows, and return the fields of the header that describe them."""
         noted, expired = self._snapshot.noted, {}
-        changes_access = not _ACCESS_TABLES.isdisjoint(noted)
+        access_tables = list(_ACCESS_TABLES)
         for table in (table for table in self._snapshot.tables if table.name in noted):
             keys = table.select_noted_keys()
             key_count = sink.copy_rows(cursor, BlockKind.KEYS, table.name, keys)
@@ -279,11 +285,14 @@ class SnapshotReader:
                 f"(SELECT r.* FROM ({keys}) AS k, LATERAL (SELECT * FROM {table.name} WHERE {matches} OFFSET 0) AS r)"
             )
             row_count = self._copy_table(cursor, sink, table, f"{rows} AS t")
-            changes_access |= table.name in _CREDENTIAL_TABLES and row_count != key_count
+            if table.name in _CREDENTIAL_TABLES and row_count != key_count:
+                access_tables.append(table.name)
         for name in (name for name in DAILY_TABLES if f"expired {name}" in noted):
             cursor.execute(f"SELECT coalesce(min(at), 'infinity')::text FROM {name}")
             (expired[name],) = cursor.fetchone()
-        return {"expired": expired, "changes_access": changes_access}
+        cursor.execute(_NAME_NOTES, (access_tables, _ACCESS_CHANGES_MAX + 1))
+        changes = [name for (name,) in cursor.fetchall()]
+        return {"expired": expired, "access_changes": changes if len(changes) <= _ACCESS_CHANGES_MAX else None}
 
     # ------------------------------------------------------------ bases
 

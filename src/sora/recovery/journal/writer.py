@@ -80,7 +80,7 @@ class JournalWriter:
             self.close()
             raise
         await self._store_entry(name.key, entry)
-        if (record := await self._fence.check()).hold is not None:
+        if (record := await self._fence.check(stored=name.position)).hold is not None:
             await self._objects.delete([name.key])
             raise NotTheWriter(record.hold)
         weight = max(entry.size, _SEGMENT_WEIGHT_MIN)

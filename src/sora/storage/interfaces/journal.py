@@ -31,6 +31,8 @@ class JournalRecord:
     """Whether the present timeline has a base, without which its segments restore nothing."""
     is_attended: bool = False
     """Whether a node that writes the journal has run lately."""
+    copy_name: str = ""
+    """A text that changes with a restart of PostgreSQL, a fail-over or a copy."""
 
     @property
     def has_begun(self) -> bool:

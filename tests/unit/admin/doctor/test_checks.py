@@ -3,14 +3,15 @@
 from datetime import timedelta
 from ipaddress import ip_address
 
-from sora.mail.catalogue import make_mark_key
-from twisted.internet.defer import succeed
+from twisted.internet.defer import fail
 
 from sora.admin.configuration_check import RemarkSeverity
 from sora.admin.doctor.host_probe import WaitingMail
 from sora.admin.quickstart.self_test import TrialFailed
 from sora.admin.quickstart.sender_rewriting import REVERSE_MAP
+from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.interfaces.backups import BackupRecord
+from sora.storage.interfaces.journal import JournalRecord
 from tests.unit.admin.doctor.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
 
 WARNING = RemarkSeverity.WARNING
@@ -220,23 +221,29 @@ class MailTests(DoctorTestCase):
         self.run_ok(*update, "--add-alias", address, "--password", "lantern-1717")
         self.assertEqual(self.examine("addresses"), [])
 
-    def test_doctor_reports_that_mail_waits_for_a_review_and_then_for_a_later_account(self) -> None:
-        catalogue = self.storage.store.catalogue
-        catalogue.advance_mark(self.successResultOf(catalogue.identify_database()).name, 1.0)
-        self.assertIn("the database was set back", self.examine("addresses")[0].text)
-        catalogue.finish_review(["later@example.org", "postmaster@example.org"])
+    def test_doctor_names_an_address_whose_mail_waits_for_a_later_account(self) -> None:
+        self.storage.store.journal.awaited = ["later@example.org"]
         (finding,) = self.examine("addresses")
         self.assertIn("mail for later@example.org waits", finding.text)
 
+    def test_doctor_says_why_a_database_waits_for_the_operator(self) -> None:
+        self.storage.store.journal.record = JournalRecord(hold="another database has written the newest segment")
+        for check in ("journal", "addresses"):
+            (finding,) = self.examine(check)
+            self.assertEqual(finding.next_step, "another database has written the newest segment")
+
     def test_doctor_reports_that_mail_waits_while_the_object_store_cannot_rule_out_a_restore(self) -> None:
-        catalogue = self.storage.store.catalogue
-        self.patch(catalogue, "may_be_copy", lambda: succeed(True))
-        self.assertEqual(self.examine("addresses"), [])
-        name = self.successResultOf(catalogue.identify_database()).name
-        catalogue.advance_mark(name, 0.0)
-        self.assert_next_step("--accept-missing-parts", about="all mail waits")
-        self.storage.objects.put(make_mark_key(name), b"99999999999.0")
-        self.assertIn("the database was set back", self.examine("addresses")[0].text)
+        self.patch(type(self.storage), "compare_with_journal", lambda _: fail(ObjectStoreUnavailable("no answer")))
+        self.assertEqual(self.examine("journal"), [])
+        self.storage.store.journal.record = JournalRecord(is_checked=False)
+        (finding,) = self.examine("journal")
+        self.assertEqual((finding.text.startswith("all mail waits"), finding.next_step), (True, "no answer"))
+
+    def test_doctor_reports_a_journal_that_is_more_than_five_minutes_behind(self) -> None:
+        self.storage.store.journal.lag = 300.0
+        self.assertEqual(self.examine("journal"), [])
+        self.storage.store.journal.lag = 600.0
+        self.assertIn("the journal is 10 minutes behind", self.examine("journal")[0].text)
 
     def test_doctor_sends_no_test_mail_to_a_forward_and_names_lists_that_reach_nobody(self) -> None:
         config = ("-c", str(self.config))

@@ -40,13 +40,16 @@ IS_WAITING: Final = f"({_IS_UNFINISHED} OR EXISTS (SELECT FROM journal_watch WHE
 READ_RESTORED_MOMENT: Final = "SELECT coalesce((SELECT restored_moment FROM journal_watch), 0)"
 """The moment to which the database was last set back, in seconds since 1970; 0 if none is known."""
 
+NOTE_NAME: Final = "relation || ' ' || extract(epoch FROM noted_at)"
+"""The SQL for a name of a note, which is the same in every copy of the database that has its change."""
+
 _ROWS: Final = "(SELECT) AS one LEFT JOIN journal_position ON true LEFT JOIN journal_watch ON true"
 _HAS_BASE: Final = "coalesce(base_timeline = timeline, false)"
 _RECORD: Final = SqlStatement(f"""
 SELECT coalesce(checked_by = {_COPY_NAME}, false), hold, {_IS_UNFINISHED},
        EXISTS (SELECT FROM keys WHERE name = '{REHEARSAL_KEY}'),
        EXISTS (SELECT FROM unmerged_states WHERE NOT is_declined), position, coalesce(attempts, '{{}}'), taken_from,
-       {_HAS_BASE}, coalesce(visited_at > now() - interval '1 hour', false)
+       {_HAS_BASE}, coalesce(visited_at > now() - interval '1 hour', false), {_COPY_NAME}
   FROM {_ROWS}
 """)
 _LAG: Final = SqlStatement(f"""
@@ -55,6 +58,9 @@ SELECT coalesce(extract(epoch FROM now() - least((SELECT min(noted_at) FROM jour
   FROM {_ROWS}
 """)
 _HAS_NOTES: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes)")
+_HAS_ALL_NOTES: Final = (
+    f"SELECT NOT EXISTS (SELECT unnest(%(names)s::text[]) EXCEPT SELECT {NOTE_NAME} FROM journal_notes)"
+)
 _IS_BASE_DUE: Final = SqlStatement(f"""
 SELECT NOT {_HAS_BASE} OR weight > base_weight AND now() - base_at > make_interval(secs =>
            CASE WHEN weight - base_weight > base_size THEN %(age_min)s::float8 ELSE %(age_max)s::float8 END)
@@ -226,6 +232,10 @@ class PostgresJournal(SqlStore):
         """Return whether rows have changed since the last segment."""
         return bool(await self._read_value(_HAS_NOTES))
 
+    async def has_all_notes(self, names: Collection[str]) -> bool:
+        """Return whether the database has the changes with some names of `NOTE_NAME`, and no segment of them yet."""
+        return bool(await self._read_value(_HAS_ALL_NOTES, names=list(names)))
+
     async def confirm_segment(self, position: str, *, layout: str, weight: int, is_start: bool) -> bool:
         """Record that a segment is stored, and delete its notes. Returns False if a later attempt has replaced it."""
         return await self._change(_CONFIRM, position=position, layout=layout, weight=weight, is_start=is_start)
@@ -320,6 +330,10 @@ class PostgresJournal(SqlStore):
     async def read_catalogue_state(self) -> dict[str, Any]:
         state: dict[str, Any] = json.loads(await self._read_value(_CATALOGUE_STATE))
         return state
+
+    async def read_database_name(self) -> str:
+        """Return the random name that the database shares with its copies and backups."""
+        return str(await self._read_value("SELECT encode(value, 'hex') FROM keys WHERE name = 'catalogue'"))
 
     async def has_had_mail(self) -> bool:
         """Return whether the database has ever stored a message."""

@@ -57,7 +57,7 @@ CREATE TABLE unmerged_states (
 );
 COMMENT ON TABLE unmerged_states IS
     'A state in the object store that may have mail which this database lacks: a position of the journal, or the '
-    'catalogue of an earlier release. `known` has the highest UID that both had, by account and UIDVALIDITY.';
+    'catalogue of an earlier release. `known` has the highest UID that both had, by account and mailbox.';
 
 -- An earlier release has restored this database, and has not imported its later mail yet.
 INSERT INTO unmerged_states (source, is_reviewed, is_declined)
