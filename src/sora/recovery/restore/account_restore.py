@@ -13,7 +13,7 @@ from typing import Final
 import attrs
 
 from sora.core.address import find_released_address
-from sora.core.errors import AccountExists, MailboxExists, NoSuchAccount, NotPermitted, SoraError
+from sora.core.errors import AccountExists, BodyMissing, Corrupt, MailboxExists, NoSuchAccount, NotPermitted, SoraError
 from sora.core.flags import DELETED
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
@@ -74,22 +74,34 @@ class AccountRestoreResult:
     """The parts that an account which was created again has not got back."""
 
 
+def name_mailbox(mailbox: MailboxRow) -> str:
+    """Return the key of a mailbox in `KnownUids`."""
+    return f"{mailbox.uid_validity} {mailbox.id}"
+
+
 @attrs.frozen
 class SharedPast:
     """What the live account had too. In a merge of two timelines, that does not return: it was deleted on purpose."""
 
     uids: Mapping[str, int]
-    """The highest UID that both had, by UIDVALIDITY."""
+    """The account's part of `KnownUids`."""
     deletion_times: Mapping[MessageFingerprint, float]
     """When the live account has deleted the messages that it can still restore."""
-    has_save_dates: bool
-    """Whether the source knows when its messages were saved."""
+    is_exact: bool
+    """Whether the source has the real ids of its mailboxes, and knows when its messages were saved."""
+
+    def find_highest_uid(self, mailbox: MailboxRow) -> int | None:
+        """Return the highest UID that both had in a mailbox of the source; None if only the source had the mailbox."""
+        # Imported mailboxes may all have the same UIDVALIDITY.
+        if self.is_exact:
+            return self.uids.get(name_mailbox(mailbox))
+        return min((uid for key, uid in self.uids.items() if key.startswith(f"{mailbox.uid_validity} ")), default=None)
 
     def has_message(self, mailbox: MailboxRow, row: FetchRow, fingerprint: MessageFingerprint) -> bool:
         """Return whether the live account has had a message of the source since it was saved there."""
-        saved_at = row.save_date.timestamp() if row.save_date is not None and self.has_save_dates else 0.0
+        saved_at = row.save_date.timestamp() if row.save_date is not None and self.is_exact else 0.0
         is_deleted = self.deletion_times.get(fingerprint, -1.0) >= saved_at
-        return is_deleted or row.uid <= self.uids.get(str(mailbox.uid_validity), 0)
+        return is_deleted or row.uid <= (self.find_highest_uid(mailbox) or 0)
 
 
 @attrs.frozen
@@ -129,6 +141,8 @@ class AccountRestore:
         self._appender = appender
         self._describe = describe
         self._show = show
+        self.lost_body_count = 0
+        """How many of the problems so far are bodies that are missing or damaged."""
 
     async def run_each(self, addresses: Sequence[str], *, into: str | None = None) -> list[AccountRestoreResult]:
         """Restore accounts. Among several, a refused one is a problem in its result, so that all are reported."""
@@ -198,7 +212,7 @@ class AccountRestore:
         originals = {(one.row.id, one.row.uid_validity) for one in mailboxes}
         for one in mailboxes:
             mailbox = one.row
-            if past is not None and not one.missing and str(mailbox.uid_validity) in past.uids:
+            if past is not None and not one.missing and past.find_highest_uid(mailbox) is not None:
                 continue
             try:
                 # Not even the backup shows whether an inherited right was withdrawn before the loss.
@@ -531,6 +545,7 @@ class AccountRestore:
                 readable.append((row, body))
             else:
                 result.problems.append(f"{mailbox.name}, UID {row.uid}: {body}")
+                self.lost_body_count += isinstance(body, BodyMissing | Corrupt)
         described = await self._describe([body for _, body in readable]) if readable else []
         scope = self._appender.find_dedup_scope(account.id, account.address)
         messages = []

@@ -12,12 +12,12 @@ import attrs
 
 from sora import aio
 from sora.core.errors import AccountElsewhere, AccountExists, NoSuchAccount, OverQuota, SoraError
-from sora.core.password_marker import is_marker
+from sora.core.password_marker import get_person_id, is_marker
 from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import list_missing_members
-from sora.mail.importing import count_skipped_numbers
+from sora.mail.importing import UID_NEXT_MAX, count_skipped_numbers
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
-from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult, SharedPast
+from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult, SharedPast, name_mailbox
 from sora.recovery.restore.host import RestoreHost
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address, iterate_account_pages
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
@@ -50,6 +50,8 @@ class StateMerge:
     _source: MergeSource
     _options: RebuildOptions
     _total: RebuildTotals
+    merged_uids: KnownUids = attrs.field(init=False, factory=dict)
+    """The source's UIDs of the accounts that are complete. A repetition must not undo what their users delete."""
 
     async def _iterate_accounts(self) -> AsyncIterator[tuple[AccountRow, AccountRow | None]]:
         """Yield each account of the source that is not purged, and the same one in the live database."""
@@ -61,15 +63,32 @@ class StateMerge:
     async def _find_same_account(self, store: PostgresStore, former: AccountRow) -> AccountRow | None:
         if (live := await store.accounts.find_account(former.permanent_id)) is not None:
             return live
-        is_domain_owner = former.address.startswith(DOMAIN_OWNER_NAME)
-        if not (is_domain_owner or self._source.is_from_catalogue):
-            return None
         holder = await _find_holder(store, former.address)
-        if holder is None or is_domain_owner:
+        if holder is None or former.address.startswith(DOMAIN_OWNER_NAME):
             return holder
+        # A person of the user directory gets an account by signing in.
+        if (person := await _find_person(store, holder)) and person == await _find_person(self._source.store, former):
+            return holder
+        if not self._source.is_from_catalogue:
+            return None
         own = {row.uid_validity for row in (await store.mailboxes.read_listing(holder.id)).mailboxes}
         listing = await self._source.store.mailboxes.read_listing(former.id)
         return holder if any(row.uid_validity in own for row in listing.mailboxes) else None
+
+    async def skip_later_uids(self) -> None:
+        """Raise each UIDNEXT above that of the source, which its crashes and restores may have raised further."""
+        mailboxes, skipped = self._site.store.mailboxes, self._count_skipped_numbers()
+        async for former, live in self._iterate_accounts():
+            if live is None:
+                continue
+            rows = (await self._source.store.mailboxes.read_listing(former.id)).mailboxes
+            later = {row.uid_validity: row.uid_next for row in sorted(rows, key=lambda row: row.uid_next)}
+            for row in (await mailboxes.read_listing(live.id)).mailboxes:
+                if (uid_next := later.get(row.uid_validity, 0)) > row.uid_next:
+                    await mailboxes.adopt_uid_numbering(row.id, row.uid_validity, min(uid_next + skipped, UID_NEXT_MAX))
+
+    def _count_skipped_numbers(self) -> int:
+        return count_skipped_numbers(self._site.reactor.seconds() - self._source.moment)
 
     # ------------------------------------------------------------ addresses
 
@@ -93,16 +112,19 @@ class StateMerge:
         With `expects_mail`, accounts get their later addresses, and the mail of later accounts waits for them.
         """
         store, pairs = self._site.store, [pair async for pair in self._iterate_accounts() if _differs(*pair)]
-        # A database that has no account in common with the source says nothing about who had an address last.
-        is_related = await self._has_common_account()
+        # A database without a common past with the source says nothing about who had an address last.
+        is_related = await self._has_common_past()
         for former, live in pairs:
             lacking = _list_addresses(former) - _list_addresses(live)
             is_expected = expects_mail and former.status is not AccountStatus.DELETED
             for address in sorted(lacking):
-                if (holder := await _find_holder(store, address)) is not None:
-                    if is_related:
-                        await self._give_up_address(holder, address, former.address if live else "a newer account")
-                elif live is None and is_expected:
+                if (holder := await _find_holder(store, address)) is not None and is_related:
+                    await self._give_up_address(holder, address, former.address if live else "a newer account")
+                    # A deleted account has freed the address.
+                    holder = await _find_holder(store, address)
+                if holder is not None:
+                    continue
+                if live is None and is_expected:
                     await store.journal.await_addresses([address])
                 elif live is not None and is_expected and live.status is not AccountStatus.DELETED:
                     with suppress(AccountExists):
@@ -110,7 +132,10 @@ class StateMerge:
             if live is not None:
                 await self._review_account(former, live)
 
-    async def _has_common_account(self) -> bool:
+    async def _has_common_past(self) -> bool:
+        own, other = [await store.journal.read_catalogue_state() for store in (self._site.store, self._source.store)]
+        if own["name"] == other["name"]:
+            return True
         async for _, live in self._iterate_accounts():
             if live is not None:
                 return True
@@ -118,7 +143,7 @@ class StateMerge:
 
     async def _review_account(self, former: AccountRow, live: AccountRow) -> None:
         store, doubtful = self._site.store, set(former.given_up_addresses)
-        if is_marker(await store.credentials.find_main_hash(live.id) or ""):
+        if await _find_person(store, live) is not None:
             # In a user directory, the next holder may have no account yet.
             doubtful |= _list_addresses(live) - _list_addresses(former)
         for address in sorted(doubtful):
@@ -156,7 +181,9 @@ class StateMerge:
     async def _merge_account(self, former: AccountRow, live: AccountRow | None) -> AccountRestoreResult | None:
         site, result = self._site, AccountRestoreResult(former.address)
         known = self._source.known.get((live or former).permanent_id)
+        past = SharedPast(known or {}, {}, is_exact=not self._source.is_from_catalogue)
         remarks: list[str] = []
+        given_up_count = 0
         try:
             if live is None and (other := await self._host.find_other_cell(site.store, former.permanent_id)):
                 site, live = other, await self._find_same_account(other.store, former)
@@ -164,27 +191,32 @@ class StateMerge:
                     raise NoSuchAccount("its cell does not serve it: run `sora-admin cells sync`")
             if live is None and (known is not None or former.status is AccountStatus.DELETED):
                 return None
-            if live is not None and (live.is_purged or not await self._may_have_later_mail(former, known)):
+            if live is not None and (live.is_purged or not await self._may_have_later_mail(former, past)):
                 return None
             restore = self._make_restore(site)
             account = await self._complete_account(restore, former, live, result, remarks)
-            deleted = {} if live is None else await site.store.journal.read_deletion_times(live.id)
-            past = SharedPast(known or {}, deleted, has_save_dates=not self._source.is_from_catalogue)
+            if live is not None:
+                past = attrs.evolve(past, deletion_times=await site.store.journal.read_deletion_times(live.id))
             if self._options.dry_run or account is None:
                 result.messages = await restore.count_later_mail(former, live, past)
             else:
                 remarks += await restore.restore_mail(former, account, result, past)
+                given_up_count = restore.lost_body_count if self._options.accepts_missing_parts else 0
         except SoraError as error:
             if error.temporary and not isinstance(error, OverQuota):
                 raise
             result.problems.append(str(error))
         self._report_account(result, remarks)
-        return result
+        if len(result.problems) > given_up_count:
+            return result
+        rows = (await self._source.store.mailboxes.read_listing(former.id)).mailboxes
+        self.merged_uids[(live or former).permanent_id] = {name_mailbox(row): row.uid_next - 1 for row in rows}
+        return attrs.evolve(result, problems=[])
 
-    async def _may_have_later_mail(self, former: AccountRow, known: dict[str, int] | None) -> bool:
+    async def _may_have_later_mail(self, former: AccountRow, past: SharedPast) -> bool:
         listing = await self._source.store.mailboxes.read_listing(former.id)
-        return known is None or any(
-            (uid := known.get(str(row.uid_validity))) is None or (row.messages and row.uid_next - 1 > uid)
+        return not past.uids or any(
+            (uid := past.find_highest_uid(row)) is None or (row.messages and row.uid_next - 1 > uid)
             for row in listing.mailboxes
         )
 
@@ -218,8 +250,7 @@ class StateMerge:
         return live
 
     def _make_restore(self, site: RebuildSite) -> AccountRestore:
-        source = self._source
-        skipped = count_skipped_numbers(site.reactor.seconds() - source.moment)
+        source, skipped = self._source, self._count_skipped_numbers()
         return AccountRestore(
             source.store, source.bodies, site.store, site.appender, site.describe, site.show, skipped=skipped
         )
@@ -246,6 +277,12 @@ def _differs(former: AccountRow, live: AccountRow | None) -> bool:
         live.given_up_addresses,
         live.status,
     )
+
+
+async def _find_person(store: PostgresStore, account: AccountRow) -> str | None:
+    """Return the id that the user directory has for the person of an account, if any."""
+    marker = await store.credentials.find_main_hash(account.id) or ""
+    return get_person_id(marker) if is_marker(marker) else None
 
 
 async def _find_holder(store: PostgresStore, address: str) -> AccountRow | None:

@@ -100,6 +100,8 @@ class JournalState:
         before it, instead of raising `JournalIncomplete`.
         """
         reader, operator_keys = JournalReader(objects, host.reactor), list_operator_keys(host.configuration)
+        # Damaged objects leave only this copy of the listing. The next timeline must still begin after them.
+        listing = JournalListing(dict(listing.segments), dict(listing.bases))
         state = cls(reader, listing, position, until, accepts_earlier, salt_keys, operator_keys)
         await state.choose_point()
         return state

@@ -6,7 +6,7 @@ is here, or when the operator gives it up. So an interrupted or incomplete run l
 """
 
 import tempfile
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Container
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from enum import Enum, auto
 from pathlib import Path
@@ -90,7 +90,7 @@ def open_writer(host: RestoreHost, site: RebuildSite) -> JournalWriter:
 def _intersect(first: KnownUids, second: KnownUids) -> KnownUids:
     """Return what three databases all had."""
     return {
-        account: {validity: min(uid, other[validity]) for validity, uid in uids.items() if validity in other}
+        account: {mailbox: min(uid, other[mailbox]) for mailbox, uid in uids.items() if mailbox in other}
         for account, uids in first.items()
         if (other := second.get(account)) is not None
     }
@@ -131,9 +131,8 @@ class TakeOver:
         waiting, has_merged_catalogue = [state for state in states.values() if state.source != REBUILD], False
         # Each state may know of further ones, which it had not merged itself.
         for state in waiting:
-            for further in await self._merge_state(state):
-                if further.source not in states:
-                    waiting.append(states.setdefault(further.source, further))
+            for further in await self._merge_state(state, states):
+                waiting.append(states.setdefault(further.source, further))
             has_merged_catalogue |= state.source == CATALOGUE
         if is_real:
             await self.begin_timeline(is_waiting=is_waiting, moment=loaded_moment, ends_catalogue=has_merged_catalogue)
@@ -190,12 +189,13 @@ class TakeOver:
             return states
         return [UnmergedState(str(head.position), known), *states]
 
-    async def _merge_state(self, state: UnmergedState) -> list[UnmergedState]:
-        """Merge one state as far as the run wants to, and return the states that it had not merged itself."""
+    async def _merge_state(self, state: UnmergedState, listed: Container[str]) -> list[UnmergedState]:
+        """Merge one state as far as the run wants to, and return its own unmerged states that are not `listed`."""
         later_mail, options, journal = self._later_mail, self._options, self._journal
         is_declined = later_mail is LaterMail.DECLINED or (state.is_declined and later_mail is not LaterMail.ALL)
         wants_mail = not is_declined and later_mail is not LaterMail.POSTPONED
         further: list[UnmergedState] = []
+        merged: KnownUids = {}
         is_done = False
         try:
             if wants_mail or not state.is_reviewed:
@@ -204,9 +204,11 @@ class TakeOver:
                     further = [
                         attrs.evolve(one, known=_intersect(one.known, source.known), is_reviewed=True)
                         for one in await source.store.journal.list_unmerged_states()
+                        if one.source not in listed
                     ]
                     await self._review_state(merge, state, further, is_declined=is_declined)
                     is_done = wants_mail and await merge.merge_mail()
+                    merged = merge.merged_uids
                     self.total.not_restored = list(_LATER_CHANGES)
         except (JournalIncomplete, NoTemporaryServer, SealingKeyMissing) as error:
             is_done = self._pass_over(state, error, is_declined=is_declined)
@@ -216,6 +218,7 @@ class TakeOver:
             await journal.forget_unmerged_state(state.source)
         else:
             await journal.save_unmerged_state(attrs.evolve(state, is_reviewed=True, is_declined=is_declined))
+            await journal.add_known_uids(state.source, merged)
             self.total.complete = self.total.complete and not wants_mail
         return further
 
@@ -229,6 +232,7 @@ class TakeOver:
         if not state.is_reviewed:
             if self._is_new:
                 await merge.adopt_early_accounts()
+            await merge.skip_later_uids()
             await merge.review_addresses(expects_mail=not is_declined)
             await self._journal.save_unmerged_state(attrs.evolve(state, is_reviewed=True, is_declined=is_declined))
 

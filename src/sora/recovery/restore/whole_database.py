@@ -126,7 +126,7 @@ class DatabaseRestore:
             if facts.accounts and not wishes.is_rehearsal:
                 warnings += await self._save_replaced_database()
             purpose = LoadPurpose.REHEARSAL if wishes.is_rehearsal else LoadPurpose.SERVICE
-            await load_state(source, self._database, host.reactor, host.show, purpose)
+            await self._load_state(source, purpose)
         later_mail = LaterMail.POSTPONED if advice else LaterMail.EXPECTED
         result = await self._finish(source, damages, later_mail if wishes.with_later_mail else LaterMail.DECLINED)
         return attrs.evolve(result, warnings=[*warnings, *result.warnings, *advice])
@@ -141,7 +141,7 @@ class DatabaseRestore:
         source = await self._open_last_point(objects, listing, accepts_earlier=options.accepts_missing_parts)
         advice = await self._check_cell(source)
         await require_no_writer(host, objects)
-        await load_state(source, self._database, host.reactor, host.show, LoadPurpose.SERVICE)
+        await self._load_state(source, LoadPurpose.SERVICE)
         result = await self._finish(source, [], LaterMail.POSTPONED if advice else LaterMail.EXPECTED, options)
         accounts, messages, bodies = await self._ask(database_dump.count_contents)
         for loss in result.losses:
@@ -155,6 +155,13 @@ class DatabaseRestore:
             notices=[*result.warnings, *advice],
             not_restored=result.not_restored,
         )
+
+    async def _load_state(self, source: SavedState, purpose: LoadPurpose) -> None:
+        try:
+            await load_state(source, self._database, self._host.reactor, self._host.show, purpose)
+        except JournalIncomplete as error:
+            # Only the loading reads the segments, and finds damaged ones.
+            raise JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
 
     # ------------------------------------------------------------ before the loading
 

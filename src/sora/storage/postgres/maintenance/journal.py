@@ -25,7 +25,7 @@ UNFINISHED_KEY: Final = "catalogue restore"
 REHEARSAL_KEY: Final = "catalogue rehearsal"
 """The row of `keys` that `restore --rehearse` adds."""
 KnownUids = dict[str, dict[str, int]]
-"""The highest UID that two databases both had, by permanent id of the account and by UIDVALIDITY."""
+"""The highest UID that two databases both had, by the account's permanent id and the mailbox's `UIDVALIDITY ID`."""
 
 # A loaded dump has another table, and a copy from a template another database. A copy of PostgreSQL's files shows only
 # in its later start.
@@ -132,13 +132,13 @@ WITH noted AS (
     SELECT k.mailbox_id, min(k.uid) AS uid FROM journal_notes AS n, unnest(n.key1, n.key2) AS k (mailbox_id, uid)
      WHERE n.relation = 'messages' AND NOT %(is_recorded)s GROUP BY 1
 ), known AS (
-    SELECT account_id, uid_validity,
-           min(coalesce((SELECT max(m.uid) FROM messages AS m
-                          WHERE m.mailbox_id = b.id AND m.uid < coalesce(noted.uid, 4294967296)), 0)) AS uid
-      FROM mailboxes AS b LEFT JOIN noted ON noted.mailbox_id = b.id GROUP BY 1, 2
+    SELECT account_id, uid_validity || ' ' || id AS mailbox,
+           coalesce((SELECT max(m.uid) FROM messages AS m
+                      WHERE m.mailbox_id = b.id AND m.uid < coalesce(noted.uid, 4294967296)), 0) AS uid
+      FROM mailboxes AS b LEFT JOIN noted ON noted.mailbox_id = b.id
 )
 SELECT coalesce(json_object_agg(permanent_id, uids), '{}')::text
-  FROM (SELECT account_id, json_object_agg(uid_validity, uid) AS uids FROM known GROUP BY 1) AS by_account
+  FROM (SELECT account_id, json_object_agg(mailbox, uid) AS uids FROM known GROUP BY 1) AS by_account
   JOIN accounts ON id = account_id
  WHERE id > 0 AND (%(is_recorded)s OR id NOT IN (SELECT unnest(key1) FROM journal_notes WHERE relation = 'accounts'))
 """
@@ -147,6 +147,7 @@ _SAVE_UNMERGED: Final = """
 INSERT INTO unmerged_states VALUES (%(source)s, %(known)s::jsonb, %(is_reviewed)s, %(is_declined)s)
     ON CONFLICT (source) DO UPDATE SET is_reviewed = excluded.is_reviewed, is_declined = excluded.is_declined
 """
+_ADD_KNOWN_UIDS: Final = "UPDATE unmerged_states SET known = known || %(known)s::jsonb WHERE source = %(source)s"
 _FORGET_AWAITED: Final = (
     "DELETE FROM awaited_addresses WHERE NOT EXISTS (SELECT FROM unmerged_states WHERE NOT is_declined)"
 )
@@ -304,6 +305,10 @@ class PostgresJournal(SqlStore):
         """Add a state, or change the marks of an existing one."""
         values = attrs.asdict(state, recurse=False) | {"known": json.dumps(state.known)}
         await self._change(f"{_SAVE_UNMERGED}; {_FORGET_AWAITED}", **values)
+
+    async def add_known_uids(self, source: str, known: KnownUids) -> None:
+        """Record that some accounts have got all their mail from an unmerged state."""
+        await self._change(_ADD_KNOWN_UIDS, source=source, known=json.dumps(known))
 
     async def forget_unmerged_state(self, source: str) -> None:
         """Record that the mail of a state is here. After the last one, no address is awaited any longer."""
