@@ -1,6 +1,7 @@
 """`sora-admin backup`, which makes backups."""
 
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, Final
 
 import click
@@ -14,6 +15,7 @@ from sora.core.units import parse_duration
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
+    from sora.app.wiring.storage import OpenStorage
     from sora.config.model import Configuration
 
 PLACE: Final = "DIRECTORY|s3://BUCKET/PREFIX"
@@ -91,7 +93,6 @@ async def _make_backup(
     from sora.recovery.backup.database_dump import pin_primary, read_history
     from sora.recovery.backup.repository import BackupFailed
     from sora.recovery.restore.from_backup import report_damages
-    from sora.recovery.states import DatabaseState, find_state
     from sora.storage.interfaces.backups import BackupRecord
 
     configuration, config = invocation.load_configuration(), invocation.find_config()
@@ -111,8 +112,7 @@ async def _make_backup(
     if had_backups and await repository.is_empty():
         raise explain_emptied_place(location)
     objects = open_mail_objects(configuration, reactor, closers)
-    is_waiting = find_state(await storage.store.journal.read_record()) is DatabaseState.WAITING
-    warnings = ["the database waits for you, and may be an old copy: see `sora-admin doctor journal`"] * is_waiting
+    warnings = await _warn_of_old_copy(storage)
     files = collect_host_files(configuration, config) if repository.is_encrypted and config is not None else None
     source = BackupSource(
         database=database,
@@ -164,3 +164,16 @@ def _print_backup(made: dict[str, Any]) -> None:
         print_text(f"backup {made['backup']} is complete: {sizes}")
     if made["backups_deleted"]:
         print_text(f"{made['backups_deleted']} older backups were deleted")
+
+
+async def _warn_of_old_copy(storage: "OpenStorage") -> list[str]:
+    """Return a warning unless the database is known to be the writer, or has never had a journal."""
+    from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
+    from sora.recovery.states import DatabaseState, find_state
+
+    record = await storage.store.journal.read_record()
+    if find_state(record) is DatabaseState.UNCHECKED:
+        with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
+            record = await storage.compare_with_journal()
+    is_doubtful = find_state(record) is DatabaseState.WAITING or (record.has_begun and not record.is_checked)
+    return ["the database may be an old copy: see `sora-admin doctor journal`"] * is_doubtful
