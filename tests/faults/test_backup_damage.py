@@ -13,7 +13,6 @@ from datetime import UTC, datetime, timedelta
 from typing import Any
 
 import attrs
-from sora.admin.backup.restore import ChosenBackup, choose_backup
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail
 from twisted.internet.threads import deferToThread
@@ -26,14 +25,15 @@ from sora.jobs.upload import Uploader
 from sora.recovery.backup import create
 from sora.recovery.backup.database_dump import read_facts
 from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.restore.from_backup import ChosenBackup, choose_backup
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot
 from sora.storage.seal import CHUNK, TAG, compute_sealed_size
 from tests.contract.mail import message, new_message
 from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
-from tests.integration.admin import test_backup
 from tests.integration.database import server
+from tests.integration.recovery import test_backup
 from tests.memory.store import MemoryObjects
 
 HEADER = compute_sealed_size(0) - TAG
@@ -119,7 +119,7 @@ class DamageCase(test_backup.BackupCase):
         """Restore the latest backup, check that each damaged message is reported, and return the intact UIDs."""
         name = self.create_database()
         shutil.rmtree(self.directory / "restored", ignore_errors=True)
-        result, _ = await self.run_restore(await choose_latest(repository), name)
+        result = await self.run_restore(await choose_latest(repository), name)
         self.rows = server().execute(name, BODIES)
         live, restored = PackingObjectStore(self.objects), PackingObjectStore(self.open_directory("restored"))
         whole = {uid for key, _, uid in self.rows if await restored.get(key) == await live.get(key)}

@@ -2,16 +2,18 @@
 
 import time
 from collections.abc import Callable
+from contextlib import closing
 
-from sora.storage.postgres.mail.catalogue import RENAME_CATALOGUE
 from twisted.internet.task import Clock
 
+from sora import aio
 from sora.admin.move.mover import AccountMover
 from sora.core.errors import AccountExists, AccountMoved, DatabaseUnavailable, Impossible
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.moves import MoveSettler
-from sora.recovery.backup.database_dump import disconnect_other_cells, read_facts
+from sora.recovery.backup.database_dump import disconnect_servers, read_facts
+from sora.recovery.journal.writer import JournalWriter
 from sora.storage.interfaces.accounts import AccountStatus, describe_given_up_address
 from sora.storage.interfaces.cells import LostAccounts, OutdatedAccount
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
@@ -35,11 +37,14 @@ class RestoredCellCase(LookupCase):
         self.sql(cell, "UPDATE cell_comparison SET is_compared = is_compared")
 
     async def set_back(self, cell: str, moment: float = 1.0, *, is_reviewed: bool = True) -> None:
-        self.addCleanup(self.sql, cell, "DELETE FROM keys WHERE name = 'catalogue state'")
-        store = (await self.cells.open_cell(cell)).store
-        await store.database.change(RENAME_CATALOGUE, {"moment": moment})
-        if is_reviewed:
-            await store.catalogue.finish_review([])
+        """Record a restore to a moment, which has not ended unless it `is_reviewed`."""
+        journal = (await self.cells.open_cell(cell)).store.journal
+        await (journal.take_over(0, moment=moment) if is_reviewed else journal.begin_restore())
+
+    async def write_journal(self, cell: str) -> None:
+        storage = await self.cells.open_cell(cell)
+        with closing(JournalWriter(storage.store, storage.objects, aio.get_reactor(), operator_keys=[])) as writer:
+            await writer.write_everything()
 
     def lose_accounts(self) -> None:
         self.sql("two", "DELETE FROM messages; DELETE FROM accounts WHERE id > 0; DELETE FROM leases WHERE holder = ''")
@@ -380,5 +385,5 @@ class RestoredSourceTests(RestoredCellCase):
         node = await self.open_node()
         self.assertLessEqual(len(read_facts(settings).connections), len(before))
         self.assertTrue(self.sql("one", OTHER_CELLS))
-        disconnect_other_cells(settings)
+        disconnect_servers(settings)
         self.assertIsNotNone(await node.accounts.find_login_account(ADDRESS))

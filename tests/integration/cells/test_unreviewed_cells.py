@@ -3,10 +3,6 @@
 from unittest import mock
 
 import attrs
-from sora.app.wiring.unreviewed_addresses import CELL_CHECK_LIFETIME
-from sora.jobs.address_review import AddressReviewer
-from sora.mail.catalogue import make_mark_key
-from sora.mail.catalogue_writer import CatalogueWriter
 from twisted.internet.defer import fail, maybeDeferred
 from twisted.logger import capturedLogs
 
@@ -19,21 +15,23 @@ from sora.app.wiring.storage import open_for_administration
 from sora.auth.claimed_accounts import ClaimedAccounts
 from sora.auth.claims import SignInClaim
 from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
+from sora.recovery.journal.fence import JournalFence
+from sora.recovery.state_gate import CELL_CHECK_LIFETIME
 from sora.servers.admin_api.forwards import set_forward
 from tests.contract.base import ADDRESS, FIRST, HASH
-from tests.integration.admin.test_possible_copies import AGE_MARK
 from tests.integration.cells.test_settled_moves import RestoredCellCase
+from tests.integration.recovery.installation import RESTART_POSTGRESQL
 
 EVE = "eve@two.example"
 
 
 class UnreviewedCellTests(RestoredCellCase):
-    async def start_node(self, *, has_catalogue: bool = True) -> None:
+    async def start_node(self, *, has_journal: bool = True) -> None:
         """Give `two` an account, and look at it as a node of `one` does."""
         await self.two.accounts.create(EVE, HASH, FIRST)
         self.node = await self.open_cells(serving=True)
         stores = self.node.stores
-        catalogue = attrs.evolve(stores.configuration.catalogue, enabled=has_catalogue)
+        catalogue = attrs.evolve(stores.configuration.catalogue, enabled=has_journal)
         stores.configuration = attrs.evolve(stores.configuration, catalogue=catalogue)
         queries = CellQueries(stores, "one", self.one, aio.get_reactor())
         self.lookup, self.sign_ins = AllCellsLookup(queries), AllCellsSignIns(queries, self.one.accounts)
@@ -44,9 +42,8 @@ class UnreviewedCellTests(RestoredCellCase):
         self.patch(reactor, "seconds", lambda: read_clock() + CELL_CHECK_LIFETIME)
 
     async def restart_postgresql(self) -> None:
-        await CatalogueWriter(self.two, (await self.cells.open_cell("two")).objects).confirm_origin()
-        self.addCleanup(self.sql, "two", "DELETE FROM keys WHERE name = 'catalogue state'")
-        self.sql("two", AGE_MARK)
+        await self.write_journal("two")
+        self.sql("two", RESTART_POSTGRESQL)
 
     async def present_certificate(self, address: str) -> object:
         claims = ClaimedAccounts(self.sign_ins, None, lambda _: None, accept_alias_claims=False)
@@ -72,33 +69,34 @@ class UnreviewedCellTests(RestoredCellCase):
         await self.cells.check_cells_for_set_back()
         await self.assert_open()
 
-    async def test_restore_that_ends_no_connection_holds_them_until_the_review(self) -> None:
+    async def test_restore_that_ends_no_connection_holds_them_until_it_has_ended(self) -> None:
         await self.start_node()
         await self.assert_open()
         await self.set_back("two", is_reviewed=False)
         self.let_checks_expire()
-        await self.assert_held()
-        await self.two.catalogue.finish_review([])
+        await self.assert_fails(AddressPassesOn, self.lookup.find_recipients([EVE]))
+        await self.assert_fails(AddressPassesOn, self.sign_ins.find_login_account(EVE))
+        await self.set_back("two")
         await self.assert_open()
 
-    async def test_only_the_cell_itself_can_do_without_its_catalogue(self) -> None:
-        await self.start_node(has_catalogue=False)
+    async def test_only_the_cell_itself_can_do_without_its_journal(self) -> None:
+        await self.start_node(has_journal=False)
         await self.restart_postgresql()
         objects = (await self.cells.open_cell("two")).objects
-        await objects.delete([make_mark_key((await self.two.catalogue.identify_database()).name)])
+        await objects.delete([key for key, _, _ in await objects.list_keys(prefix="journal/")])
         await self.node.check_cells_for_set_back()
         await self.assert_held()
-        self.patch(objects, "get", lambda *_: fail(ObjectStoreUnavailable("it is away")))
+        self.patch(objects, "list_keys", lambda **_: fail(ObjectStoreUnavailable("it is away")))
         with self.assertRaises(ObjectStoreUnavailable):
-            await AddressReviewer(self.two, objects, reactor=aio.get_reactor()).step()
-        await AddressReviewer(self.two, objects, reactor=aio.get_reactor(), needs_mark=False).step()
+            await JournalFence(self.two, objects).check()
+        await JournalFence(self.two, objects, needs_journal=False).check()
         await self.assert_open()
 
     async def test_command_adds_no_member_from_such_a_cell_whether_it_selects_the_cell_or_not(self) -> None:
         await self.two.accounts.create(EVE, HASH, FIRST)
         await self.restart_postgresql()
         objects = (await self.cells.open_cell("two")).objects
-        await objects.delete([make_mark_key((await self.two.catalogue.identify_database()).name)])
+        await objects.delete([key for key, _, _ in await objects.list_keys(prefix="journal/")])
         configuration = self.make_configuration(self.write_node("one") + "[catalogue]\nenabled = false\n")
         for chosen, text in ((configuration, "the cell two"), (configuration.select_cell("two"), "store lacks")):
             storage = await open_for_administration(chosen, aio.get_reactor())

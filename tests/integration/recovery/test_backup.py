@@ -11,13 +11,11 @@ from typing import Any
 from unittest import mock, skipIf
 
 import attrs
-from sora.admin.backup.restore import BackupRestoreResult, ChosenBackup, RestoreRun, choose_backup
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail
 from twisted.trial import unittest
 
 from sora import aio
-from sora.admin.backup import restore as restore_module
 from sora.admin.backup.backup_location import open_place
 from sora.app.wiring.closers import Closers, close_all
 from sora.config.load import parse_configuration
@@ -33,6 +31,15 @@ from sora.recovery.backup import repository as repository_module
 from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.database_dump import DumpReader, connect_to_database
 from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.restore import temporary_database, whole_database
+from sora.recovery.restore.from_backup import (
+    BackupCheckResult,
+    BackupRestoreResult,
+    ChosenBackup,
+    RestoreRun,
+    choose_backup,
+)
+from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange, NewMailbox
 from sora.storage.packing import PackingObjectStore
@@ -43,6 +50,7 @@ from tests.faults.environment import SKIP_LONG
 from tests.integration import warm
 from tests.integration.database import DatabaseTests, server
 from tests.integration.prepared import make_state
+from tests.integration.recovery.installation import ScratchDatabase, run_in_host
 from tests.integration.s3 import fake_s3
 
 ANN = "ann@example.org"
@@ -146,26 +154,27 @@ class BackupCase(DatabaseTests):
         self.addCleanup(server().drop, name)
         return name
 
-    async def run_restore(
-        self, chosen: ChosenBackup, name: str, *, replace: bool = False
-    ) -> tuple[BackupRestoreResult, RestoreRun]:
+    async def run_restore(self, chosen: ChosenBackup, name: str, **chosen_wishes: bool) -> BackupRestoreResult:
         """Set a database back to the moment of a backup."""
-        run = RestoreRun(self.configure(name), chosen, reactor, lambda *_: None)
-        closers: Closers = []
-        try:
-            return await run.restore_everything(closers, replace=replace, with_later_mail=False), run
-        finally:
-            await close_all(closers)
+        self.patch(temporary_database, "EmbeddedPostgres", ScratchDatabase)
+        wishes = RestoreWishes(at=chosen.source.moment, with_later_mail=False, **chosen_wishes)
+        return await run_in_host(
+            self.configure(name), lambda host, _: DatabaseRestore(host, chosen, wishes).restore_everything()
+        )
+
+    async def check_backup(self, repository: BackupRepository) -> BackupCheckResult:
+        chosen = await choose_backup(repository, None)
+        return await run_in_host(self.configure("unused"), lambda host, _: RestoreRun(host, chosen).check())
 
     async def restore(
         self, repository: BackupRepository, backup: Backup, name: str, *, replace: bool = False
-    ) -> tuple[PostgresStore, RestoreRun]:
+    ) -> PostgresStore:
         """Restore a backup into a database, and return a store on it."""
         chosen = await choose_backup(repository, None)
         chosen = attrs.evolve(chosen, source=attrs.evolve(chosen.source, backup=backup))
-        result, run = await self.run_restore(chosen, name, replace=replace)
+        result = await self.run_restore(chosen, name, replace=replace)
         self.assertEqual(result.losses, [])
-        return await self.open_store(name), run
+        return await self.open_store(name)
 
     async def open_store(self, name: str) -> PostgresStore:
         """Return a store on another database."""
@@ -218,13 +227,13 @@ class BackupTests(BackupCase):
         await delivering
         await uploader.stopService()
 
-        restored, run = await self.restore(repository, backup, self.create_database())
+        restored = await self.restore(repository, backup, self.create_database())
         expected = {uid for uid, at in acknowledged.items() if at < backup.moment.timestamp()}
         live, found = await self.read(self.store), await self.read(restored)
         self.assertGreater(len(expected), 7)
         self.assertLessEqual(expected, found.keys())
         self.assertEqual(found, {uid: live[uid] for uid in found})
-        self.assertEqual((await run.check()).findings, [])
+        self.assertEqual((await self.check_backup(repository)).findings, [])
         # Clients know the UIDs of what came later.
         [later] = await restored.messages.insert([new_message(self.inbox)])
         self.assertGreater(later.uid, max(acknowledged))  # type: ignore[union-attr]
@@ -252,7 +261,7 @@ class BackupTests(BackupCase):
         seen: list[tuple[int, ...]] = []
         # The same database twice, and then another host a month later.
         for chosen, target in ((backup, name), (backup, name), (earlier, self.create_database())):
-            store, _ = await self.restore(repository, chosen, target, replace=True)
+            store = await self.restore(repository, chosen, target, replace=True)
             await store.messages.insert([new_message(self.inbox) for _ in range(300)])
             await store.accounts.create("bob@example.org", "hash", [NewMailbox("INBOX")])
             await store.stop()
@@ -270,7 +279,7 @@ class BackupTests(BackupCase):
         repository = await self.open_repository()
         await self.back_up(repository)
         chosen, name = await choose_backup(repository, None), await self.copy_database()
-        self.assertEqual((await self.run_restore(chosen, name, replace=True))[0].warnings, [])
+        self.assertEqual((await self.run_restore(chosen, name, replace=True)).warnings, [])
         self.assertEqual(server().execute(name, "SELECT id FROM sessions"), [])
         generations = "SELECT max(sign_in_generation) FROM accounts"
         self.assertGreater(server().execute(name, generations), server().execute(self.settings.name, generations))
@@ -280,7 +289,7 @@ class BackupTests(BackupCase):
             "INSERT INTO holds SELECT id, now(), '' FROM accounts",
         )
         self.assertEqual(
-            (await self.run_restore(chosen, name, replace=True))[0].warnings,
+            (await self.run_restore(chosen, name, replace=True)).warnings,
             [
                 f"a former password of {ANN} is valid again",
                 f"the account {ANN} is active again",
@@ -299,7 +308,7 @@ class BackupTests(BackupCase):
             await self.run_restore(chosen, name, replace=True)
         server().execute(name, "CREATE SCHEMA own; ALTER TABLE notes SET SCHEMA own")
         server().execute(name, "CREATE VIEW own.users AS SELECT address FROM addresses")
-        result, _ = await self.run_restore(chosen, name, replace=True)
+        result = await self.run_restore(chosen, name, replace=True)
         self.assertEqual(result.warnings, ["the view own.users was dropped with its tables: create it again"])
         self.assertEqual(server().execute(name, "SELECT id FROM own.notes"), [(1,)])
 
@@ -310,7 +319,7 @@ class BackupTests(BackupCase):
             self.addCleanup(server().execute, self.settings.name, f"ALTER TABLE {table} DROP {column}")
         repository, name = await self.open_repository(), self.create_database()
         await self.back_up(repository)
-        result, _ = await self.run_restore(await choose_backup(repository, None), name)
+        result = await self.run_restore(await choose_backup(repository, None), name)
         left_out = [warning.partition(" is no ")[0] for warning in result.warnings]
         self.assertEqual(left_out, ["accounts.note", "messages.My Tags"])
         self.assertEqual(server().execute(name, "SELECT count(*) FROM messages"), [(1,)])
@@ -346,22 +355,20 @@ class BackupTests(BackupCase):
         restored = await self.open_store(name)
         await restored.messages.insert([new_message(self.inbox)])
         with (
-            mock.patch.object(restore_module, "_UNUSED_CHECKS", 2),
+            mock.patch.object(whole_database, "_UNUSED_CHECKS", 2),
             self.assertRaisesRegex(BackupFailed, "stop every sora server"),
         ):
             await self.restore(repository, backup, name, replace=True)
         await restored.stop()
         with self.assertRaisesRegex(BackupFailed, "has 1 accounts: --replace"):
             await self.restore(repository, backup, name)
-        closers: Closers = []
-        run = RestoreRun(self.configure(name), await choose_backup(repository, None), reactor, lambda *_: None)
-        self.assertIn("stays", (await run.restore_everything(closers, replace=False, may_survive=True)).warnings[0])
-        await close_all(closers)
+        survived = await self.run_restore(await choose_backup(repository, None), name, may_survive=True)
+        self.assertIn("stays", survived.warnings[0])
         broken = attrs.evolve(backup, dump=(*backup.dump, "00" * 32))
         with self.assertRaisesRegex(BackupFailed, "is missing"):
             await self.restore(repository, broken, name, replace=True)
         self.assertEqual(server().execute(name, "SELECT count(*) FROM messages"), [(1,)])
-        restored, _ = await self.restore(repository, backup, name, replace=True)
+        restored = await self.restore(repository, backup, name, replace=True)
         self.assertEqual(await self.read(restored), {})
         self.assertEqual(await restored.checks.find_contradictions(), [])
 
@@ -383,7 +390,7 @@ class HostileDumpTests(BackupCase):
         )
         hostile = attrs.evolve(backup, dump=(*backup.dump, await repository.write_chunk(statements.encode())))
         name = self.create_database()
-        restored, _ = await self.restore(repository, hostile, name)
+        restored = await self.restore(repository, hostile, name)
         self.assertFalse(mark.exists())
         self.assertEqual(server().execute(name, "SELECT to_regclass('planted')"), [(None,)])
         self.assertEqual(await self.read(restored), await self.read(self.store))
@@ -430,7 +437,7 @@ class BucketTests(BackupCase):
         backup = await self.back_up(repository)
         self.assertGreater(first, 700_000)
         self.assertLess(repository.written - first, first / 4)
-        restored, _ = await self.restore(repository, backup, self.create_database())
+        restored = await self.restore(repository, backup, self.create_database())
         self.assertEqual(await self.read(restored), await self.read(self.store))
         found = [await self.open_directory("restored").get(key) for key in keys]
         self.assertEqual(found, mails)

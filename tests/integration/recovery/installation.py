@@ -1,0 +1,318 @@
+"""An installation without a running server: a database, a directory of objects, and the commands that recover them."""
+
+import shutil
+import tempfile
+from collections.abc import Awaitable, Callable
+from contextlib import closing
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import Any, TypeVar
+
+import attrs
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred, fail, succeed
+from twisted.python.monkey import MonkeyPatcher
+from twisted.trial import unittest
+
+from sora.admin.backup import import_command
+from sora.admin.backup.command_host import CommandHost
+from sora.app.wiring.closers import Closers, close_all
+from sora.app.wiring.objects import read_bodies_in
+from sora.config.load import parse_configuration
+from sora.config.model import Configuration
+from sora.core.errors import AddressPassesOn, ObjectStoreUnavailable
+from sora.core.ids import AccountId
+from sora.mail.delivery.recipient_lookup import resolve_recipients
+from sora.recovery.backup.create import BackupRun, BackupSource
+from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.import_report import RebuildOptions, RebuildTotals
+from sora.recovery.journal.fence import JournalFence
+from sora.recovery.journal.jobs import JournalKeeper, WriterWatch
+from sora.recovery.journal.listing import JournalListing, list_journal
+from sora.recovery.journal.secret_keys import list_operator_keys
+from sora.recovery.journal.writer import JournalWriter
+from sora.recovery.restore import temporary_database
+from sora.recovery.restore.from_backup import BackupRestoreResult, choose_backup
+from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+from sora.recovery.states import DatabaseState, find_state
+from sora.storage.disk.object_store import DirectoryObjectStore
+from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
+from sora.storage.postgres.store import PostgresStore
+from tests.contract.mail import message, new_message
+from tests.integration import warm
+from tests.integration.database import TEMPLATE, server
+from tests.integration.serving import in_thread
+
+T = TypeVar("T")
+ANN, BOB = "ann@example.org", "bob@example.org"
+HASH = "{BLF-CRYPT}the hash of a password"
+NOBODY = Actor(None, "", "test", "")
+BACKUP_KEY = f'[backup]\nkey = "{"07" * 32}"\n'
+SEALING_KEY = f'[storage.sealing]\nenabled = true\nactive = "k1"\nkeys = {{ k1 = "{"11" * 32}" }}\n'
+RESTART_POSTGRESQL = "UPDATE journal_watch SET checked_by = 'an earlier start'"
+"""Makes the last comparison one from before the start of PostgreSQL, as in a copy of its files."""
+
+_CONFIGURATION = """
+[database]
+hosts = ["{hosts}"]
+user = "sora"
+name = "{name}"
+allow_unsafe = true
+min_connections = 1
+[embedded]
+state = "{directory}/state"
+[storage]
+objects = "{directory}/objects"
+"""
+_RENEW_KEYS = "UPDATE keys SET value = uuid_send(gen_random_uuid()) WHERE name IN ('catalogue', 'scram salts')"
+_END_CONNECTIONS = "SELECT pg_terminate_backend(pid, 60000) FROM pg_stat_activity WHERE datname = %s"
+_MAIL = """
+SELECT address || ' ' || b.name || ' ' || o.subject FROM messages AS m JOIN bodies AS o ON o.id = m.body_id
+  JOIN mailboxes AS b ON b.id = m.mailbox_id JOIN addresses AS a ON a.account_id = b.account_id AND a.is_primary
+"""
+
+
+class ScratchDatabase:
+    """Stands in for the temporary PostgreSQL of a merge, whose initdb would take longer than the test."""
+
+    def __init__(self, *_: Any, **__: Any) -> None:
+        self._name = server().create()
+
+    async def start(self) -> dict[str, str]:
+        return {"socket_dir": str(server().directory), "user": "sora", "dbname": self._name}
+
+    async def stop(self) -> None:
+        server().drop(self._name)
+
+
+async def run_in_host(configuration: Configuration, work: Callable[[CommandHost, Closers], Awaitable[T]]) -> T:
+    """Run the work of a command, and close what it has opened."""
+    closers: Closers = []
+    try:
+        return await work(CommandHost(configuration, reactor, closers, lambda *_: None, progress=False), closers)
+    finally:
+        await close_all(closers)
+
+
+async def run_import(configuration: Configuration, **chosen: Any) -> RebuildTotals:
+    """Do what `sora-admin import-s3` does."""
+    options = RebuildOptions(folder="Recovered", **chosen)
+    return await run_in_host(
+        configuration, lambda host, closers: import_command._import_objects(host, options, closers)
+    )
+
+
+class InstallationCase(unittest.TestCase):
+    """Ann has the message `old`, and the journal has a base. `store` is on the database `name`."""
+
+    timeout = 300
+    settings = BACKUP_KEY
+    """Further tables of the configuration."""
+    begins_journal = True
+
+    def setUp(self) -> "Deferred[None]":
+        return Deferred.fromCoroutine(self._set_up())
+
+    async def _set_up(self) -> None:
+        server().close_kept_connections()
+        self.scratch_patch = self.patch(temporary_database, "EmbeddedPostgres", ScratchDatabase)
+        self.directory = Path(tempfile.mkdtemp(prefix="sora-test-recovery-"))
+        self.addCleanup(shutil.rmtree, self.directory)
+        (self.directory / "objects").mkdir()
+        self.stored = self.open_directory("objects")
+        self.repository: BackupRepository | None = None
+        await self.use_database(self.create_database())
+        await self.fill_installation()
+
+    async def fill_installation(self) -> None:
+        self.ann = await self.create_account(ANN)
+        await self.deliver("old")
+        if self.begins_journal:
+            await self.write_journal()
+
+    # ------------------------------------------------------------ databases
+
+    def create_database(self, template: str = TEMPLATE) -> str:
+        """Return the name of a new database with all tables, or of a copy of a `template`."""
+        name = server().create(template)
+        self.addCleanup(server().drop, name)
+        if template == TEMPLATE:
+            server().execute(name, _RENEW_KEYS)
+        return name
+
+    async def open_store(self, name: str) -> PostgresStore:
+        store = PostgresStore(server().settings(name), reactor)
+        self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
+        await store.start()
+        return store
+
+    async def use_database(self, name: str) -> None:
+        self.name, self.store = name, await self.open_store(name)
+
+    async def disconnect(self) -> None:
+        await self.store.stop()
+        server().execute("postgres", _END_CONNECTIONS, (self.name,))
+
+    async def copy_database(self) -> str:
+        """Return the name of a copy of the database, as a standby or a snapshot of its disk is."""
+        await self.disconnect()
+        copy = self.create_database(self.name)
+        await self.use_database(self.name)
+        return copy
+
+    async def lose_database(self) -> None:
+        """Go on with a new database."""
+        await self.store.stop()
+        await self.use_database(self.create_database())
+
+    def sql(self, statement: str, values: Any = None) -> list[tuple[Any, ...]]:
+        return server().execute(self.name, statement, values)
+
+    # ------------------------------------------------------------ objects
+
+    def write_configuration(self) -> str:
+        return _CONFIGURATION.format(hosts=server().directory, name=self.name, directory=self.directory) + self.settings
+
+    @property
+    def configuration(self) -> Configuration:
+        return parse_configuration(self.write_configuration())
+
+    @property
+    def objects(self) -> Any:
+        return read_bodies_in(self.stored, self.configuration, reactor)
+
+    def open_directory(self, name: str) -> DirectoryObjectStore:
+        objects = DirectoryObjectStore(self.directory / name, reactor=reactor)
+        self.addCleanup(objects.close)
+        return objects
+
+    async def list_keys(self, prefix: str = "") -> list[str]:
+        return [key for key, _, _ in await self.stored.list_keys(prefix=prefix)]
+
+    async def read_objects(self) -> dict[str, bytes]:
+        """Return all objects as they are stored."""
+        return {key: await self.stored.get(key) for key in await self.list_keys()}
+
+    def break_objects(self, method: str = "list_keys") -> MonkeyPatcher:
+        """Let a method of all object stores fail until the result is restored."""
+        return self.patch(DirectoryObjectStore, method, lambda *_, **__: fail(ObjectStoreUnavailable("it is away")))
+
+    # ------------------------------------------------------------ mail
+
+    async def create_account(self, address: str, password: str | None = HASH, **more: Any) -> AccountId:
+        return await self.store.accounts.create(address, password, [NewMailbox("INBOX")], **more)
+
+    async def find_mailbox(self, name: str = "INBOX", address: str = ANN) -> MailboxRow:
+        return await self.store.mailboxes.find((await self.store.accounts.read_account(address)).id, name)
+
+    async def deliver(self, subject: str, name: str = "INBOX", *, to: str = ANN, is_uploaded: bool = False) -> int:
+        """Store a message, and return its UID."""
+        new = new_message((await self.find_mailbox(name, to)).id, message(subject))
+        if is_uploaded:
+            await self.objects.put(new.body.object_key, new.body.data)
+            new.body = attrs.evolve(new.body, data=None)
+        [stored] = await self.store.messages.insert([new])
+        return stored.uid
+
+    async def expunge(self, subject: str) -> None:
+        query = "SELECT mailbox_id, uid FROM messages JOIN bodies AS b ON b.id = body_id WHERE subject ILIKE %s"
+        [(mailbox, uid)] = self.sql(query, (subject,))
+        await self.store.messages.remove(mailbox, [uid], NOBODY)
+
+    def purge_account(self, account: AccountId) -> None:
+        self.sql("DELETE FROM messages USING mailboxes AS b WHERE b.id = mailbox_id AND account_id = %s", (account,))
+        self.sql("DELETE FROM accounts WHERE id = %s", (account,))
+
+    def assert_mail(self, *expected: str) -> None:
+        """Assert all messages, each as `ACCOUNT MAILBOX SUBJECT`."""
+        found = [line.lower().replace("@example.org", "") for (line,) in self.sql(_MAIL)]
+        self.assertEqual(sorted(found), sorted(expected))
+
+    async def look_up(self, *addresses: str) -> list[str]:
+        """Return for each address who gets its mail, or that it waits."""
+        found = await resolve_recipients(self.store.accounts, addresses)
+        return ["waits" if isinstance(one, AddressPassesOn) else one.recipient.address for one in found]
+
+    async def read_password(self, address: str = ANN) -> str | None:
+        return await self.store.credentials.find_main_hash((await self.store.accounts.read_account(address)).id)
+
+    # ------------------------------------------------------------ the journal
+
+    def open_writer(self, store: PostgresStore | None = None, objects: Any = None) -> JournalWriter:
+        keys = list_operator_keys(self.configuration)
+        writer = JournalWriter(store or self.store, objects or self.objects, reactor, operator_keys=keys)
+        self.addCleanup(writer.close)
+        return writer
+
+    async def write_journal(self) -> datetime:
+        """Store all changes, and return a moment for `--at` that has them."""
+        with closing(self.open_writer()) as writer:
+            await writer.write_everything()
+        return datetime.fromtimestamp((await self.list_journal()).find_last_point().moment + 0.0005, UTC)
+
+    async def write_base(self) -> None:
+        await self.write_journal()
+        await (await self.open_writer().begin_base())
+
+    async def list_journal(self) -> JournalListing:
+        return await list_journal(self.objects)
+
+    def make_keeper(self) -> JournalKeeper:
+        return JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=0.01, keep=86_400)
+
+    def make_watch(
+        self, keeper: JournalKeeper | None = None, *, keep: float = 86_400, needs_journal: bool = True
+    ) -> WriterWatch:
+        """Return a watch whose clean-up is due."""
+        fence = JournalFence(self.store, self.objects, needs_journal=needs_journal)
+        watch = WriterWatch(
+            fence, keeper, reactor=reactor, interval=0.01, keep=keep, remove_labels=lambda: succeed(None)
+        )
+        watch._next_cleanup = 0.0
+        return watch
+
+    async def run_watch(self, **chosen: Any) -> None:
+        """Run a round of a server's watch in which the sign of life is due."""
+        await self.store.journal.request_sign_of_life()
+        await self.make_watch(self.make_keeper(), **chosen).step()
+
+    async def assert_state(self, state: DatabaseState) -> None:
+        self.assertIs(find_state(await JournalFence(self.store, self.objects).check()), state)
+
+    # ------------------------------------------------------------ commands
+
+    async def back_up(self) -> datetime:
+        """Make a backup, and return a moment for `--at` that names it."""
+        if self.repository is None:
+            self.repository = BackupRepository(self.open_directory("backup"), reactor, key=None)
+            await self.repository.open(create=True)
+        keys = list(self.configuration.storage.sealing.decode_keys().values())
+        source = BackupSource(database=server().settings(self.name), objects=self.stored, sealing_keys=keys)
+        return (await BackupRun(source, self.repository, reactor, lambda *_: None).run()).backup.moment
+
+    async def restore(self, *, at: datetime | None = None, **wishes: Any) -> BackupRestoreResult:
+        """Do what `sora-admin restore` does."""
+        await self.disconnect()
+        chosen = None if self.repository is None else await choose_backup(self.repository, at)
+        try:
+            return await run_in_host(
+                self.configuration,
+                lambda host, _: DatabaseRestore(host, chosen, RestoreWishes(at=at, **wishes)).restore_everything(),
+            )
+        finally:
+            await self.use_database(self.name)
+
+    async def import_objects(self, **chosen: Any) -> RebuildTotals:
+        try:
+            return await run_import(self.configuration, **chosen)
+        finally:
+            await self.store.stop()
+            await self.use_database(self.name)
+
+    async def run_command(self, *words: str, code: int | None = 0) -> str:
+        """Run `sora-admin`, and return all that it prints."""
+        path = self.directory / "sora.toml"
+        path.write_text(self.write_configuration())
+        done = await in_thread(partial(warm.run, "sora-admin", "--config", str(path), *words, expect=code))
+        return done.stdout + done.stderr

@@ -1,0 +1,346 @@
+"""An object store has one writer. Any other database deletes nothing, holds its mail, and says what to do."""
+
+# ruff: noqa: S608  the pieces are constants
+
+from functools import partial
+from typing import Any
+from unittest import mock, skipIf
+
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import Clock
+from twisted.logger import capturedLogs
+
+from sora import aio
+from sora.config.storage import CleanupSection
+from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept, ObjectStoreUnavailable
+from sora.core.rights import RightsEdit, parse_rights
+from sora.jobs.collect import Collector
+from sora.mail.address_directory import provide_account
+from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.journal import fence, jobs, names
+from sora.recovery.journal.fence import JournalMissing
+from sora.recovery.journal.writer import NotTheWriter
+from sora.recovery.state_gate import OwnDatabaseGate
+from sora.recovery.states import Activity, DatabaseState
+from sora.storage.disk.object_store import DirectoryObjectStore
+from sora.storage.interfaces.accounts import AccountStatus
+from tests.faults.environment import SKIP_LONG
+from tests.integration.recovery.installation import ANN, BOB, RESTART_POSTGRESQL, InstallationCase
+
+
+class FenceCase(InstallationCase):
+    async def start_gate(self, *, needs_journal: bool = True, clock: Any = reactor) -> OwnDatabaseGate:
+        gate = OwnDatabaseGate(self.store, lambda: self.objects, clock, needs_journal=needs_journal)
+        self.store.accounts.lookup = gate
+        await self.look_up(ANN)
+        return gate
+
+    def end_connections(self) -> None:
+        ending = "SELECT pg_terminate_backend(pid, 5000) FROM pg_stat_activity"
+        self.sql(f"{ending} WHERE datname = current_database() AND pid <> pg_backend_pid()")
+
+    async def fail_over(self, *changes: Any) -> None:
+        """Go on with a copy that lacks a segment with a message, and one for each change."""
+        copy = await self.copy_database()
+        for change in (partial(self.deliver, "lost", is_uploaded=True), *changes):
+            await change()
+            await self.write_journal()
+        await self.use_database(copy)
+
+    async def collect(self) -> None:
+        """Run the collector beside a keeper that stores nothing."""
+        self.patch(jobs, "_BARRIER_LOOKS", 1)
+        settings, watch = CleanupSection(grace_period=-1, generation=-1), self.make_watch(self.make_keeper())
+        collector = Collector(
+            self.store.bodies, self.objects, clock=reactor, settings=settings, permit_deletion=watch.permit_deletion
+        )
+        for _ in range(3):
+            await collector.step()
+
+
+class CopyTests(FenceCase):
+    async def test_copy_that_has_the_newest_segment_goes_on(self) -> None:
+        await self.use_database(await self.copy_database())
+        self.assertFalse((await self.store.journal.read_record()).is_checked)
+        await self.start_gate()
+        self.assertEqual(await self.look_up(ANN), [ANN])
+
+    async def test_old_copy_holds_mail_sign_ins_jobs_and_changes_of_accounts(self) -> None:
+        await self.create_account(BOB)
+        inbox = await self.find_mailbox()
+        await self.fail_over()
+        gate = await self.start_gate()
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+        self.assertFalse(await gate.allows(Activity.RUN_JOBS))
+        for refused in (
+            partial(self.store.accounts.find_login_account, ANN),
+            partial(self.store.accounts.read_rooms, [ANN]),
+            partial(provide_account, self.store.accounts, BOB),
+            partial(self.store.grants.change_rights, inbox.id, BOB, RightsEdit.ADD, parse_rights("l"), negative=False),
+        ):
+            with self.assertRaises(AddressPassesOn):
+                await refused()
+
+    async def test_replaced_database_changes_no_object_and_says_why(self) -> None:
+        await self.deliver("deleted here", is_uploaded=True)
+        await self.write_base()
+        replaced = self.name
+        await self.use_database(await self.copy_database())
+        await self.create_account(BOB)
+        await self.write_journal()
+        await self.use_database(replaced)
+        await self.expunge("deleted here")
+        before = await self.read_objects()
+        await self.collect()
+        with self.assertRaisesRegex(NotTheWriter, "another database has written.*restore --replace.*import-s3"):
+            await self.open_writer().write_segment()
+        await self.collect()
+        with capturedLogs() as events:
+            await self.run_watch(keep=-1)
+        await self.make_watch().stopService()
+        self.assertEqual(await self.read_objects(), before)
+        self.assertIn("database-set-back", [event.get("event") for event in events])
+
+    async def test_two_copies_that_store_a_segment_at_once_do_not_both_go_on(self) -> None:
+        other, objects = await self.open_store(await self.copy_database()), self.objects
+        await other.accounts.add_alias(self.ann, "there@example.org")
+        await self.store.accounts.add_alias(self.ann, "here@example.org")
+        put, waiting = objects.put, []
+
+        def put_together(key: str, data: bytes) -> "Deferred[None]":
+            waiting.append(Deferred().addCallback(lambda _: put(key, data)))
+            own = waiting[-1]
+            for one in waiting if len(waiting) == 2 else ():
+                one.callback(None)
+            return own
+
+        self.patch(objects, "put", put_together)
+        writings = [aio.start(self.open_writer(store, objects).write_segment()) for store in (self.store, other)]
+        results = [await one.addErrback(lambda failure: failure.trap(NotTheWriter)) for one in writings]
+        self.assertIn(NotTheWriter, results)
+        self.assertEqual(len((await self.list_journal()).segments), 1 + results.count(None))
+
+    async def test_new_database_beside_a_journal_waits_also_after_it_has_got_an_account(self) -> None:
+        await self.lose_database()
+        await self.start_gate()
+        self.assertIn("the database is new", (await self.store.journal.read_record()).hold)
+        await self.create_account(ANN)
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+        await self.assert_state(DatabaseState.WAITING)
+
+    async def test_running_server_holds_mail_as_soon_as_it_connects_to_an_old_copy(self) -> None:
+        await self.start_gate()
+        [(position,)] = self.sql("SELECT position FROM journal_position")
+        await self.deliver("later")
+        await self.write_journal()
+        self.sql(f"UPDATE journal_position SET position = %s; {RESTART_POSTGRESQL}", (position,))
+        self.end_connections()
+        with self.assertRaises(AddressPassesOn):
+            await self.store.accounts.read_rooms([ANN])
+        self.assertIsNone(self.store.accounts.find_cached_recipient(ANN))
+
+    async def test_running_server_takes_mail_at_once_after_a_restart_of_postgresql(self) -> None:
+        await self.start_gate()
+        self.sql(RESTART_POSTGRESQL)
+        self.end_connections()
+        self.assertEqual(list(await self.store.accounts.find_recipients([ANN])), [ANN])
+        self.assertTrue((await self.store.journal.read_record()).is_checked)
+
+    async def test_database_that_has_replaced_the_compared_one_stays_unchecked(self) -> None:
+        compared = await self.store.journal.read_record()
+        self.sql(f"UPDATE journal_position SET position = '1-0'; {RESTART_POSTGRESQL}")
+        await self.store.journal.record_check(compared, None)
+        self.assertFalse((await self.store.journal.read_record()).is_checked)
+
+
+class AbsentObjectStoreTests(FenceCase):
+    async def test_usual_start_needs_no_object_store(self) -> None:
+        self.break_objects()
+        await self.start_gate()
+        self.assertEqual(await self.look_up(ANN), [ANN])
+
+    async def test_after_a_restart_only_passwords_work_until_the_object_store_answers(self) -> None:
+        self.sql(RESTART_POSTGRESQL)
+        outage, accounts = self.break_objects(), self.store.accounts
+        with capturedLogs() as events:
+            await self.start_gate()
+            self.assertEqual(await self.look_up(ANN), ["waits"])
+        self.assertEqual([event.get("event") for event in events].count("mail-held"), 1)
+        self.assertTrue(await accounts.has_domain("example.org"))
+        with self.assertRaises(AddressPassesOn):
+            await accounts.has_domain("later.example")
+        self.assertTrue((await accounts.find_login_account(ANN)).is_unreviewed)
+        self.assertIsNone((await self.store.journal.read_record()).hold)
+        outage.restore()
+        await self.run_watch()
+        outage.patch()
+        self.assertFalse((await accounts.find_login_account(ANN)).is_unreviewed)
+        self.assertEqual(await self.look_up(ANN), [ANN])
+        self.assertFalse(await accounts.has_domain("later.example"))
+
+    async def test_object_store_that_hangs_delays_a_start_only_briefly_and_no_sign_in(self) -> None:
+        self.sql(RESTART_POSTGRESQL)
+        clock = Clock()
+        self.patch(
+            DirectoryObjectStore, "list_keys", lambda *_, **__: reactor.callLater(0, clock.advance, 3) and Deferred()
+        )
+        await self.start_gate(clock=clock)
+        self.patch(DirectoryObjectStore, "list_keys", lambda *_, **__: Deferred())
+        self.assertTrue((await self.store.accounts.find_login_account(ANN)).is_unreviewed)
+
+    async def test_with_the_journal_switched_off_mail_does_not_wait_for_the_object_store(self) -> None:
+        self.sql(RESTART_POSTGRESQL)
+        self.break_objects()
+        await self.start_gate(needs_journal=False)
+        self.assertEqual(await self.look_up(ANN), [ANN])
+
+    async def test_with_the_journal_switched_off_an_old_copy_still_waits(self) -> None:
+        await self.fail_over()
+        await self.start_gate(needs_journal=False)
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+
+    async def test_missing_journal_proves_nothing_until_the_operator_accepts_that(self) -> None:
+        await self.stored.delete(await self.list_keys(names.JOURNAL_PREFIX))
+        self.sql(RESTART_POSTGRESQL)
+        await self.start_gate()
+        self.assertEqual(await self.look_up(ANN), ["waits"])
+        for work in (self.write_journal, self.import_objects):
+            with self.assertRaisesRegex(JournalMissing, "--accept-missing-parts"):
+                await work()
+        await self.import_objects(accepts_missing_parts=True)
+        await self.assert_state(DatabaseState.WRITER)
+        self.assert_mail("ann inbox old")
+
+    def check_without_objects(self, error: ConfigurationInvalid) -> "Deferred[None]":
+        gate = OwnDatabaseGate(self.store, mock.Mock(side_effect=error), reactor, needs_journal=True, is_serving=False)
+        return gate.check_addresses()
+
+    async def test_command_without_the_secrets_trusts_no_unchecked_database(self) -> None:
+        await self.lose_database()
+        with self.assertRaisesRegex(AddressPassesOn, "the secret is missing"):
+            await self.check_without_objects(ConfigurationInvalid(["the secret is missing"]))
+
+    async def test_command_needs_no_directory_of_objects_until_the_database_has_a_journal(self) -> None:
+        self.sql(RESTART_POSTGRESQL)
+        with self.assertRaisesRegex(AddressPassesOn, "start the server once"):
+            await self.check_without_objects(NothingKept(["start the server once"]))
+        await self.lose_database()
+        await self.check_without_objects(NothingKept(["start the server once"]))
+
+
+class FirstSegmentTests(FenceCase):
+    begins_journal = False
+
+    async def test_segment_that_could_never_be_stored_is_not_missed(self) -> None:
+        refusal = self.break_objects("put")
+        with self.assertRaises(ObjectStoreUnavailable):
+            await self.write_journal()
+        refusal.restore()
+        self.sql(RESTART_POSTGRESQL)
+        await self.assert_state(DatabaseState.WRITER)
+
+    async def test_without_a_journal_the_collector_waits_for_nothing_and_notes_are_dropped(self) -> None:
+        self.patch(jobs, "LAG_MAX", -1.0)
+        watch = self.make_watch(needs_journal=False)
+        await watch.step()
+        self.assertTrue(await watch.permit_deletion())
+        self.assertEqual(self.sql("SELECT count(*) FROM journal_notes"), [(1,)])
+        self.assertEqual(await self.list_keys(names.JOURNAL_PREFIX), [names.ALIVE_KEY])
+
+
+class CollectorTests(FenceCase):
+    async def delete_uploaded_message(self) -> None:
+        await self.deliver("deleted", is_uploaded=True)
+        await self.write_journal()
+        await self.expunge("deleted")
+
+    async def test_object_is_deleted_only_after_a_segment_has_recorded_that_nothing_needs_it(self) -> None:
+        await self.delete_uploaded_message()
+        await self.collect()
+        self.assertEqual(len(await self.list_keys("domain/")), 1)
+        self.patch(jobs.aio, "sleep", lambda *_: aio.start(self.write_journal()))
+        self.patch(jobs, "_BARRIER_LOOKS", 2)
+        self.assertTrue(await self.make_watch(self.make_keeper()).permit_deletion())
+        await self.collect()
+        self.assertEqual(await self.list_keys("domain/"), [])
+
+    async def test_no_object_is_deleted_until_a_new_timeline_has_its_base(self) -> None:
+        await self.delete_uploaded_message()
+        await self.collect()
+        self.sql("TRUNCATE awaited_addresses")
+        await self.open_writer().write_segment()
+        self.assertFalse(await self.make_watch(self.make_keeper()).permit_deletion())
+        await self.write_journal()
+        self.assertTrue(await self.make_watch(self.make_keeper()).permit_deletion())
+
+    async def test_node_that_writes_no_journal_waits_for_the_node_that_does(self) -> None:
+        await self.run_watch()
+        await self.delete_uploaded_message()
+        self.patch(jobs, "_BARRIER_LOOKS", 1)
+        self.assertFalse(await self.make_watch(needs_journal=False).permit_deletion())
+
+
+class FailOverTests(FenceCase):
+    async def assert_keeps_waiting(self) -> None:
+        await self.run_watch()
+        await self.assert_state(DatabaseState.WAITING)
+
+    async def test_standby_that_lacks_only_mail_goes_on_and_the_import_brings_that_mail(self) -> None:
+        await self.fail_over()
+        await self.run_watch()
+        await self.assert_state(DatabaseState.LACKS_MAIL)
+        self.assertGreater(await self.deliver("new"), 2)
+        await self.expunge("old")
+        self.sql("DELETE FROM tombstones; DELETE FROM burials")
+        await self.write_journal()
+        self.assertFalse(await self.make_watch().permit_deletion())
+        await self.run_watch(keep=-1)
+        self.assertEqual((await self.import_objects()).messages, 1)
+        self.assert_mail("ann inbox lost", "ann inbox new")
+        await self.assert_state(DatabaseState.WRITER)
+
+    async def test_standby_that_lacks_a_new_address_waits(self) -> None:
+        await self.fail_over(lambda: self.store.accounts.add_alias(self.ann, BOB))
+        await self.assert_keeps_waiting()
+
+    async def test_standby_that_lacks_a_suspension_waits(self) -> None:
+        await self.fail_over(lambda: self.store.accounts.set_status(self.ann, AccountStatus.SUSPENDED))
+        await self.assert_keeps_waiting()
+
+    async def test_standby_that_lacks_a_new_password_waits(self) -> None:
+        await self.fail_over(lambda: self.store.accounts.set_password(self.ann, "{BLF-CRYPT}another"))
+        await self.assert_keeps_waiting()
+
+    async def test_standby_that_lacks_too_many_segments_waits(self) -> None:
+        self.patch(jobs, "_LOST_SEGMENTS_MAX", 1)
+        await self.fail_over(partial(self.deliver, "also lost"))
+        await self.assert_keeps_waiting()
+
+    async def test_standby_that_cannot_read_a_lost_segment_waits(self) -> None:
+        await self.fail_over()
+        await self.stored.put((await self.list_journal()).head.key, b"damaged")
+        await self.assert_keeps_waiting()
+
+    async def test_nothing_takes_over_while_the_writer_gives_signs_of_life(self) -> None:
+        await self.fail_over()
+        await fence.give_sign_of_life(self.objects, 20.0)
+        patch = self.patch(fence, "aio", mock.Mock(sleep=lambda *_: fence.give_sign_of_life(self.objects, 20.0)))
+        await self.assert_keeps_waiting()
+        for command in (self.import_objects, partial(self.restore, replace=True)):
+            with self.assertRaisesRegex(BackupFailed, "Stop that server first"):
+                await command()
+        patch.restore()
+        self.patch(fence, "aio", mock.Mock(sleep=lambda *_: succeed(None)))
+        await self.run_watch()
+        await self.assert_state(DatabaseState.LACKS_MAIL)
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_mail_that_a_standby_lacks_survives_the_loss_of_that_standby(self) -> None:
+        await self.fail_over()
+        await self.run_watch()
+        await self.deliver("new")
+        await self.write_journal()
+        await self.lose_database()
+        await self.import_objects()
+        self.assert_mail("ann inbox old", "ann inbox lost", "ann inbox new")

@@ -1,0 +1,306 @@
+"""A base and the segments up to any one are the database at one moment, whatever fails while they are written."""
+
+# ruff: noqa: S608  the pieces are constants, ids, and names from PostgreSQL's catalog
+
+from typing import Any
+from unittest import skipIf
+
+from twisted.internet import reactor
+from twisted.internet.defer import Deferred, fail
+
+from sora import aio
+from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
+from sora.core.flags import SEEN, FlagChangeMode
+from sora.core.rights import RightsEdit, parse_rights
+from sora.recovery.journal import content, jobs, names
+from sora.recovery.journal.listing import expire_journal
+from sora.recovery.journal.names import JournalPosition
+from sora.recovery.restore.database_load import LoadPurpose
+from sora.recovery.restore.saved_states import JournalState, load_state
+from sora.recovery.states import DatabaseState
+from sora.storage.interfaces.model import FlagChange, NewMailbox
+from sora.storage.postgres.maintenance.journal import UnmergedState
+from sora.storage.postgres.schema import journal_tables
+from tests.contract.mail import new_message
+from tests.faults.environment import SKIP_LONG
+from tests.integration.database import server
+from tests.integration.recovery.installation import BOB, NOBODY, InstallationCase, run_in_host
+from tests.integration.recovery.test_account_parts import fill_account
+
+LOG_DELIVERIES = """
+INSERT INTO deliveries
+       (at, queue_id, message_id, sender, recipient, account_id, address, peer, protocol, fate, reasons, error)
+SELECT {at}, 'q', 'm', 's', 'r', 1, 'a', '', '', 'stored', '', '' FROM generate_series(1, 3)
+"""
+OLD_DAY = "CREATE TABLE deliveries_20010101 PARTITION OF deliveries FOR VALUES FROM ('2001-01-01') TO ('2001-01-02')"
+
+
+class JournalCase(InstallationCase):
+    def read_tables(self, name: str) -> dict[str, list[str]]:
+        """Return the recorded rows of a database, without an operator's columns."""
+        tables = journal_tables.read_recorded_tables(server().execute(name, journal_tables.DESCRIBE_TABLES))
+        columns = {one.name: ", ".join(f'"{c}"' for c, _ in one.columns if not c.startswith("My")) for one in tables}
+        query = " UNION ALL ".join(
+            f"SELECT '{table}', array(SELECT ROW({listed})::text FROM {table} ORDER BY 1)"
+            for table, listed in columns.items()
+        )
+        return dict(server().execute(name, query))
+
+    async def assert_point(self, position: JournalPosition, expected: dict[str, list[str]]) -> None:
+        copy, listing = server().create(), await self.list_journal()
+        self.addCleanup(server().drop, copy)
+
+        async def load(host: Any, _: Any) -> None:
+            state = await JournalState.open(host, self.objects, listing, position, salt_keys=[])
+            await load_state(state, server().settings(copy), reactor, host.show, LoadPurpose.READING)
+
+        await run_in_host(self.configuration, load)
+        for table, rows in self.read_tables(copy).items():
+            self.assertEqual(rows, expected[table], table)
+
+    async def assert_journal_is_exact(self) -> None:
+        """Store what is left, and compare the last point with the database."""
+        await self.write_journal()
+        await self.assert_point((await self.list_journal()).head.position, self.read_tables(self.name))
+
+    async def count_timelines(self) -> int:
+        return sum(one.after is None for one in (await self.list_journal()).segments.values())
+
+
+class ExactnessTests(JournalCase):
+    async def test_base_and_segments_equal_the_tables_after_each_kind_of_change(self) -> None:
+        self.patch(content, "PART_SIZE", 20_000)
+        store, inbox = self.store, (await self.find_mailbox()).id
+        self.sql(f"{OLD_DAY}; ALTER TABLE messages ADD \"My Tags\" int[] DEFAULT '{{1}}'")
+        self.sql(LOG_DELIVERIES.format(at="'2001-01-01 12:00+00'"))
+        await store.messages.insert([new_message(inbox) for _ in range(60)])
+        await self.write_journal()
+
+        bob = await self.create_account(BOB)
+        await store.accounts.add_alias(self.ann, "a@example.org")
+        await fill_account(store)
+        work = await store.mailboxes.create(self.ann, NewMailbox("Work"))
+        await store.messages.insert([new_message(inbox) for _ in range(300)])
+        await self.deliver("uploaded", to=BOB, is_uploaded=True)
+        self.sql(LOG_DELIVERIES.format(at="'2001-01-01 13:00+00'") + ";" + LOG_DELIVERIES.format(at="now()"))
+        self.sql(
+            f"INSERT INTO annotations VALUES (NULL, {bob}, '/private/a', 'x'), ({inbox}, NULL, '/shared/a', ''),"
+            f" ({inbox}, NULL, '/shared/b', '\\x00ff')"
+        )
+        await self.write_journal()
+
+        await store.messages.store_flags(inbox, [FlagChange((2,), FlagChangeMode.ADD, SEEN, ("kept",))])
+        await store.messages.store_flags(inbox, [FlagChange(tuple(range(3, 300)), FlagChangeMode.ADD, SEEN, ())])
+        await store.messages.move(inbox, [4, 5, 6], work.id, NOBODY)
+        await store.grants.change_rights(work.id, BOB, RightsEdit.REPLACE, parse_rights("lr"), negative=False)
+        await store.grants.change_rights(work.id, "anyone", RightsEdit.REPLACE, parse_rights("l"), negative=False)
+        self.sql("UPDATE addresses SET address = 'b@example.org' WHERE address = 'a@example.org'")
+        self.sql("UPDATE annotations SET mailbox_id = %s WHERE value = ''", (work.id,))
+        await self.write_journal()
+        middle = (await self.list_journal()).head.position, self.read_tables(self.name)
+
+        await store.messages.store_flags(inbox, [FlagChange((2,), FlagChangeMode.REMOVE, SEEN, ())])
+        await store.messages.remove(inbox, list(range(10, 350)), NOBODY)
+        await store.checks.record_body_state(1, stored=True)
+        await store.grants.change_rights(work.id, "anyone", RightsEdit.REPLACE, parse_rights(""), negative=False)
+        self.assertEqual(await store.deliveries.expire_deliveries(86_400), ["deliveries_20010101"])
+        await self.write_journal()
+
+        await store.mailboxes.delete(self.ann, "Work", NOBODY)
+        self.purge_account(bob)
+        await store.bodies.collect_garbage(grace=-1, generation=-1, limit=1_000)
+        await self.assert_journal_is_exact()
+        await self.assert_point(*middle)
+        self.assertGreater(len(await self.list_keys(names.PARTS_PREFIX)), 5)
+        # The operator's column has begun the second one.
+        self.assertEqual(await self.count_timelines(), 2)
+
+    async def test_segments_that_are_stored_during_a_base_continue_it(self) -> None:
+        objects, arrived, released = self.objects, Deferred(), Deferred()
+        put = objects.put
+
+        def hold_part(key: str, data: bytes) -> "Deferred[None]":
+            if arrived.called:
+                return put(key, data)
+            arrived.callback(None)
+            return released.addCallback(lambda _: put(key, data))
+
+        self.patch(content, "PART_SIZE", 100)
+        self.patch(objects, "put", hold_part)
+        await self.deliver("in the base and in the next segment")
+        storing = await self.open_writer(objects=objects).begin_base()
+        await arrived
+        await self.expunge("old")
+        await self.write_journal()
+        await self.deliver("later")
+        await self.write_journal()
+        released.callback(None)
+        await storing
+        await self.stored.delete((await self.list_keys(names.BASES_PREFIX))[:1])
+        await self.assert_journal_is_exact()
+
+    async def test_transaction_that_commits_after_a_later_one_is_in_the_next_segment(self) -> None:
+        connection = server().connect(self.name)
+        self.addCleanup(connection.close)
+        connection.cursor().execute("BEGIN; INSERT INTO awaited_addresses VALUES ('slow@example.org')")
+        await self.deliver("quick")
+        await self.write_journal()
+        connection.cursor().execute("COMMIT")
+        await self.assert_journal_is_exact()
+
+
+class FailureTests(JournalCase):
+    async def test_failure_at_each_step_of_a_segment_loses_no_change_and_holds_no_mail(self) -> None:
+        objects, journal = self.objects, self.store.journal
+        put, away = objects.put, lambda *_, **__: fail(ObjectStoreUnavailable("it is away"))
+        failures = {
+            "the part": (objects, "put", away),
+            "the segment": (objects, "put", away),
+            "the answer": (objects, "put", lambda *arguments: put(*arguments).addCallback(away)),
+            "the confirmation": (journal, "confirm_segment", lambda *_, **__: fail(DatabaseUnavailable("it is away"))),
+        }
+        writer = self.open_writer(objects=objects)
+        await self.deliver("first")
+        await writer.write_segment()
+        for step, failure in failures.items():
+            self.patch(content, "PART_SIZE", 100 if step == "the part" else 1_000_000)
+            await self.deliver(f"lost with {step}")
+            patch = self.patch(*failure)
+            with self.assertRaises((ObjectStoreUnavailable, DatabaseUnavailable)):
+                await writer.write_segment()
+            patch.restore()
+            await self.assert_state(DatabaseState.WRITER)
+        # The last segment has landed, and the database is lost before it learns of that.
+        await self.assert_point((await self.list_journal()).head.position, self.read_tables(self.name))
+        await self.expunge("lost with the answer")
+        await self.assert_journal_is_exact()
+        self.assertEqual(await self.count_timelines(), 1)
+
+    async def test_segment_of_a_node_that_has_hung_does_not_disturb_those_of_another(self) -> None:
+        objects, arrived, released = self.objects, Deferred(), Deferred()
+        put, slow = objects.put, self.open_writer(await self.open_store(self.name), objects)
+        await self.deliver("first")
+        await slow.write_segment()
+
+        def hold(key: str, data: bytes) -> "Deferred[None]":
+            arrived.callback(None)
+            return released.addCallback(lambda _: put(key, data))
+
+        self.patch(objects, "put", hold)
+        await self.deliver("second")
+        writing = aio.start(slow.write_segment())
+        await arrived
+        with self.assertRaisesRegex(Busy, "another node is writing"):
+            await self.open_writer().write_segment()
+        self.sql("UPDATE leases SET until = now()")
+        await self.expunge("second")
+        await self.write_journal()
+        await self.deliver("third")
+        released.callback(None)
+        with self.assertRaisesRegex(Busy, "a later segment"):
+            await writing
+        await self.assert_state(DatabaseState.WRITER)
+        await self.assert_journal_is_exact()
+
+
+class TimelineTests(JournalCase):
+    async def assert_begins_timeline(self) -> None:
+        await self.open_writer().write_segment()
+        self.assertEqual(await self.count_timelines(), 2)
+        self.assertFalse((await self.store.journal.read_record()).has_base)
+        self.assertTrue(await self.store.journal.is_base_due(age_min=3_600, age_max=3_600))
+        if not SKIP_LONG:
+            await self.assert_journal_is_exact()
+
+    async def test_truncate_begins_a_timeline(self) -> None:
+        self.sql("TRUNCATE secrets CASCADE")
+        await self.assert_begins_timeline()
+
+    async def test_migration_begins_a_timeline(self) -> None:
+        self.sql("UPDATE schema_functions SET version = version + 1")
+        await self.assert_begins_timeline()
+
+    async def test_too_many_notes_are_dropped_and_begin_a_timeline(self) -> None:
+        await self.deliver("later")
+        self.patch(jobs, "LAG_MAX", -1.0)
+        await self.run_watch()
+        self.assertFalse(await self.store.journal.has_barrier("none"))
+        self.patch(jobs, "_NOTES_MAX", 1)
+        await self.run_watch()
+        self.assertEqual(self.sql("SELECT count(*) FROM journal_notes"), [(1,)])
+        await self.assert_begins_timeline()
+
+    async def test_object_store_that_loses_the_journal_under_a_running_server_gets_a_new_one(self) -> None:
+        await self.stored.delete(await self.list_keys(names.JOURNAL_PREFIX))
+        await self.deliver("later")
+        await self.assert_journal_is_exact()
+
+
+class JobTests(JournalCase):
+    async def test_idle_server_writes_only_its_sign_of_life(self) -> None:
+        before, keeper = await self.read_objects(), self.make_keeper()
+        for _ in range(2):
+            await keeper.step()
+            await self.run_watch()
+        after = await self.read_objects()
+        del after[names.ALIVE_KEY]
+        self.assertEqual(after, before)
+
+    async def test_stop_stores_the_last_changes(self) -> None:
+        keeper = self.make_keeper()
+        keeper.startService()
+        await self.deliver("last")
+        await keeper.stopService()
+        self.assertFalse(await self.store.journal.has_notes())
+
+    async def test_base_is_due_when_the_segments_have_outgrown_it_or_it_is_old(self) -> None:
+        is_due = self.store.journal.is_base_due
+        self.assertFalse(await is_due(age_min=0, age_max=0))
+        await self.deliver("later")
+        await self.write_journal()
+        self.assertFalse(await is_due(age_min=3_600, age_max=3_600))
+        self.assertTrue(await is_due(age_min=0, age_max=3_600))
+        self.sql("UPDATE journal_watch SET base_size = 1e9")
+        self.assertFalse(await is_due(age_min=0, age_max=3_600))
+        self.assertTrue(await is_due(age_min=0, age_max=0))
+
+
+class ExpiryTests(JournalCase):
+    async def write_three_bases(self) -> list[JournalPosition]:
+        """Return the position of a segment after each base."""
+        positions = []
+        for number in range(3):
+            await self.deliver(f"after base {number}")
+            await self.write_journal()
+            positions.append((await self.list_journal()).head.position)
+            if number < 2:
+                await self.deliver(f"before base {number + 1}")
+                await self.write_base()
+        return positions
+
+    async def list_restorable(self, positions: list[JournalPosition]) -> list[bool]:
+        listing = await self.list_journal()
+        return [listing.find_point(position) is not None for position in positions]
+
+    async def test_each_moment_since_the_limit_stays_restorable(self) -> None:
+        positions = await self.write_three_bases()
+        await expire_journal(self.objects, before=(await self.list_journal()).segments[positions[1]].moment, kept=[])
+        self.assertEqual(await self.list_restorable(positions), [False, True, True])
+
+    async def test_state_whose_mail_is_not_merged_does_not_expire(self) -> None:
+        positions = await self.write_three_bases()
+        await self.store.journal.save_unmerged_state(UnmergedState(str(positions[0]), is_declined=True))
+        await self.run_watch(keep=-1)
+        self.assertEqual(await self.list_restorable(positions), [True, False, True])
+        await self.store.journal.forget_declined_states()
+        await self.run_watch(keep=-1)
+        self.assertEqual(await self.list_restorable(positions), [False, False, True])
+
+    @skipIf(SKIP_LONG, SKIP_LONG)
+    async def test_parts_expire_with_their_base_and_not_before(self) -> None:
+        self.patch(content, "PART_SIZE", 500)
+        await self.write_three_bases()
+        count = len(await self.list_keys(names.PARTS_PREFIX))
+        await self.run_watch(keep=-1)
+        self.assertLess(len(await self.list_keys(names.PARTS_PREFIX)), count)
+        await self.assert_journal_is_exact()

@@ -1,0 +1,103 @@
+"""Tests of choosing the backup to restore, and of the databases that it may replace."""
+
+from datetime import UTC, datetime, timedelta
+from unittest import mock
+
+import attrs
+
+from sora import aio
+from sora.config.model import Configuration
+from sora.recovery.backup import database_dump
+from sora.recovery.backup.database_dump import BackupHistory
+from sora.recovery.backup.repository import BackupFailed, parse_backup_name
+from sora.recovery.restore import whole_database
+from sora.recovery.restore.from_backup import ChosenBackup, choose_backup
+from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
+from sora.storage.postgres.connection.settings import DatabaseSettings
+from tests.unit.recovery.memory_backups import FIRST, MemoryBackupCase
+
+
+class ChooseBackupTests(MemoryBackupCase):
+    def choose(self, at: datetime | None = None) -> ChosenBackup:
+        return self.wait(choose_backup(self.repository, at))
+
+    def make_restore(self, chosen: ChosenBackup, cell: str = "", *, replace: bool = False) -> DatabaseRestore:
+        """Return a restore on a host that has selected a cell, or none."""
+        self.patch(whole_database, "pin_primary", mock.AsyncMock())
+        host = mock.Mock(configuration=Configuration(selected_cell=cell), reactor=self.reactor)
+        host.start_database = mock.AsyncMock()
+        restore = DatabaseRestore(host, chosen, RestoreWishes(replace=replace))
+        restore._database = DatabaseSettings()
+        return restore
+
+    def test_restore_selects_a_backup_by_its_time_even_if_the_microseconds_are_omitted(self) -> None:
+        backups = [self.back_up(day).backup for day in range(3)]
+        shown = backups[1].moment.replace(microsecond=0)
+        self.assertEqual(self.choose().source.backup, backups[2])
+        self.assertEqual(self.choose(shown).source.backup, backups[1])
+        self.assertEqual(self.choose(parse_backup_name(backups[1].name)).source.backup, backups[1])
+        self.assertEqual(self.choose(shown - timedelta(seconds=1)).source.backup, backups[0])
+
+    def test_restore_to_a_time_before_the_first_backup_fails(self) -> None:
+        with self.assertRaisesRegex(BackupFailed, "no backup is complete"):
+            self.choose()
+        self.back_up(0)
+        with self.assertRaisesRegex(BackupFailed, "the first one is of 2026-05-01 12:00:00 UTC"):
+            self.choose(datetime(2026, 4, 1, tzinfo=UTC))
+
+    def test_restore_skips_and_reports_a_backup_that_lacks_its_database_dump(self) -> None:
+        old = self.back_up(0).backup
+        self.add_body(b"mail")
+        new = self.back_up(1).backup
+        self.remove_files(new.dump[0])
+        chosen = self.choose()
+        self.assertEqual(chosen.source.backup, old)
+        self.assertIn(f"backup {new.name} cannot be restored", chosen.skipped[0])
+        self.patch(database_dump, "read_facts", lambda _: attrs.evolve(self.facts, accounts=1))
+        self.patch(database_dump, "read_cell_name", lambda _: "")
+        with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
+            self.wait(self.make_restore(chosen, replace=True).restore_everything())
+
+    def test_restore_prefers_the_latest_real_backup_to_a_future_dated_one(self) -> None:
+        misdated = self.back_up(5_000).backup
+        self.assertEqual(self.wait(choose_backup(self.repository, None, FIRST)).source.backup, misdated)
+        outcome = self.back_up(0)
+        self.assertIn(misdated.name, outcome.warnings[0])
+        chosen = self.wait(choose_backup(self.repository, None, FIRST))
+        self.assertEqual(chosen.source.backup, outcome.backup)
+        self.assertIn(f"{misdated.name} is dated in the future", chosen.warnings[0])
+        self.assertEqual(self.choose(misdated.moment).source.backup, misdated)
+
+    def test_restore_refuses_a_backup_with_a_newer_database_schema(self) -> None:
+        self.version = 9999
+        self.back_up(0)
+        with self.assertRaisesRegex(BackupFailed, "newer version of sora"):
+            self.choose()
+
+    def test_restore_waits_until_the_database_has_no_other_connections(self) -> None:
+        self.back_up(0)
+        counts = iter((2, 1, 0, 7))
+        self.patch(database_dump, "read_facts", lambda _: attrs.evolve(self.facts, connections=next(counts)))
+        run = self.make_restore(self.choose())
+        waiting = aio.start(run._wait_until_unused())
+        self.assertNoResult(waiting)
+        self.reactor.pump([0.1, 0.1])
+        self.assertEqual(self.successResultOf(waiting).connections, 0)
+
+    def test_restore_refuses_to_overwrite_a_cell_with_the_backup_of_another_cell(self) -> None:
+        self.back_up(0)
+        chosen = self.choose()
+
+        def check(saved: str, present: str, selected: str = "", name: str = "another") -> list[str]:
+            chosen.source.inventory.cell = saved
+            self.patch(database_dump, "read_cell_name", lambda _: present)
+            self.patch(database_dump, "read_history", lambda _: BackupHistory(name, []))
+            run = self.make_restore(chosen, selected)
+            return self.wait(run._check_cell(chosen.source))
+
+        for names in (("one", "two"), ("one", "", "two"), ("", "two")):
+            with self.assertRaisesRegex(BackupFailed, "cannot replace the cell two"):
+                check(*names)
+        self.assertEqual(check("", ""), [])
+        self.assertIn("cells sync", check("one", "one")[0])
+        self.assertIn("directory anew", check("", "one", name=chosen.source.inventory.database)[0])
