@@ -7,6 +7,7 @@ from twisted.internet.task import Clock
 
 from sora.core.rights import ALL_RIGHTS, RightsEdit
 from sora.mail.account_settings import read_scripts, read_settings
+from sora.mail.append import Appender
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.storage.interfaces.account_parts import AccountPart, PartFate
@@ -90,7 +91,8 @@ class AccountPartTests(InstallationCase):
         await backup.accounts.create(BOB, HASH, DEFAULT_MAILBOXES)
         await fill_account(backup)
         await self.lose_database()
-        restore = AccountRestore(backup, None, self.store, None, None, lambda *_: None, skipped=0)
+        appender = Appender(self.store.messages, self.store.mailboxes, objects=self.objects, background=None)
+        restore = AccountRestore(backup, None, self.store, appender, None, lambda *_: None, skipped=0)
         ann, bob = await restore.run_each([ANN, BOB])
         self.assertEqual((ann.problems, bob.problems), ([], []))
         self.assertIn("rights of administrators", ann.not_restored)

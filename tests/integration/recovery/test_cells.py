@@ -1,6 +1,5 @@
 """`sora-admin import-s3` in a cell whose journal has accounts that have moved or were lost."""
 
-from collections.abc import Sequence
 from unittest import mock, skipIf
 
 from sora.admin.backup.command_host import CommandHost
@@ -20,7 +19,7 @@ from tests.faults.environment import SKIP_LONG
 from tests.integration.cells.test_settled_moves import RestoredCellCase
 from tests.integration.recovery.installation import BOB, RESTART_POSTGRESQL, ScratchDatabase, run_in_host
 
-EVE, LATER = "eve@two.example", "later@example.org"
+EVE = "eve@two.example"
 FORGET_DELETIONS = "DELETE FROM tombstones; DELETE FROM burials; DELETE FROM bodies"
 long = skipIf(SKIP_LONG, SKIP_LONG)
 
@@ -170,44 +169,12 @@ class AddressTests(CellCase):
         self.assertIsNotNone((await self.two.journal.read_record()).hold)
         self.assertEqual(await self.cells.list_unreviewed_cells(), ["two"])
 
-    async def import_newcomer(self, *, is_holder_restored: bool) -> tuple[str, ...]:
-        """Import an account of `two` whose address an account of `one` has, and return what that one has given up."""
+    @long
+    async def test_later_account_whose_address_another_cell_has_now_is_parked(self) -> None:
         holder = await self.one.accounts.create(BOB, HASH, FIRST)
         await self.lose_eve()
         await self.cells.directory.release_addresses("two", [EVE], checked=0.0)
         await self.one.accounts.add_alias(holder, EVE)
-        if is_holder_restored:
-            self.sql("one", "UPDATE addresses SET given_at = NULL")
         self.assertIn("another account has this address", str((await self.import_objects("two")).notices))
-        return (await self.one.accounts.read_account(BOB)).given_up_addresses
-
-    @long
-    async def test_former_holder_in_another_restored_cell_gives_up_the_address_of_a_newcomer(self) -> None:
-        self.assertEqual(await self.import_newcomer(is_holder_restored=True), (EVE,))
-
-    async def restore_both_cells_after_a_later_alias(self, *, given_up: Sequence[str] = ()) -> None:
-        """Let `one` lose an account that had the alias, while `two` has an older copy of it."""
-        await self.move("two")
-        await self.take_snapshot("one")
-        await self.move("one")
-        await self.one.accounts.add_alias(self.account, LATER)
-        for address in given_up:
-            await self.one.accounts.mark_given_up(self.account, address)
-        await self.write_journal("one")
-        self.restore_copies("two")
-        self.note_restore("two")
-        self.sql("one", "SET sora.is_moving = on; DELETE FROM mailboxes; DELETE FROM accounts WHERE id > 0")
-        self.return_to_snapshot("one")
-        await self.cells.compare_cells()
-
-    @long
-    async def test_copy_in_another_restored_cell_gets_the_later_alias_of_a_lost_account(self) -> None:
-        await self.restore_both_cells_after_a_later_alias()
-        self.assertEqual((await self.import_objects("one")).problems, [])
-        self.assertIn(LATER, (await self.two.accounts.read_account(ADDRESS)).aliases)
-
-    @long
-    async def test_undecided_address_of_a_lost_account_is_given_up_for_its_copy_in_another_cell(self) -> None:
-        await self.restore_both_cells_after_a_later_alias(given_up=[ADDRESS])
-        await self.import_objects("one")
-        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [ADDRESS])
+        self.assertEqual([row.status for row in await self.two.accounts.list_accounts()], [AccountStatus.SUSPENDED])
+        self.assertIs((await self.one.accounts.read_account(EVE)).status, AccountStatus.ACTIVE)

@@ -230,7 +230,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.deliver("later")
         await self.write_journal()
         self.sql("DROP TABLE journal_notes")
-        with self.assertRaisesRegex(BackupFailed, "cannot be saved.*--without-later-mail"):
+        with self.assertRaisesRegex(BackupFailed, "(?s)cannot be saved.*--without-later-mail"):
             await self.restore(replace=True)
         self.assertIn("cannot be read", (await self.restore(replace=True, with_later_mail=False)).warnings[0])
         await self.import_objects()
@@ -240,7 +240,7 @@ class ReplacedDatabaseTests(InstallationCase):
         await self.back_up()
         await self.deliver("later")
         self.patch(JournalWriter, "_store_entry", mock.Mock(side_effect=ObjectStoreUnavailable("it is full")))
-        with self.assertRaisesRegex(BackupFailed, "cannot be saved.*--without-later-mail"):
+        with self.assertRaisesRegex(BackupFailed, "(?s)cannot be saved.*--without-later-mail"):
             await self.restore(replace=True)
         self.assert_mail("ann inbox old", "ann inbox later")
 
