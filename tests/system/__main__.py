@@ -8,7 +8,7 @@ from pathlib import Path
 
 from tests.integration import warm
 from tests.system.clock import restart_with_movable_clock
-from tests.system.installation import PORT_COUNT, Installation
+from tests.system.installation import PORT_COUNT
 from tests.system.run import ESSENTIAL_STEPS, FIRST_STEPS, SeededRun, choose_step
 from tests.system.steps.table import STEPS
 from tests.system.world import World
@@ -59,7 +59,6 @@ def main() -> int:
     restart_with_movable_clock()
     sys.stdout.reconfigure(line_buffering=True)
     warm.use_own_template(options.checkout / ".venv/bin/python" if options.checkout else Path(sys.executable))
-    Installation.is_newest = "extract" in warm.run("sora-admin", "--help").stdout
     results = [_run_seed(seed, options) for seed in options.seeds]
     return 0 if all(results) else 1
 

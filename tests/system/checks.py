@@ -69,9 +69,9 @@ def check_accounts(world: World) -> dict[str, int]:
     return {one["email"]: one["messages"] for one in accounts}
 
 
-def read_copies(world: World, person: Person) -> list[MailCopy]:
-    """Return the messages of an account, as the operator sees them."""
-    found = world.call_api("GET /accounts/{email}/messages", person.cell, email=person.address, limit=1_000)
+def read_copies(world: World, person: Person, node: str | None = None) -> list[MailCopy]:
+    """Return the messages of an account, as the operator sees them in its cell or on another node."""
+    found = world.call_api("GET /accounts/{email}/messages", node or person.cell, email=person.address, limit=1_000)
     return sorted(
         (one["mailbox_path"], letters.parse_number(one["subject"]), tuple(sorted(one["flags"])))
         for one in found["messages"]
@@ -190,7 +190,7 @@ def _check_imap_search(world: World, client: BlockingImapClient, place: str, num
     compare("an IMAP search", f"{place} {key} {topic}", client.search(f"{key} {topic}"), with_topic)
     copies = [uid for uid, number in numbers.items() if number == sought]
     compare("an IMAP search", f"{place} letter {sought}", client.search(f"BODY {letters.make_secret(sought)}"), copies)
-    if (word := letters.make_attached_word(sought)) and world.installation.is_newest:
+    if word := letters.make_attached_word(sought):
         # The job of a node that has stopped may hold its lease for a minute.
         eventually(
             lambda: compare("a search in attachments", f"{place} {word}", client.search(f"BODY {word}"), copies), 90
@@ -262,7 +262,7 @@ def check_storage(world: World) -> None:
         expect("Traceback" not in log, f"a node has logged a bug: {log[log.find('Traceback') - 300 :][:4_000]}")
 
 
-def list_stored_texts(world: World) -> dict[int, str]:
+def list_stored_texts(world: World, *, with_journal: bool) -> dict[int, str]:
     """Return the letters of which a word is in a database or a bucket, each with one such place."""
     installation, places = world.installation, {}
     for name in (*world.settings.cells, "directory"):
@@ -273,16 +273,20 @@ def list_stored_texts(world: World) -> dict[int, str]:
             places[f"the table {table} of {name}"] = (text or "").encode() + b" ".join(map(bytes.fromhex, values))
     for cell, bucket in installation.buckets.items():
         for key, (data, _) in list(bucket.s3.objects.items()):
+            if "/journal/" in key and not with_journal:
+                continue
             places[f"the object {key}"] = data
             # A pack of sealed bodies stays closed. Seeds without sealing search these packs.
             with contextlib.suppress(Corrupt):
                 opened = open_sealed_object(KeyRing(installation.keys), key.removeprefix(f"{cell}/"), data)
                 places[f"the object {key}"] = opened or data
-    found = {}
-    for place, data in places.items():
-        texts = [data]
-        for frame in _ZSTANDARD.finditer(data):
-            with contextlib.suppress(zstandard.ZstdError):
-                texts.append(zstandard.ZstdDecompressor().decompressobj().decompress(data[frame.start() :]))
-        found |= {int(number): place for text in texts for number in _WORDS.findall(text)}
-    return found
+    return {int(number): place for place, data in places.items() for number in _find_words(data)}
+
+
+def _find_words(data: bytes) -> set[bytes]:
+    """Return the numbers in the letters' words. A compressed object of the journal may have compressed values."""
+    numbers = set(_WORDS.findall(data))
+    for frame in _ZSTANDARD.finditer(data):
+        with contextlib.suppress(zstandard.ZstdError):
+            numbers |= _find_words(zstandard.ZstdDecompressor().decompressobj().decompress(data[frame.start() :]))
+    return numbers

@@ -1,5 +1,6 @@
 """The servers of one run: a node or two cells behind a proxy, PostgreSQL, buckets, a relay, and perhaps slapd."""
 
+import contextlib
 import functools
 import itertools
 import json
@@ -26,7 +27,9 @@ from tests.system.model import DOMAIN
 
 API_KEY = "the-key-of-the-system-test"
 PEOPLE, GROUPS = (f"ou={unit},{ldap_server.SUFFIX}" for unit in ("people", "groups"))
-_HOSTS = {"one": "127.0.0.1", "two": "127.0.0.2", "proxy": "127.0.0.3"}
+SPARE = "spare"
+"""The name of a further host and its database, which have the object store and the backups of a cell."""
+_HOSTS = {"one": "127.0.0.1", "two": "127.0.0.2", "proxy": "127.0.0.3", SPARE: "127.0.0.4"}
 _PROXIES = {kind: f"{kind}_proxy" for kind in ("lmtp", "imap", "pop3", "managesieve")}
 _PROXIES["http_user_api"] = "user_api_proxy"
 PORT_COUNT = len(_PROXIES) + 1
@@ -47,6 +50,7 @@ class SystemSettings:
     has_cache: bool
     expires_trash: bool
     text_pack_delay: str
+    has_backup_key: bool
 
     @classmethod
     def draw(cls, seed: int) -> Self:
@@ -64,6 +68,7 @@ class SystemSettings:
             has_cache=dice.random() < 0.5,
             expires_trash=dice.random() < 0.3,
             text_pack_delay=dice.choice(("2s", "30m")),
+            has_backup_key=dice.random() < 0.25,
         )
 
 
@@ -83,9 +88,6 @@ def _write_toml(tables: list[tuple[str, dict[str, Any]]]) -> str:
 
 class Installation:
     """Starts and stops the servers, and knows their addresses."""
-
-    is_newest = True
-    """False for a checkout from before the search in attachments, which lacks some other doors too."""
 
     def __init__(self, settings: SystemSettings, first_port: int | None) -> None:
         self.settings = settings
@@ -127,9 +129,33 @@ class Installation:
         self.postgres.drop(name)
         self.postgres.execute("postgres", f"CREATE DATABASE {name}")
 
+    def copy_database(self, source: str, target: str) -> None:
+        """Replace a database by a copy of another one, to which nobody may be connected."""
+        self.postgres.drop(target)
+        self.postgres.execute("postgres", f"CREATE DATABASE {target} TEMPLATE {source}")
+
+    def has_backups(self, cell: str) -> bool:
+        return (self.folder / f"backups-{cell}").exists()
+
     def forget_backups(self, cell: str) -> None:
-        """Begin a new place for backups, because a place belongs to one database."""
         shutil.rmtree(self.folder / f"backups-{cell}", ignore_errors=True)
+
+    @contextlib.contextmanager
+    def add_spare_host(self, cell: str) -> Iterator[list[tuple[str, str]]]:
+        """Configure `SPARE` with an empty database, and yield its requests to the bucket of a cell."""
+        entrance = blockingCallFromThread(reactor, fake_s3.Server, reactor)
+        entrance.s3.objects = self.buckets[cell].s3.objects
+        tables = dict(self._list_node_tables(cell, SPARE))
+        tables["s3"]["endpoint"] = entrance.endpoint
+        (self.folder / f"{SPARE}.toml").write_text(_write_toml(list(tables.items())))
+        self.empty_database(SPARE)
+        try:
+            yield entrance.s3.requests
+        finally:
+            if SPARE in self._nodes:
+                self.stop_node(SPARE)
+            blockingCallFromThread(reactor, entrance.stop)
+            shutil.rmtree(self.folder / SPARE, ignore_errors=True)
 
     def query(self, name: str, sql: str) -> list[tuple[Any, ...]]:
         """Read from a database. The test does so only to wait for background jobs, and to look for leftovers."""
@@ -146,9 +172,9 @@ class Installation:
         for unit in (PEOPLE, GROUPS):
             slapd.add(unit, objectClass="organizationalUnit")
 
-    def find_door(self, kind: str) -> tuple[str, int]:
-        """Return where users and the mail server connect."""
-        return _HOSTS["proxy" if self.has_cells else "one"], self._ports[kind]
+    def find_door(self, kind: str, node: str | None = None) -> tuple[str, int]:
+        """Return where users and the mail server connect, or where a certain node listens."""
+        return _HOSTS[node or ("proxy" if self.has_cells else "one")], self._ports[kind]
 
     def call_api(self, cell: str, method: str, path: str, body: Any = None) -> tuple[int, Any]:
         address = _HOSTS[cell], self._ports["http_api"]
@@ -192,7 +218,7 @@ class Installation:
 
     def write_configurations(self) -> None:
         for cell in self.settings.cells:
-            (self.folder / f"{cell}.toml").write_text(_write_toml(list(self._list_node_tables(cell))))
+            (self.folder / f"{cell}.toml").write_text(_write_toml(list(self._list_node_tables(cell, cell))))
         tables = [
             ("process", {"workers": 0}),
             ("auth", {"throttle": False}),
@@ -219,12 +245,12 @@ class Installation:
                 yield "pool.database", self._describe_database(cell)
                 yield "pool.s3", self._describe_bucket(cell)
 
-    def _list_node_tables(self, cell: str) -> Iterator[tuple[str, dict[str, Any]]]:
+    def _list_node_tables(self, cell: str, node: str) -> Iterator[tuple[str, dict[str, Any]]]:
         chosen = self.settings
-        yield "process", {"workers": chosen.workers, "hostname": f"{cell}.{DOMAIN}"}
+        yield "process", {"workers": chosen.workers, "hostname": f"{node}.{DOMAIN}"}
         yield "auth", {"bcrypt_cost": 10, "throttle": False}
-        yield "embedded", {"state": str(self.folder / cell)}
-        yield "database", self._describe_database(cell)
+        yield "embedded", {"state": str(self.folder / node)}
+        yield "database", self._describe_database(node)
         yield "s3", self._describe_bucket(cell)
         packs = {
             "packs": chosen.has_packs,
@@ -239,15 +265,16 @@ class Installation:
         yield "uploader", {"wake_delay": "300ms", "wake_interval": "3s", "retry_max": "1s", "lease": "5s"}
         yield "cleanup", {"wake_interval": "1s"}
         yield "cleanup.mailbox_max_age", {"Trash": "1d"} if chosen.expires_trash else {}
-        yield "catalogue", {"interval": "3s"}
-        yield "backup", {"place": str(self.folder / f"backups-{cell}")}
+        yield "catalogue", {"interval": "1s"}
+        backup_key = {"key": "ba" * 32} if chosen.has_backup_key else {}
+        yield "backup", {"place": str(self.folder / f"backups-{cell}"), **backup_key}
         yield "shared_mailboxes", {"enabled": True}
         yield "relay", {"type": "smtp", "smtp_host": f"127.0.0.1:{self.relay.server_address[1]}", "smtp_tls": False}
         yield "relay_queue", {"worker_interval": "3s", "retry_backoff": ["1s"], "max_attempts": 1_000, "lease": "5s"}
         extras = {"http_user_api": {"webmail": True}, "http_api": {"api_key": API_KEY}}
         for kind, port in self._ports.items():
-            yield f"servers.{kind}", {"addr": f"{_HOSTS[cell]}:{port}", **extras.get(kind, {})}
-        if self.has_cells:
+            yield f"servers.{kind}", {"addr": f"{_HOSTS[node]}:{port}", **extras.get(kind, {})}
+        if self.has_cells and node == cell:
             yield from self._list_cell_tables(has_storage=True)
         if self.slapd is not None:
             yield "directory", {"domains": [DOMAIN], "sync_interval": "1d", "create_all": True, "unknown_ttl": "0s"}

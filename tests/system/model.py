@@ -118,8 +118,6 @@ class SystemModel:
     home: str = "one"
     """The cell for new accounts."""
     sent_outside: Counter[int] = attrs.field(factory=Counter)
-    passed_on: set[tuple[str, int]] = attrs.field(factory=set)
-    """The people that have forwarded a letter without keeping it, each with that letter."""
 
     def list_present(self) -> list[Person]:
         return [person for person in self.people.values() if not person.is_deleted]
@@ -158,7 +156,6 @@ class SystemModel:
         keepers = [person for person in reached if not person.is_list and (person.keeps_copy or not person.targets)]
         for person in keepers:
             person.add_copy("Archive" if person.filed_topic == choose_topic(number) else "INBOX", number)
-        self.passed_on |= {(person.name, number) for person in reached if person not in keepers}
         if any(OUTSIDE in person.targets for person in reached):
             self.sent_outside[number] += 1
         return bool(keepers) or number in self.sent_outside

@@ -13,7 +13,7 @@ from pathlib import Path
 
 import attrs
 
-from tests.system import checks, steps
+from tests.system import checks, journal, steps
 from tests.system.clients import BrokenPromise, eventually
 from tests.system.installation import Installation, SystemSettings
 from tests.system.steps.table import STEPS
@@ -80,6 +80,7 @@ class SeededRun:
                 for _ in itertools.islice(self._take_steps(world, numbers, outcome), count):
                     pass
                 _run_checks(world, outcome, None, is_complete=True)
+                _check_journals(installation, outcome)
             except BrokenPromise as error:
                 outcome.finding = str(error)
             except Exception as error:  # noqa: BLE001  also an answer of an unknown form is a finding
@@ -147,6 +148,15 @@ def shrink_steps(numbers: list[int], try_steps: Callable[[list[int]], list[int] 
             numbers = try_steps(numbers[:start] + numbers[end:]) or numbers
             end = min(start, len(numbers) - 1)
     return numbers
+
+
+def _check_journals(installation: Installation, outcome: RunOutcome) -> None:
+    began = time.monotonic()
+    for cell in installation.settings.cells:
+        installation.stop_node(cell, kills=True)
+    for cell in installation.settings.cells:
+        journal.check_replay(installation, cell)
+    outcome.seconds["last replay"] += time.monotonic() - began
 
 
 def _run_checks(world: World, outcome: RunOutcome, client_count: int | None, *, is_complete: bool) -> None:

@@ -79,7 +79,7 @@ class World:
         self.departures: dict[str, tuple[int, Person]] = {}
         """The day of each person's last move, and the person at that time."""
         self.left_out: dict[str, Counter[int]] = {}
-        """The letters of each person that a restore has left in the bucket, where a later one may find them."""
+        """The letters of each person that `--without-later-mail` has left for a later `import-s3`."""
         self.has_orphans = False
         """Whether a restore or a kill may have left objects that only the operator removes."""
         self.sign_ins: list[OpenSignIn] = []
@@ -101,11 +101,6 @@ class World:
         self.record("an hour passes")
         advance_clock(3_600)
         self.hours += 1
-
-    def wait_for_new_accounts(self, cell: str) -> None:
-        """Wait for the catalogue of all accounts. One that is purged earlier may return in a rebuild."""
-        sql = "SELECT FROM accounts WHERE id > 0 AND id NOT IN (SELECT account_id FROM catalogued WHERE state <> '')"
-        eventually(lambda: expect(not self.installation.query(cell, sql), f"the catalogue is not written: {cell}"))
 
     def wait_for_removal(self, cell: str) -> None:
         """Wait until the clean-up has removed the accounts that are gone for good, and other cells know it."""

@@ -1,26 +1,31 @@
-"""Backups, restores and rebuilds, as docs/operate describes them."""
+"""Backups, restores and lost databases, as docs/design/recovery.md and docs/operate describe them."""
 
 import contextlib
 import copy
+import math
 import time
 from collections import Counter
+from collections.abc import Callable, Iterator
+from datetime import UTC, datetime
 from functools import partial
 
 from tests.model.account import ModelMailbox
 from tests.system import checks, letters
 from tests.system.clients import eventually, expect, send_by_lmtp
-from tests.system.model import DOMAIN, GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
+from tests.system.installation import SPARE
+from tests.system.model import GRACE_DAYS, OUTSIDE, MailCopy, Person, SystemModel
 from tests.system.steps import people
 from tests.system.steps.cells import kill_command
-from tests.system.steps.directory import sync_directory
 from tests.system.steps.table import STEPS, step
-from tests.system.steps.years import refuse_requests, wait_for_catalogue, wait_for_none, wait_for_uploads
+from tests.system.steps.years import wait_for_journal, wait_for_none, wait_for_uploads
 from tests.system.world import NotPossible, World, require
 
-_RECOVERY = f"recovery@{DOMAIN}"
-_ARRIVALS = ("deliver_letter", "deliver_to_list", "deliver_one_letter_to_two", "store_letter")
 _CHANGES = (
-    *_ARRIVALS,
+    "deliver_letter",
+    "deliver_to_list",
+    "deliver_one_letter_to_two",
+    "store_letter",
+    "create_account",
     "delete_letter",
     "move_or_copy_letter",
     "change_flag",
@@ -30,17 +35,38 @@ _CHANGES = (
 )
 
 
-def _run_perhaps_twice(world: World, command: str, cell: str) -> str:
-    """Run a command that may be killed after some requests to the bucket, and is then repeated. Returns its output."""
-    if world.chance(25):
+def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
+    """Run a command that may be killed after some requests to the bucket, and is then repeated."""
+    is_killed = world.chance(25)
+    if is_killed:
         requests = world.installation.buckets[cell].s3.requests
-        last = len(requests) + world.pick(range(1, 40))
+        last = len(requests) + world.pick(range(1, 60))
         kill_command(world, command, cell, lambda: len(requests) >= last)
         world.pass_hour()
     code, output = world.try_command(command, cell)
-    # A body that no message has used, such as that of a forwarded letter, is left to the operator.
-    expect(code == 0 or "no known owner" in output, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
-    return output
+    was_finished = is_killed and command == "restore" and "--replace replaces all" in output
+    expect(code == 0 or was_finished, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
+
+
+@contextlib.contextmanager
+def _stop_nodes(world: World, cell: str, *, stops_all: bool = False) -> Iterator[None]:
+    """Stop or kill the node of a cell, and perhaps the other one. Start them again after the operator's work."""
+    stopped, kills = world.settings.cells if world.chance(50) or stops_all else (cell,), world.chance(30)
+    world.record(f"{'kill -9' if kills else 'stop'} the nodes of {' and '.join(stopped)}")
+    for name in stopped:
+        world.installation.stop_node(name, kills=kills)
+    if kills:
+        # The jobs of a killed node hold their leases for up to a minute.
+        world.pass_hour()
+    yield
+    world.has_orphans = True
+    world.record("start the nodes")
+    world.installation.start_nodes(*stopped)
+
+
+def _sync_cells(world: World, cell: str) -> None:
+    if world.installation.has_cells:
+        world.try_command("cells sync", cell)
 
 
 @step(0.9)
@@ -55,17 +81,14 @@ def _adopt_mail(world: World, person: Person, fixed: list[MailCopy], needed: Cou
     """Check mail whose place the documentation leaves open, and take that place into the model.
 
     The account must have the `fixed` messages as they are, each `needed` letter, and no letter more often than `most`.
-    Since a queue is lost with its database, `Recovered` may have a large letter that the account has only forwarded.
     """
-    passed_on = [number for name, number in world.model.passed_on if name == person.name]
-    spare = {("Recovered", number, ()) for number in passed_on if len(letters.write_letter(number)) > 100_000}
 
     def read() -> list[MailCopy]:
         copies = checks.read_copies(world, person)
         counts = Counter(number for _, number, _ in copies)
         lost = [*(Counter(fixed) - Counter(copies)), *(set(needed) - set(counts))]
         expect(not lost, f"mail does not come back: {person.address} lacks {lost}, has {copies}")
-        extra = Counter(number for _, number, _ in (Counter(copies) - Counter(spare)).elements()) - most
+        extra = counts - most
         expect(not extra, f"mail comes back that must not: {person.address} has {list(extra)}: {copies}")
         return copies
 
@@ -77,14 +100,8 @@ def _adopt_mail(world: World, person: Person, fixed: list[MailCopy], needed: Cou
     person.mail.mailboxes = {name: person.mail.mailboxes.get(name) or ModelMailbox() for name in names}
 
 
-def _forget_secrets(world: World, person: Person) -> None:
-    """The object store has neither passwords, rights, groups nor deleted mail (what-comes-back.md)."""
-    person.password = person.password if person.is_from_directory else None
-    person.app_passwords = {}
-    _forget_relations(world, person)
-
-
 def _forget_relations(world: World, person: Person) -> None:
+    """An account that is merged into a database has neither its rights, its groups nor its deleted mail."""
     person.readers, person.expunged = {}, []
     for other in world.model.people.values():
         for names in other.readers.values():
@@ -94,24 +111,23 @@ def _forget_relations(world: World, person: Person) -> None:
             team.members.discard(person.name)
 
 
-def _set_missing_passwords(world: World) -> None:
-    for person in world.model.list_present():
-        if person.password is None and not person.is_list:
-            people.set_password(world, person)
-
-
-def _predict_restore(world: World, cell: str) -> SystemModel:
+def _predict_restore(world: World, cell: str, backup: SystemModel) -> SystemModel:
     """Return the model after a restore of a cell, without the later mail. The model knows no clash of addresses."""
-    present, restored = world.model, copy.deepcopy(world.backups[cell])
+    present, restored = world.model, copy.deepcopy(backup)
+    require(_describe_directory(backup) == _describe_directory(present))
+    require(not world.installation.has_cells or _describe_teams(backup) == _describe_teams(present))
     earlier = restored.people
     # The clean-up would remove them while the step runs.
     require(not any(one.is_deleted and present.day - one.deleted_on > GRACE_DAYS for one in earlier.values()))
     restored.day = present.day
-    restored.home, restored.sent_outside, restored.passed_on = present.home, present.sent_outside, present.passed_on
+    restored.home, restored.sent_outside = present.home, present.sent_outside
     # A person of the backup who has been in another cell may be gone there.
     restored.people = {name: one for name, one in earlier.items() if one.cell == cell}
     require(all(name in present.people or name not in world.departures for name in restored.people))
     for name, person in present.people.items():
+        if person.cell == cell and person.is_deleted and name not in earlier and name not in world.departures:
+            # The merge leaves out a later account that is deleted.
+            continue
         if person.cell != cell or name not in restored.people:
             restored.people[name] = copy.deepcopy(person)
         if restored.people[name].is_deleted and not person.is_deleted:
@@ -172,30 +188,85 @@ def back_up_and_restore(world: World) -> None:
 @step(1.5, is_drastic=True)
 def restore_everything(world: World) -> None:
     """A cell returns to its backup, and keeps the mail that has arrived since."""
-    cell, present = world.pick(world.backups), world.model
-    backup, restored = world.backups[cell], _predict_restore(world, cell)
-    require(_describe_directory(backup) == _describe_directory(present))
-    require(not world.installation.has_cells or _describe_teams(backup) == _describe_teams(present))
-    is_exact = set(present.people) <= set(backup.people) and not world.installation.has_cells and world.chance(25)
-    is_exact &= world.installation.is_newest
-    wait_for_catalogue(world, cell)
-    stopped = world.settings.cells if world.chance(50) or not world.installation.is_newest else (cell,)
-    world.record(f"stop the nodes of {' and '.join(stopped)}, and start them after the restore")
-    for name in stopped:
-        world.installation.stop_node(name)
-    _run_perhaps_twice(world, "restore --replace" + " --without-later-mail" * is_exact, cell)
-    if world.installation.has_cells:
-        world.try_command("cells sync", cell)
-    world.installation.start_nodes(*stopped)
+    cell = world.pick(world.backups)
+    _restore_replacing(world, cell, world.backups[cell], "restore --replace")
+
+
+@step(0.7, is_drastic=True)
+def restore_to_moment(world: World) -> None:
+    """A cell returns to a point of its journal, and keeps the mail that has arrived since."""
+    cell = world.pick_person().cell
+    wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
+    wait_for_journal(world, cell)
+    # `--at` takes whole seconds.
+    moment, earlier = math.ceil(time.time()), copy.deepcopy(world.model)
+    time.sleep(max(moment - time.time(), 0))
+    _take_steps(world, _CHANGES, 5)
+    checks.run_checks(world, 2, is_complete=False)
+    at = f"{datetime.fromtimestamp(moment, UTC):%Y-%m-%dT%H:%M:%S}"
+    _restore_replacing(world, cell, earlier, f"restore --replace --at {at}")
+
+
+def _restore_replacing(world: World, cell: str, backup: SystemModel, command: str) -> None:
+    has_cells, restored = world.installation.has_cells, _predict_restore(world, cell, backup)
+    is_exact = set(world.model.people) <= set(backup.people) and not has_cells and world.chance(25)
+    with _stop_nodes(world, cell):
+        _run_perhaps_twice(world, command + " --without-later-mail" * is_exact, cell)
+        _sync_cells(world, cell)
     _check_that_mail_waits(world, cell, set(backup.people) | set(world.departures))
-    if not is_exact and (world.installation.has_cells or world.chance(60) or not world.installation.is_newest):
-        time.sleep(world.pick((0, 0, 7)))
+    if not is_exact and (has_cells or world.chance(30)):
         _run_perhaps_twice(world, "import-s3", cell)
-    world.model, world.has_orphans = restored, True
-    if world.installation.is_newest:
-        _confirm_given_up_addresses(world, present)
-        _remove_later_addresses(world, {} if is_exact else present.people)
-        _undelete_again(world, present)
+    _end_sign_ins(world, cell)
+    _adopt_merge(world, cell, backup, restored, is_exact=is_exact)
+
+
+@step(0.6, is_drastic=True)
+def start_old_copy(world: World) -> None:
+    """Other tools set a database back. It waits for the operator, whose `import-s3` adds the later mail."""
+    installation, person = world.installation, world.pick_user(lambda one: people.is_local(one) and not one.targets)
+    cell, alias = person.cell, people.pick_free_address(world)
+    wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
+    with _stop_nodes(world, cell, stops_all=True):
+        world.record(f"copy the database {cell}")
+        installation.copy_database(cell, "old_copy")
+    earlier = copy.deepcopy(world.model)
+    # A database that lacks only mail would go on by itself.
+    people.give_alias(world, person, alias)
+    _take_steps(world, _CHANGES, 4)
+    checks.run_checks(world, 2, is_complete=False)
+    restored = _predict_restore(world, cell, earlier)
+    wait_for_journal(world, cell)
+    with _stop_nodes(world, cell, stops_all=True):
+        world.record(f"replace the database {cell} by its copy")
+        installation.copy_database("old_copy", cell)
+        objects = dict(installation.buckets[cell].s3.objects)
+    _check_waiting(world, cell, earlier.people[person.name].address, objects)
+    _sync_cells(world, cell)
+    _run_perhaps_twice(world, "import-s3", cell)
+    _sync_cells(world, cell)
+    _adopt_merge(world, cell, earlier, restored, is_exact=False)
+
+
+def _check_waiting(world: World, cell: str, address: str, objects: dict[str, object]) -> None:
+    """Rule 6: new mail waits, the health check fails and names a command, and the bucket still has its `objects`."""
+
+    def check_health() -> None:
+        code, output = world.try_command("health --detailed", cell)
+        expect(code and "import-s3" in output, f"a database does not ask for the operator: {cell}: {output}")
+
+    _expect_deferral(world, address, "is in a database that is not the writer", cell)
+    eventually(check_health, 10)
+    present = dict(world.installation.buckets[cell].s3.objects)
+    changed = [key for key in objects | present if objects.get(key) != present.get(key)]
+    expect(not changed, f"a database that waits changes the bucket: {changed}")
+
+
+def _adopt_merge(world: World, cell: str, backup: SystemModel, restored: SystemModel, *, is_exact: bool) -> None:
+    """Check a cell that has gone back to `backup` and, unless `is_exact`, has got the later accounts and mail."""
+    present, world.model, moved = world.model, restored, set(world.departures)
+    _confirm_given_up_addresses(world, present)
+    _remove_later_addresses(world, {} if is_exact else present.people)
+    _undelete_again(world, present)
     for name, (day, departed) in world.departures.items():
         if departed.cell == cell and name in backup.people and backup.people[name].cell == cell:
             # The copy that the move has left is now that of the backup (cell-rules.md).
@@ -209,15 +280,20 @@ def restore_everything(world: World) -> None:
         now = present.people.get(person.name)
         if now is None or now.cell == cell:
             expired = _expire_restored_trash(world, person, backup)
-            fixed = [] if person.name not in backup.people else person.list_copies()
+            fixed = person.list_copies() if person.name in backup.people or person.name not in moved else []
             later = Counter() if is_exact or now is None else now.count_letters()
-            most = person.count_letters() + later + world.left_out.get(person.name, Counter())
+            most = later + (person.count_letters() if person.name in {*backup.people, *moved} else Counter())
+            most += world.left_out.get(person.name, Counter())
+            known = {*person.count_letters(), *world.left_out.get(person.name, ())}
             if is_exact and now is not None:
                 stored = now.count_letters() + Counter(copy[1] for _, _, copy in now.expunged)
                 world.left_out[person.name] = world.left_out.get(person.name, Counter()) | stored
             needed = Counter(number for number in later if number not in expired and now and not now.is_deleted)
             _adopt_mail(world, person, fixed, needed, most)
-    _set_missing_passwords(world)
+            if now is not None:
+                new = set(needed) - known
+                actual, expected = ([one[1:] for one in who.list_copies() if one[1] in new] for who in (person, now))
+                checks.compare("the later mail with its flags", person.address, actual, expected)
 
 
 def _undelete_again(world: World, before: SystemModel) -> None:
@@ -229,15 +305,15 @@ def _undelete_again(world: World, before: SystemModel) -> None:
             people.undelete_person(world, person)
 
 
-def _expect_deferral(world: World, address: str, reason: str) -> None:
-    door, recipient = world.installation.find_door("lmtp"), address.replace("*", "anybody")
+def _expect_deferral(world: World, address: str, reason: str, node: str | None = None) -> None:
+    door, recipient = world.installation.find_door("lmtp", node), address.replace("*", "anybody")
     reply = send_by_lmtp(door, letters.SENDER, recipient, letters.write_letter(world.make_letter()))
     expect(reply[0] == "4", f"mail does not wait for the operator: {address} {reason}: {reply}")
 
 
 def _check_that_mail_waits(world: World, cell: str, known: set[str]) -> None:
     """Until its import, a restored cell lacks the later accounts. Their mail neither bounces nor goes to another."""
-    if not (world.installation.has_cells and world.installation.is_newest):
+    if not world.installation.has_cells:
         return
     for person in world.model.list_present():
         if person.cell == cell and person.name not in known:
@@ -279,11 +355,10 @@ def _expire_restored_trash(world: World, person: Person, backup: SystemModel) ->
 
 
 def _note_restored_person(world: World, person: Person, *, is_new: bool) -> None:
-    world.end_sign_ins(person)
     world.departures.pop(person.name, None)
     person.expunged = []
     if is_new:
-        _forget_secrets(world, person)
+        _forget_relations(world, person)
 
 
 @step(0.9, is_drastic=True)
@@ -335,46 +410,123 @@ def restore_lost_bodies(world: World) -> None:
     objects = world.installation.buckets[cell].s3.objects
     world.record(f"the bucket of {cell} loses all bodies")
     for key in list(objects):
-        if "/texts/" not in key and "/catalogue/" not in key:
+        if "/texts/" not in key and "/journal/" not in key:
             objects.pop(key, None)
     _run_perhaps_twice(world, "restore --bodies", cell)
 
 
-@step(0.7, is_drastic=True)
-def rebuild_database(world: World) -> None:
-    """The database is lost without a backup, some time after the last catalogue."""
-    model, installation = world.model, world.installation
-    require(not installation.has_cells and not world.left_out)
-    wait_for_catalogue(world, "one")
-    earlier = {person.name: person.list_copies() for person in model.list_present()}
-    world.record("the catalogue is written for the last time")
-    with refuse_requests(world, "one", lambda method, path: method == "PUT" and "/accounts/" in path):
-        _take_steps(world, _ARRIVALS, world.pick((0, 0, 2, 4)))
-        wait_for_uploads(world, "one")
-        time.sleep(7 if earlier != {one.name: one.list_copies() for one in model.list_present()} else 0)
-        world.record("kill -9 the node, empty its database, and start it")
-        installation.stop_node("one", kills=True)
-    installation.empty_database("one")
-    installation.forget_backups("one")
-    installation.start_nodes("one")
-    if "no known owner" in _run_perhaps_twice(world, "import-s3", "one"):
-        world.call_api("POST /accounts", email=_RECOVERY)
-        world.run_command("import-s3 --recovery-account {email}", email=_RECOVERY)
-        world.wait_for_new_accounts("one")
-        world.call_api("DELETE /accounts/{email}", email=_RECOVERY, purge="true")
-        world.wait_for_removal("one")
-    world.backups.clear()
-    world.has_orphans = True
-    model.teams = {name: team for name, team in model.teams.items() if team.is_from_directory}
-    model.people = {person.name: person for person in model.list_present()}
-    for person in model.people.values():
-        world.end_sign_ins(person)
-        _forget_secrets(world, person)
-    if world.settings.has_directory:
-        sync_directory(world)
-    eventually(partial(checks.check_accounts, world))
-    for person in model.people.values():
-        _adopt_mail(world, person, earlier[person.name], person.count_letters(), person.count_letters())
-        if person.is_list and not all(target in model.people or target == OUTSIDE for target in person.targets):
-            people.replace_targets(world, person)
-    _set_missing_passwords(world)
+def _end_sign_ins(world: World, cell: str) -> None:
+    for person in world.model.people.values():
+        if person.cell == cell:
+            world.end_sign_ins(person)
+
+
+@step(0.5, is_drastic=True)
+def restore_latest(world: World) -> None:
+    """A database is replaced by its own newest state, even if the journal lacked some of it. Only sign-ins end."""
+    cell = world.pick_person().cell
+    _take_steps(world, _CHANGES, 2)
+    with _stop_nodes(world, cell):
+        _run_perhaps_twice(world, "restore --replace --at latest", cell)
+        _finish_cell(world, cell)
+    _end_sign_ins(world, cell)
+
+
+def _finish_cell(world: World, cell: str) -> None:
+    """Take the steps of cell-rules.md after a restore."""
+    if world.installation.has_cells:
+        _sync_cells(world, cell)
+        world.run_command("import-s3", cell)
+
+
+@step(1.2, is_drastic=True)
+def lose_database(world: World) -> None:
+    """A database is lost when its journal has everything. Only sign-ins end, and passwords need a backup or a key."""
+    installation, settings, person = world.installation, world.settings, world.pick_person()
+    # `import-s3` would also bring in the mail that an earlier restore has left out.
+    cell, command = person.cell, world.pick(("restore",) if world.left_out else ("restore", "import-s3"))
+    is_beside_node = command == "import-s3" and not installation.has_cells and world.chance(50)
+    _take_steps(world, _CHANGES, world.pick((0, 2, 4)))
+    wait_for_journal(world, cell)
+    if world.chance(25):
+        world.record(f"the backups of {cell} are lost")
+        _forget_backups(world, cell)
+    with _stop_nodes(world, cell):
+        world.record(f"the database {cell} is lost")
+        installation.empty_database(cell)
+        objects = dict(installation.buckets[cell].s3.objects)
+        if not is_beside_node:
+            _run_perhaps_twice(world, command, cell)
+            _finish_cell(world, cell)
+    if is_beside_node:
+        _check_waiting(world, cell, person.address, objects)
+        _run_perhaps_twice(world, command, cell)
+    _end_sign_ins(world, cell)
+    if not (settings.is_sealed or settings.has_backup_key or (command == "restore" and installation.has_backups(cell))):
+        _replace_lost_passwords(world, cell)
+
+
+def _forget_backups(world: World, cell: str) -> None:
+    world.installation.forget_backups(cell)
+    world.backups.pop(cell, None)
+
+
+def _replace_lost_passwords(world: World, cell: str) -> None:
+    # The database has a new secret now, so its earlier backups would not open its journal.
+    _forget_backups(world, cell)
+    for person in (*world.model.people.values(), *(departed for _, departed in world.departures.values())):
+        if person.cell == cell:
+            person.app_passwords = {}
+            if people.is_local(person):
+                former, person.password = person.password, None
+                if person in world.model.list_present():
+                    people.expect_refusal(world, person.address, former)
+                    people.set_password(world, person)
+
+
+def _use_spare_host(world: World, cell: str, work: Callable[[], None]) -> None:
+    """Do some work on another host that has the bucket of a running cell. Rule 2: that host only reads the bucket."""
+    world.record(f"{SPARE}.toml has the bucket and the backups of {cell}, and an empty database")
+    with world.installation.add_spare_host(cell) as requests:
+        work()
+    writes = [request for request in requests if request[0] not in ("GET", "HEAD")]
+    expect(not writes, f"a second database changes the bucket: {writes}")
+
+
+@step(0.4)
+def restore_beside_running_server(world: World) -> None:
+    """A restore is refused while the server runs, for its own database and for another one."""
+    cell = world.pick_person().cell
+
+    def expect_refusal(command: str, node: str, reason: str) -> None:
+        code, output = world.try_command(command, node)
+        expect(code and reason in output, f"a restore beside the server is not refused: exit code {code}: {output}")
+
+    if world.chance(30):
+        expect_refusal("restore --replace --at latest", cell, "stop every sora server")
+    else:
+        command = world.pick(("restore", "import-s3"))
+        _use_spare_host(world, cell, partial(expect_refusal, command, SPARE, "Stop that server first"))
+
+
+@step(0.5, is_drastic=True)
+def rehearse_restore(world: World) -> None:
+    """A rehearsal beside the running server has all mail and takes more, but changes no object and sends nothing."""
+    cell = world.pick_person().cell
+    residents = [one for one in world.model.list_present() if one.cell == cell]
+    senders = [one for one in residents if OUTSIDE in one.targets]
+    recipient = world.pick(senders or [one for one in residents if not one.targets])
+
+    def rehearse() -> None:
+        world.run_command("restore --rehearse", SPARE)
+        world.installation.start_nodes(SPARE)
+        for person in residents:
+            copies = checks.read_copies(world, person, SPARE)
+            checks.compare("the mail in a rehearsal", person.address, copies, person.list_copies())
+        door, letter = world.installation.find_door("lmtp", SPARE), letters.write_letter(world.make_letter())
+        reply = send_by_lmtp(door, letters.SENDER, recipient.address, letter)
+        expect(reply[0] == "2", f"a rehearsal refuses mail: {recipient.address}: {reply}")
+        wait_for_uploads(world, SPARE)
+
+    wait_for_journal(world, cell)
+    _use_spare_host(world, cell, rehearse)

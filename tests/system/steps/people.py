@@ -33,6 +33,8 @@ def _add_person(world: World, address: str, **fields: object) -> Person:
 @step(4)
 def create_account(world: World) -> None:
     require(sum(map(is_local, world.model.list_present())) < _PEOPLE_MAX)
+    # A step that takes other steps can create only one person, who is named after it.
+    require(f"person{world.number}" not in world.model.people)
     address = pick_free_address(world)
     # An import leaves existing accounts alone, also deleted ones.
     can_import = not any(address in one.addresses for one in world.model.people.values())
@@ -50,7 +52,7 @@ def create_account(world: World) -> None:
         world.operate(person, command, "POST /accounts", password=person.password)
 
 
-def _give_alias(world: World, person: Person, alias: str) -> None:
+def give_alias(world: World, person: Person, alias: str) -> None:
     command = "accounts update --email {email} --add-alias {alias}"
     world.operate(person, command, "PUT /accounts/{email}/aliases/{alias}", alias=alias)
     world.model.take_address(alias)
@@ -70,7 +72,7 @@ def _take_alias(world: World, person: Person, alias: str) -> None:
 
 def _rename(world: World, person: Person, address: str, *, keeps_former: bool = False) -> None:
     former = person.address
-    _give_alias(world, person, address)
+    give_alias(world, person, address)
     command = "accounts update --email {email} --make-primary"
     world.operate(person, command, "PATCH /accounts/{email}", email=address, make_primary=True)
     person.addresses.insert(0, person.addresses.pop())
@@ -81,7 +83,7 @@ def _rename(world: World, person: Person, address: str, *, keeps_former: bool = 
 @step(2)
 def add_alias(world: World) -> None:
     person = world.pick_person(lambda one: is_local(one) and len(one.addresses) < 3)
-    _give_alias(
+    give_alias(
         world,
         person,
         CATCH_ALL if world.chance(40) and not world.model.find_holder(CATCH_ALL) else pick_free_address(world),
@@ -150,8 +152,6 @@ def delete_account(world: World) -> None:
     if OUTSIDE in person.targets:
         # A copy that is still in the queue would wait there (sending-rules.md).
         eventually(partial(check_relay, world))
-    if how == "purge" and not world.installation.has_cells:
-        world.wait_for_new_accounts(person.cell)
     if person.is_list and not how:
         world.operate(person, "forwards delete {email}", "DELETE /forwards/{email}")
     else:

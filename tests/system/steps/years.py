@@ -1,14 +1,16 @@
 """Days pass, nodes restart or are killed, keys change, and the object store refuses objects."""
 
 import contextlib
-import re
+import threading
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
+from typing import Any
 
 from tests.integration.s3.fake_s3 import Fault
-from tests.system import checks, letters
-from tests.system.clients import eventually, expect, send_by_lmtp
+from tests.system import checks, journal, letters
+from tests.system.clients import BlockingImapClient, eventually, expect, send_by_lmtp
 from tests.system.clock import DAY, advance_clock
 from tests.system.model import GRACE_DAYS
 from tests.system.steps.mail import deliver
@@ -29,14 +31,9 @@ def wait_for_uploads(world: World, cell: str) -> None:
     wait_for_none(world, cell, "staged_bodies", "bodies are not uploaded")
 
 
-def wait_for_catalogue(world: World, cell: str) -> None:
-    """Wait until the object store has all mail, and the catalogue has been written after the last change."""
-    wait_for_uploads(world, cell)
-    # A job looks at an account again only after it has written what it found before.
-    for _ in range(2):
-        ((now,),) = world.installation.query(cell, "SELECT now()")
-        rows = f"catalogued c FULL JOIN accounts a ON a.id = c.account_id WHERE coalesce(looked_at < '{now}', a.id > 0)"
-        wait_for_none(world, cell, rows, "the catalogue is not written")
+def wait_for_journal(world: World, cell: str) -> None:
+    """Wait until the journal has all changes."""
+    wait_for_none(world, cell, "journal_notes", "the journal is not written")
 
 
 @contextlib.contextmanager
@@ -89,15 +86,6 @@ def _expire_trash(world: World) -> None:
         eventually(partial(checks.check_mail, world, person))
 
 
-def _discard_orphans(world: World, cell: str) -> None:
-    """The operator gives up the bodies without an owner, and those that a kill has left soon after a restore."""
-    while refusal := re.search(
-        r"delete the object (\S+)", world.try_command("check --repair --discard-orphans", cell)[1]
-    ):
-        world.record(f"the object {refusal[1]} is deleted")
-        del world.installation.buckets[cell].s3.objects[f"{cell}/{refusal[1]}"]
-
-
 @step(0.4, is_drastic=True)
 def pass_months(world: World) -> None:
     """After all periods of P5, neither a database nor a bucket has a word of mail that is gone for good."""
@@ -107,16 +95,102 @@ def pass_months(world: World) -> None:
     people = world.model.people.values()
     kept = {number for person in people for number in person.count_letters()}
     kept |= {number for person in people if person.is_held for number in world.letters}
+
+    def list_leftovers(*, with_journal: bool) -> dict[int, str]:
+        found = checks.list_stored_texts(world, with_journal=with_journal)
+        return {number: place for number, place in found.items() if number not in kept}
+
     for _ in range(12):
         for cell in world.settings.cells if world.has_orphans else ():
-            _discard_orphans(world, cell)
-        world.has_orphans = False
-        if not (
-            left := {number: place for number, place in checks.list_stored_texts(world).items() if number not in kept}
-        ):
-            return
+            world.run_command("check --repair --discard-orphans", cell)
+        world.has_orphans, world.left_out = False, {}
+        if not (left := list_leftovers(with_journal=False)):
+            break
         _pass_days(world, GRACE_DAYS + 1)
     expect(not left, f"mail that is gone for good leaves text: {left}")
+    if list_leftovers(with_journal=True):
+        _outlive_bases(world)
+    problem = "mail that is gone for good stays in the journal"
+    eventually(lambda: expect(not (left := list_leftovers(with_journal=True)), f"{problem}: {left}"))
+
+
+def _outlive_bases(world: World) -> None:
+    """An outdated base is replaced after the grace period, and expires one grace period after its successor."""
+    outdated = "journal_watch, journal_position"
+    outdated += f" WHERE weight > base_weight AND base_at < now() - interval '{GRACE_DAYS} days'"
+    for cell in world.settings.cells:
+        wait_for_journal(world, cell)
+    for _ in range(2):
+        _pass_days(world, GRACE_DAYS + 1)
+        for cell in world.settings.cells:
+            # The hour until the next clean-up is counted by a clock that does not move.
+            restart(world, cell)
+            wait_for_none(world, cell, outdated, "an outdated base is not replaced")
+
+
+@step(2.5)
+def kill_and_replay(world: World) -> None:
+    """A node is killed while mail arrives and flags change. Its journal has the tables as they were at one moment."""
+    person, installation = world.pick_user(lambda one: not one.targets), world.installation
+    numbers, acknowledged = [world.make_letter() for _ in range(world.pick((0, 3, 6)))], []
+    moment = world.pick(("at any time", "before a segment is stored", "after a segment is stored"))
+    delay = world.pick(range(20)) / (50 if moment == "at any time" else 2_000)
+
+    def send_letters() -> None:
+        for number in numbers:
+            door = installation.find_door("lmtp")
+            if send_by_lmtp(door, letters.SENDER, person.address, letters.write_letter(number))[0] != "2":
+                return
+            acknowledged.append(number)
+            time.sleep(0.15)
+
+    def change_flags(client: BlockingImapClient) -> None:
+        while all(client.ask_imap(f"UID STORE 1:* {sign}FLAGS (work)").ok for sign in "+-"):
+            time.sleep(0.01)
+
+    world.record(f"LMTP RCPT TO:<{person.address}>, letters {numbers}; IMAP UID STORE 1:* ±FLAGS (work) in a loop")
+    world.record(f"meanwhile kill -9 the node {person.cell} {moment}, replay its journal, and start it")
+    # The clients end with the node, so their errors say nothing.
+    with world.open_imap(person) as client, ThreadPoolExecutor() as threads:
+        client.run("SELECT INBOX")
+        threads.submit(send_letters)
+        threads.submit(change_flags, client)
+        with _meet_segment(world, person.cell, moment):
+            time.sleep(delay)
+            installation.stop_node(person.cell, kills=True)
+    journal.check_replay(installation, person.cell)
+    installation.start_nodes(person.cell)
+    world.has_orphans = True
+    # The jobs of a killed node hold their leases for up to a minute.
+    world.pass_hour()
+    for number in numbers:
+        if number not in acknowledged:
+            expect(world.send_letter(person.address, number)[0] == "2", f"mail is refused: {person.address}")
+        world.model.deliver(person.address, number)
+    with world.open_imap(person) as client:
+        for command in ("SELECT INBOX", "UID STORE 1:* -FLAGS (work)"):
+            world.run_imap(person, client, command)
+    for message in person.mail.mailboxes["INBOX"].messages.values():
+        message.flags -= {"work"}
+
+
+@contextlib.contextmanager
+def _meet_segment(world: World, cell: str, moment: str) -> Iterator[None]:
+    """Enter when a node sends its next segment, which the bucket may leave unanswered. An idle node sends none."""
+    bucket, arrival = world.installation.buckets[cell].s3, threading.Event()
+
+    def choose_fault(request: Any) -> Fault:
+        if request.method != b"PUT" or b"/journal/log/" not in request.path:
+            return Fault.NONE
+        arrival.set()
+        return Fault.STALL if moment.startswith("before") else Fault.NONE
+
+    bucket.faults = choose_fault
+    try:
+        arrival.wait(0 if moment == "at any time" else _JOB_ROUND)
+        yield
+    finally:
+        bucket.faults = lambda _: Fault.NONE
 
 
 @step(0.5, is_drastic=True)
@@ -176,10 +250,10 @@ def refuse_one_object(world: World) -> None:
 
 @step(0.4)
 def refuse_uploads(world: World) -> None:
-    """The store takes no bodies for a moment. What was acknowledged meanwhile is kept."""
+    """The store takes no objects for a moment. What was acknowledged meanwhile is kept."""
     person, number = world.pick_person(lambda one: not one.targets), world.make_letter()
     world.record(f"the bucket of {person.cell} answers PUT with 503, while letter {number} is sent")
-    with refuse_requests(world, person.cell, lambda method, path: method == "PUT" and "/catalogue/" not in path):
+    with refuse_requests(world, person.cell, lambda method, _: method == "PUT"):
         door = world.installation.find_door("lmtp")
         reply = send_by_lmtp(door, letters.SENDER, person.address, letters.write_letter(number))
         time.sleep(0.5)
@@ -189,6 +263,7 @@ def refuse_uploads(world: World) -> None:
     world.model.deliver(person.address, number)
     # For some seconds after many failures the server writes nothing, so it would refuse the upload of a next step.
     wait_for_uploads(world, person.cell)
+    wait_for_journal(world, person.cell)
 
 
 @step(0.9)
@@ -202,6 +277,6 @@ def maintain_stores(world: World) -> None:
         ("uploader resolve", "POST /uploader/resolve"),
         ("relay retry --all", "POST /relay/retry"),
         ("throttle clear", "DELETE /throttle"),
+        ("extract", "POST /attachments"),
     ]
-    doors += [("extract", "POST /attachments")] * world.installation.is_newest
     world.operate(person, *world.pick(doors), email=None)
