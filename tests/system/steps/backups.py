@@ -44,7 +44,7 @@ def _run_perhaps_twice(world: World, command: str, cell: str) -> None:
         kill_command(world, command, cell, lambda: len(requests) >= last)
         world.pass_hour()
     code, output = world.try_command(command, cell)
-    was_finished = is_killed and command == "restore" and "--replace replaces all" in output
+    was_finished = is_killed and "--replace replaces all" in output
     expect(code == 0 or was_finished, f"`{command}` fails: exit code {code}: {output[-1_500:]}")
 
 
@@ -451,6 +451,9 @@ def lose_database(world: World) -> None:
     if world.chance(25):
         world.record(f"the backups of {cell} are lost")
         _forget_backups(world, cell)
+    if command == "restore" and not installation.has_backups(cell):
+        # Without `--at`, the command insists on a backup.
+        command += " --at latest"
     with _stop_nodes(world, cell):
         world.record(f"the database {cell} is lost")
         installation.empty_database(cell)
@@ -462,7 +465,7 @@ def lose_database(world: World) -> None:
         _check_waiting(world, cell, person.address, objects)
         _run_perhaps_twice(world, command, cell)
     _end_sign_ins(world, cell)
-    if not (settings.is_sealed or settings.has_backup_key or (command == "restore" and installation.has_backups(cell))):
+    if not (settings.is_sealed or settings.has_backup_key or command == "restore"):
         _replace_lost_passwords(world, cell)
 
 
