@@ -5,7 +5,7 @@ transaction, which also makes the database wait. `take_over.py` then ends the wa
 """
 
 from collections.abc import Callable
-from contextlib import closing
+from contextlib import closing, suppress
 from datetime import UTC, datetime
 from typing import Any, Final, TypeVar, cast
 
@@ -104,6 +104,10 @@ class DatabaseRestore:
             return BackupRestoreResult((await RestoreRun(host, chosen).restore_bodies()).losses, [notice, *emptiness])
         await self._check_target(facts, is_loaded=loaded is not None)
         objects = host.read_bodies_in(self._stored)
+        if not wishes.is_rehearsal:
+            await require_no_writer(host, objects)
+            if facts.is_sora and loaded is None and (wishes.at == LATEST or not facts.accounts):
+                await self._complete_journal()
         source = await self._choose_source(objects, is_replacing=bool(facts.accounts) and loaded is None)
         if loaded is not None and loaded != source.moment and chosen is not None and loaded == chosen.source.moment:
             source = chosen.source
@@ -115,8 +119,6 @@ class DatabaseRestore:
         if facts.accounts and chosen and chosen.skipped and source is chosen.source and loaded is None:
             step = f"--at {chosen.source.backup.name} replaces the accounts by that earlier backup"
             raise BackupFailed("; ".join([*chosen.skipped, step]))
-        if not wishes.is_rehearsal:
-            await require_no_writer(host, objects)
         # On a new host, an empty directory is no surprise.
         warnings = emptiness if facts.accounts else []
         damages = (
@@ -262,6 +264,15 @@ class DatabaseRestore:
             advice = "--email restores single accounts of it"
             raise BackupFailed(f"the backup is of {origin}, and cannot replace the cell {wanted}; {advice}")
         return [f"this database is now the cell {saved}: {_CELL_STEPS}"] if saved else []
+
+    async def _complete_journal(self) -> None:
+        """Make the present state the journal's last point, if the database is its writer and can be read."""
+        host = self._host
+        with suppress(SoraError, psycopg2.Error):
+            async with host.open_store(self._settings) as store:
+                if (await store.journal.read_record()).has_begun:
+                    with closing(open_writer(host, host.make_site(store, host.read_bodies_in(self._stored)))) as writer:
+                        await writer.write_everything()
 
     async def _save_replaced_database(self) -> list[str]:
         """Store what only the database has that is about to be dropped. Returns a warning if it is too damaged."""
