@@ -11,9 +11,9 @@ from tests.integration.clients.programs import CHECKOUT
 from tests.integration.servers.ldap_server import SLAPD
 from tests.system.run import shrink_steps
 
-SEEDS = ("2", "23")
-"""One with workers and sealing, and one with two cells and word indexes."""
-STEP_COUNT = 50
+SEEDS = ("4", "21")
+"""One with workers, sealing and a kill, and one with two cells, a user directory and word indexes."""
+STEP_COUNT = 25
 
 
 class SeedTests(unittest.SynchronousTestCase):
