@@ -157,6 +157,17 @@ class AddressTests(CellCase):
         self.assertIsInstance((await resolve_recipients(self.two.accounts, [EVE]))[0], DeliveryTarget)
         self.assertEqual(self.sql("two", "TABLE awaited_addresses"), [])
 
+    async def test_address_that_an_account_had_lost_is_given_up_because_another_cell_may_have_it(self) -> None:
+        bob = await self.two.accounts.create(BOB, HASH, FIRST)
+        await self.two.accounts.add_alias(bob, EVE)
+        await self.take_snapshot("two")
+        await self.two.accounts.remove_alias(bob, EVE)
+        await self.write_journal("two")
+        await self.two.accounts.add_alias(bob, EVE)
+        self.return_to_snapshot("two")
+        await self.import_objects("two")
+        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [EVE])
+
     async def test_copy_of_a_stopped_cell_keeps_its_routes_while_this_host_lacks_its_object_store(self) -> None:
         await self.lose_eve()
         self.sql("two", "UPDATE own_cell SET objects = 'elsewhere'")

@@ -326,7 +326,13 @@ def _confirm_given_up_addresses(world: World, before: SystemModel) -> None:
     names = {person.name for person in (*model.list_present(), *before.list_present())} & set(before.people)
     last_holders = {address: name for name in names for address in before.people[name].addresses}
     for person in model.people.values():
-        for address in [one for one in person.addresses if last_holders.get(one, person.name) != person.name]:
+        now = before.people.get(person.name)
+        # A cell cannot know who has got an address that one of its people had lost.
+        is_doubtful = world.installation.has_cells and now is not None and now.cell == person.cell
+        lost = set(person.addresses) - set(now.addresses) if is_doubtful else set()
+        for address in [
+            one for one in person.addresses if one in lost or last_holders.get(one, person.name) != person.name
+        ]:
             if person.is_deleted:
                 model.take_address(address)
                 continue

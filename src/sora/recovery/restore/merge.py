@@ -22,6 +22,7 @@ from sora.recovery.restore.host import RestoreHost
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address, iterate_account_pages
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.mail_store import BodyReader
+from sora.storage.postgres.cells.own_cell import OwnCell
 from sora.storage.postgres.maintenance.journal import KnownUids
 from sora.storage.postgres.store import PostgresStore
 
@@ -143,14 +144,21 @@ class StateMerge:
 
     async def _review_account(self, former: AccountRow, live: AccountRow) -> None:
         store, doubtful = self._site.store, set(former.given_up_addresses)
-        if await _find_person(store, live) is not None:
-            # In a user directory, the next holder may have no account yet.
+        if await self._may_have_unknown_successor(former, live):
             doubtful |= _list_addresses(live) - _list_addresses(former)
         for address in sorted(doubtful):
             await self._give_up_address(await store.accounts.find_account(live.permanent_id) or live, address, None)
         if live.status is AccountStatus.DELETED and former.status is not AccountStatus.DELETED:
             await store.accounts.restart_grace_period(live.id, deleted_before=self._site.reactor.seconds())
             self._total.notices.append(f"{live.address}: it is deleted, but was in use later: see `accounts restore`")
+
+    async def _may_have_unknown_successor(self, former: AccountRow, live: AccountRow) -> bool:
+        """Return whether an address that an account has lost can have a holder whom the source does not know."""
+        if await _find_person(self._site.store, live) is not None:
+            # In a user directory, the next holder may have no account yet.
+            return True
+        cell = OwnCell(self._source.store.database)
+        return await cell.read_identity() is not None and not await cell.has_left_rows(former.permanent_id)
 
     async def _give_up_address(self, holder: AccountRow, address: str, last_holder: str | None) -> None:
         accounts = self._site.store.accounts
