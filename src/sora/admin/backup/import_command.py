@@ -1,7 +1,6 @@
 """`sora-admin import-s3`: brings back accounts and mail from the object store."""
 
 import sys
-from functools import partial
 from typing import TYPE_CHECKING, Any
 
 import attrs
@@ -9,12 +8,21 @@ import click
 
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import address_callback, progress_option
-from sora.admin.terminal import TerminalProgress, dry_run_option, json_option, print_json, print_note, print_text
+from sora.admin.terminal import (
+    TerminalProgress,
+    dry_run_option,
+    format_count,
+    json_option,
+    print_json,
+    print_note,
+    print_text,
+)
 
 if TYPE_CHECKING:
     from sora.admin.backup.command_host import CommandHost
     from sora.aio import Reactor
     from sora.app.wiring.closers import Closers
+    from sora.mail.account_report import AccountReport
     from sora.recovery.import_report import RebuildOptions, RebuildTotals
 
 
@@ -70,12 +78,16 @@ def import_s3(
     from sora.recovery.import_report import RebuildOptions
 
     options = RebuildOptions(only=frozenset(emails), on_problem=(lambda _: None) if as_json else print_note, **chosen)
-    on_report = partial(print_report, as_json=as_json, dry_run=options.dry_run)
     invocation.load_configuration()
 
     async def work(reactor: "Reactor") -> "RebuildTotals":
         closers: Closers = []
         with TerminalProgress("import") as shown:
+
+            def on_report(report: "AccountReport") -> None:
+                shown.clear_line()
+                print_report(report, as_json=as_json, dry_run=options.dry_run)
+
             try:
                 configuration = await invocation.select_storage(reactor)
                 host = CommandHost(
@@ -95,7 +107,7 @@ def import_s3(
         for notice in total.notices:
             print_note(f"warning: {notice}")
         if total.not_restored:
-            print_note(f"not brought back: {'; '.join(total.not_restored)}")
+            print_note(f"not restored: {'; '.join(total.not_restored)}")
     if total.problems or total.unclaimed:
         sys.exit(REFUSED)
 
@@ -128,7 +140,8 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
 
 
 def _summarize_totals(total: "RebuildTotals", folder: str) -> str:
-    parts = [f"{total.accounts:,} accounts, {total.messages:,} messages of {total.objects:,} objects"]
+    objects = f" of {format_count(total.objects, 'object')}" if total.objects else ""
+    parts = [f"{format_count(total.accounts, 'account')}, {format_count(total.messages, 'message')}{objects}"]
     parts += [f"{total.recovered:,} messages of unknown place in {folder}"] if total.recovered else []
     parts += [f"{total.deleted:,} were deleted and stay so"] if total.deleted else []
     parts += [f"{total.lost:,} are lost"] if total.lost else []

@@ -17,6 +17,7 @@ from sora.admin.parameters import address_callback, make_callback, parse_moment
 from sora.admin.terminal import (
     TerminalProgress,
     TerminalTable,
+    format_count,
     format_octets,
     json_option,
     print_json,
@@ -80,7 +81,9 @@ def _parse_moment_or_name(text: str) -> datetime:
 )
 @click.option("--into", callback=address_callback, help="With one --email: the existing account that gets its mail.")
 @click.option("--replace", is_flag=True, help="Replace a database that has accounts.")
-@click.option("--without-later-mail", is_flag=True, help="Leave out the mail that arrived after the backup.")
+@click.option(
+    "--without-later-mail", is_flag=True, help="Leave out later mail, and do without damaged parts of the journal."
+)
 @click.option("--rehearse", is_flag=True, help="Make a copy that only reads the object store, and sends no mail.")
 @click.option(
     "--new-host", is_flag=True, help="Also restore configuration and keys, and set up and start all services."
@@ -370,7 +373,7 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
         try:
             result = await DatabaseRestore(backups.make_host(), choice, wishes).restore_everything()
         except NoSuchPoint as error:
-            raise failure or error from None
+            raise BackupFailed(f"{failure or 'there is no backup of that time'}, and {error}") from None
         result.warnings[:0] = [f"only the journal was used: {failure}"] if failure else []
         return None if choice is None else choice.source.backup, result
 
@@ -483,7 +486,9 @@ def _report_restore(
     else:
         _print_losses(result)
         text += (
-            f", with {result.later_messages:,} messages that are newer than the backup" if result.later_messages else ""
+            f", with {format_count(result.later_messages, 'message')} from after the backup"
+            if result.later_messages
+            else ""
         )
         print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
         if result.not_restored:

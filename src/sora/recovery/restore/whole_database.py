@@ -25,7 +25,14 @@ from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.from_backup import BackupRestoreResult, ChosenBackup, RestoreRun, report_damages
 from sora.recovery.restore.host import RestoreHost
-from sora.recovery.restore.saved_states import JournalIncomplete, JournalState, ReadableBackup, SavedState, load_state
+from sora.recovery.restore.saved_states import (
+    JournalIncomplete,
+    JournalState,
+    ReadableBackup,
+    SavedState,
+    format_moment,
+    load_state,
+)
 from sora.recovery.restore.take_over import GIVING_UP_ADVICE, LaterMail, TakeOver, open_writer, require_no_writer
 from sora.recovery.states import Activity, find_state, is_allowed, list_rehearsal_complaints
 from sora.storage.interfaces.account_parts import SECRETS
@@ -208,7 +215,9 @@ class DatabaseRestore:
             keys, until = await self._list_salt_keys(), at.timestamp()
             state = await JournalState.open(self._host, objects, listing, point.position, salt_keys=keys, until=until)
         if backup is None and state is None:
-            raise NoSuchPoint("neither a backup nor the journal in the object store has that time")
+            first = min((base.moment for base in listing.bases.values()), default=None)
+            extent = "has no point" if first is None else f"begins at {format_moment(first)}"
+            raise NoSuchPoint(f"the journal in the object store {extent}")
         if backup is None or state is None:
             return cast(SavedState, backup or state)
         # The journal of another database takes the place of a backup only on request. Otherwise its mail is merged.
@@ -314,6 +323,7 @@ class DatabaseRestore:
         host, chosen = self._host, self._chosen
         losses, not_restored = list(chosen.skipped if chosen and source is chosen.source else ()), []
         warnings = list(chosen.warnings) if chosen else []
+        later_changes = f"changes after {source.moment:%Y-%m-%d %H:%M:%S} UTC"
         async with host.open_store(self._settings) as store:
             # Their prepared statements and their caches are those of the replaced tables.
             await self._ask(database_dump.disconnect_servers)
@@ -322,10 +332,7 @@ class DatabaseRestore:
                 losses += source.list_losses()
                 warnings += [f"{damage}; an older base has replaced it" for damage in source.damages if not losses]
                 warnings += [] if source.has_secrets else [_NO_SECRETS]
-                not_restored = [
-                    f"changes after {source.moment:%Y-%m-%d %H:%M:%S} UTC",
-                    *([] if source.has_secrets else SECRETS),
-                ]
+                not_restored = [later_changes, *([] if source.has_secrets else SECRETS)]
             total = RebuildTotals(not_restored=[])
             if self._wishes.is_rehearsal:
                 await self._ask(database_dump.end_rehearsed_restore)
@@ -341,7 +348,7 @@ class DatabaseRestore:
         warnings += [*await self._ask(database_dump.collect_warnings), *total.problems, *total.notices]
         if not total.complete:
             warnings.append("some later mail is still missing: correct the above, and run `sora-admin import-s3`")
-        not_restored += total.not_restored
+        not_restored = [*not_restored, *total.not_restored] or [later_changes]
         if is_left and later_mail is not LaterMail.EXPECTED:
             fate = "`sora-admin import-s3`" + " after `cells sync`" * bool(source.cell) + " brings it in"
             if later_mail is LaterMail.DECLINED:
