@@ -100,7 +100,7 @@ class JournalFence:
         if any(one.position.number >= first and str(one.position) not in own for one in listed):
             is_new = not (record.has_begun or await self.store.accounts.list_accounts(limit=1))
             return record, _LOST_DATABASE if is_new else _OTHER_WRITER
-        if stored is not None and not _has_position(listed, str(stored)):
+        if stored is not None and stored.number >= first and not _has_position(listed, str(stored)):
             raise ObjectStoreUnavailable("the object store does not list a segment that it has just accepted")
         if not record.has_begun:
             return record, await self._compare_with_catalogue()
