@@ -274,7 +274,7 @@ def _adopt_merge(world: World, cell: str, backup: SystemModel, restored: SystemM
     for person in restored.people.values():
         now = present.people.get(person.name)
         if now is None or now.cell == cell:
-            _note_restored_person(world, person, is_new=person.name not in backup.people and person.cell == cell)
+            _note_restored_person(world, person, cell, is_new=person.name not in backup.people and person.cell == cell)
     eventually(partial(checks.check_accounts, world))
     for person in restored.list_present():
         now = present.people.get(person.name)
@@ -360,8 +360,10 @@ def _expire_restored_trash(world: World, person: Person, backup: SystemModel) ->
     return expired
 
 
-def _note_restored_person(world: World, person: Person, *, is_new: bool) -> None:
-    world.departures.pop(person.name, None)
+def _note_restored_person(world: World, person: Person, cell: str, *, is_new: bool) -> None:
+    if person.cell != cell:
+        # The copy that the move has left is in use again.
+        world.departures.pop(person.name, None)
     person.expunged = []
     if is_new:
         _forget_relations(world, person)
