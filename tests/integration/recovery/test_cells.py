@@ -158,15 +158,15 @@ class AddressTests(CellCase):
         self.assertEqual(self.sql("two", "TABLE awaited_addresses"), [])
 
     async def test_address_that_an_account_had_lost_is_given_up_because_another_cell_may_have_it(self) -> None:
-        bob = await self.two.accounts.create(BOB, HASH, FIRST)
-        await self.two.accounts.add_alias(bob, EVE)
+        eve, alias = await self.two.accounts.create(EVE, HASH, FIRST), "sales@" + EVE.partition("@")[2]
+        await self.two.accounts.add_alias(eve, alias)
         await self.take_snapshot("two")
-        await self.two.accounts.remove_alias(bob, EVE)
+        await self.two.accounts.remove_alias(eve, alias)
         await self.write_journal("two")
-        await self.two.accounts.add_alias(bob, EVE)
+        await self.two.accounts.add_alias(eve, alias)
         self.return_to_snapshot("two")
         await self.import_objects("two")
-        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [EVE])
+        self.assertEqual(await self.two.accounts.list_given_up_addresses(limit=9), [alias])
 
     async def test_copy_of_a_stopped_cell_keeps_its_routes_while_this_host_lacks_its_object_store(self) -> None:
         await self.lose_eve()
