@@ -3,10 +3,10 @@
 # ruff: noqa: S608  the pieces are constants, ids, and names from PostgreSQL's catalog
 
 from typing import Any
-from unittest import skipIf
+from unittest import mock, skipIf
 
 from twisted.internet import reactor
-from twisted.internet.defer import Deferred, fail
+from twisted.internet.defer import Deferred, fail, succeed
 
 from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
@@ -245,6 +245,20 @@ class JobTests(JournalCase):
         after = await self.read_objects()
         del after[names.ALIVE_KEY]
         self.assertEqual(after, before)
+
+    async def test_segment_waits_for_an_upload_only_until_its_oldest_change_is_an_interval_old(self) -> None:
+        pauses: list[float] = []
+        keeper = jobs.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=5, keep=86_400)
+        await keeper.step()
+        self.patch(jobs, "aio", mock.Mock(wraps=aio, sleep=lambda _, seconds: succeed(pauses.append(seconds))))
+        await self.deliver("staged")
+        self.sql("UPDATE journal_notes SET noted_at = now() - interval '3 s'")
+        await keeper.step()
+        self.sql("DELETE FROM staged_bodies")
+        await keeper.step()
+        [pause] = pauses
+        self.assertLessEqual(pause, 2)
+        self.assertFalse(await self.store.journal.has_notes())
 
     async def test_stop_stores_the_last_changes(self) -> None:
         keeper = self.make_keeper()

@@ -71,6 +71,9 @@ class JournalKeeper(BackgroundWorker):
         if self._has_written and record.position is not None and not await journal.has_notes():
             self._writer.close()
         else:
+            if self._has_written and await journal.has_staged_bodies():
+                # The uploader takes a short burst of mail meanwhile, so that its bodies are not stored twice.
+                await aio.sleep(self._clock, max(self._interval - await journal.measure_lag(), 0.0))
             # Another node does the same work. The lag shows if none succeeds.
             with suppress(Busy):
                 await self._writer.write_segment()

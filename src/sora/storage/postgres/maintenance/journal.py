@@ -233,6 +233,10 @@ class PostgresJournal(SqlStore):
         """Return whether rows have changed since the last segment."""
         return bool(await self._read_value(_HAS_NOTES))
 
+    async def has_staged_bodies(self) -> bool:
+        """Return whether bodies wait for their upload. A segment would contain them."""
+        return bool(await self._read_value("SELECT EXISTS (SELECT FROM staged_bodies)"))
+
     async def has_all_notes(self, names: Collection[str]) -> bool:
         """Return whether the database has the changes with some names of `NOTE_NAME`, and no segment of them yet."""
         return bool(await self._read_value(_HAS_ALL_NOTES, names=list(names)))
