@@ -26,7 +26,7 @@ METRICS_TIMEOUT: Final = 1.0
 NO_WORKER_ANSWERS: Final = "no worker answers"
 NO_WORKER_SERVES: Final = "no worker serves"
 DATABASE_SILENT: Final = "the database does not answer"
-DATABASE_WAITS: Final = "the database waits for its operator: `sora-admin doctor journal` says why"
+DATABASE_WAITS: Final = "the database waits for `restore` or `import-s3`: `sora-admin doctor journal` says why"
 NO_STANDBY_CONFIRMS: Final = "the database or its synchronous standby does not answer"
 
 
