@@ -23,7 +23,8 @@ _KEEP: Final = SqlStatement("""
 UPDATE leases SET until = greatest(until, now() + make_interval(secs => %(seconds)s))
  WHERE name = %(name)s AND turn = %(turn)s AND until > now() RETURNING turn
 """)
-_RELEASE: Final = SqlStatement("UPDATE leases SET until = now() WHERE name = %(name)s AND turn = %(turn)s")
+# The present time would lie in the future again if the clock is set back.
+_RELEASE: Final = SqlStatement("UPDATE leases SET until = 'epoch' WHERE name = %(name)s AND turn = %(turn)s")
 
 
 class PostgresLeases(SqlStore):
