@@ -25,6 +25,7 @@ from sora.core.errors import Impossible
 from sora.core.process_requests import A, D, OperationOutcome, ProcessRequest, RequestMessage
 from sora.net.listeners import ServerListener, start_listeners
 from sora.net.tls import ServerCertificates
+from sora.recovery.states import Activity
 from sora.servers.acme.http_challenges import AcmeChallengeResponder
 from sora.servers.acme.tls_alpn_challenges import ValidationFactory
 from sora.servers.admin_api.caller import ApiServices
@@ -101,9 +102,11 @@ class HttpApiServers:
     def _make_call_handler(self, server: ServerSection, people: AdminPagePeople) -> ApiCallHandler:
         configuration, reactor = self._configuration, self._reactor
         services = self._make_services(find_hostname(configuration, server))
+        gate, configured_key = self._services.storage.gate, None if server.api_key is None else server.api_key.reveal()
+        may_sign_in = None if gate is None else partial(gate.allows, Activity.SIGN_IN)
         return ApiCallHandler(
             OPERATIONS,
-            ApiCallerLookup(self._store.api_keys, None if server.api_key is None else server.api_key.reveal(), reactor),
+            ApiCallerLookup(self._store.api_keys, configured_key, reactor, may_sign_in),
             services,
             audit_kept=server.audit_kept,
             message_max=configuration.limits.message_max,

@@ -1,7 +1,7 @@
 """Handles calls of the administration API: authenticates, routes, parses, records, runs and answers them."""
 
 import hmac
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from http import HTTPStatus
 from typing import Any, Final, Protocol
 
@@ -68,8 +68,15 @@ def make_personal_key(person: AdministratorRow, chosen: str) -> ApiKey:
 class ApiCallerLookup:
     """Finds the API key of each request. Nothing is remembered between the requests of a connection."""
 
-    def __init__(self, keys: ApiKeyStore, configured_key: str | None, clock: IReactorTime) -> None:
-        """`configured_key` is a key with all permissions."""
+    def __init__(
+        self,
+        keys: ApiKeyStore,
+        configured_key: str | None,
+        clock: IReactorTime,
+        may_sign_in: Callable[[], Awaitable[bool]] | None = None,
+    ) -> None:
+        """`configured_key` is a key with all permissions. The other `keys` count only if `may_sign_in` says so."""
+        self._may_sign_in = may_sign_in
         self._keys = keys
         self._configured_digest = None if not configured_key else hash_key(configured_key)
         self._clock = clock
@@ -86,6 +93,9 @@ class ApiCallerLookup:
         if key is None:
             await aio.sleep(self._clock, WRONG_KEY_DELAY)
             raise _make_unauthorized("the key is unknown or has expired")
+        if self._may_sign_in is not None and not await self._may_sign_in():
+            detail = "the database may be an old copy, in which revoked keys are valid: see `sora-admin doctor journal`"
+            raise RequestProblem(HTTPStatus.SERVICE_UNAVAILABLE, detail)
         return key, secret
 
 

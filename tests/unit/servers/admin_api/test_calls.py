@@ -5,10 +5,12 @@ from typing import Any
 
 import attrs
 from twisted.internet.address import IPv4Address, UNIXAddress
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
+from sora.auth.api_key import hash_key
+from sora.auth.networks import LOOPBACK
 from sora.core.errors import Busy
 from sora.servers.admin_api.caller import AdministrationCaller
 from sora.servers.admin_api.calls import ApiCallerLookup
@@ -17,7 +19,7 @@ from sora.servers.http.operation import UNKNOWN_MAX, Operation, query
 from sora.servers.http.operation_runner import OPERATION_TIMEOUT
 from sora.servers.http.server import IDLE_TIMEOUT, RECEIVE_TIMEOUT
 from sora.servers.http.value_kinds import integer
-from sora.storage.interfaces.api_keys import ApiKeyAccess
+from sora.storage.interfaces.api_keys import ApiKeyAccess, NewApiKey
 from tests.unit.servers.admin_api.api_case import KEY, ApiTestCase, parse_responses
 
 ANN = {"email": "ann@example.org", "password": "geheim"}
@@ -67,6 +69,12 @@ class CallsTests(ApiTestCase):
         self.assertTrue(transport.disconnected)
         protocol.dataReceived(self.request("GET", "/api/v1/accounts", headers={"X-Forwarded-For": "127.0.0.1"}))
         self.assertEqual(transport.value(), b"")
+
+    def test_only_the_configured_key_works_while_the_database_waits_for_its_operator(self) -> None:
+        self.store.api_keys.add(NewApiKey(name="panel", access=ApiKeyAccess.WRITE, hash=hash_key("stored")))
+        callers = ApiCallerLookup(self.store.api_keys, "another", self.clock, lambda: succeed(False))
+        self.factory.adopt(self.make_calls(callers=callers), HttpConnectionLimits(LOOPBACK, 9))
+        self.assertEqual([self.call("GET", "/accounts", key=key).status for key in ("stored", "another")], [503, 200])
 
     def test_admin_api_applies_reloaded_settings_to_the_next_request(self) -> None:
         protocol, transport = self.connect()
