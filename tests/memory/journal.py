@@ -19,6 +19,9 @@ class MemoryJournal:
     def read_record(self) -> "Deferred[JournalRecord]":
         return succeed(self.record)
 
+    def list_disabled_triggers(self) -> "Deferred[list[str]]":
+        return succeed([])
+
     def measure_lag(self) -> "Deferred[float]":
         return succeed(self.lag)
 

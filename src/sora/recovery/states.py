@@ -13,6 +13,8 @@ from sora.storage.interfaces.journal import JournalRecord
 
 LAG_MAX: Final = 300.0
 """Seconds from which health and `doctor` report that the journal is behind, as the alert `SoraJournalBehind` does."""
+PAUSE_MAX: Final = 60.0
+"""Seconds without a running node after which a starting one takes the database for unchecked."""
 
 
 class DatabaseState(Enum):
@@ -23,7 +25,7 @@ class DatabaseState(Enum):
     LACKS_MAIL = "lacks mail"
     """It is the writer, and the object store has mail of another timeline that waits for `import-s3`."""
     UNCHECKED = "unchecked"
-    """PostgreSQL was started or copied, and the object store has not yet shown that the database is the writer."""
+    """It was started, copied or out of use, and the object store has not yet shown that it is the writer."""
     WAITING = "waits for the operator"
     """Another database has written the newest segment, or a restore is not finished."""
     REHEARSAL = "rehearsal"
@@ -71,6 +73,8 @@ def find_state(record: JournalRecord) -> DatabaseState:
 
 def explain_state(record: JournalRecord) -> str | None:
     """Return why a database is not simply the writer, and the commands that continue; None if it is."""
+    if record.is_rehearsal and record.is_unfinished:
+        return "`restore --rehearse` is not finished, or this server was started before its end: restart it afterwards"
     return {
         DatabaseState.WAITING: (
             "a restore or an import is not finished: repeat its command, or run `sora-admin import-s3`"

@@ -13,6 +13,7 @@ from sora.core.errors import ConfigurationInvalid, Temporary
 from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.journal import fence, names
 from sora.recovery.journal.writer import NotTheWriter
+from sora.recovery.restore.whole_database import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import Activity, DatabaseState
 from sora.servers.admin_api.health import _check_journal
@@ -58,12 +59,18 @@ class StateTests(InstallationCase):
         self.sql("UPDATE journal_notes SET noted_at = now() - interval '10 minutes'")
         await self.assert_reports(health=r"degraded: it is 6\d\d s behind", doctor="10 minutes behind")
 
+    async def test_disabled_triggers_are_reported(self) -> None:
+        self.sql("ALTER TABLE messages DISABLE TRIGGER USER")
+        self.assertIn("messages has disabled triggers", await self.run_command("doctor", "journal", code=1))
+
     async def test_old_copy_is_reported_and_changes_no_account_and_no_object_until_the_import(self) -> None:
+        await self.run_command("backup", "--to", place := str(self.directory / "backups"))
         copy = await self.copy_database()
         await self.store.accounts.add_alias(self.ann, "later@example.org")
         await self.write_journal()
         await self.use_database(copy)
         self.assertIn("may be an old copy", await self.run_command("backup", "--to", str(self.directory / "copies")))
+        self.assertIn("only to a new place", await self.run_command("backup", "--to", place, code=1))
         await self.assert_reports(health="failed: all mail waits", doctor="import-s3")
         self.assertIn("import-s3", await self.run_command(*SUSPEND, code=75))
         await self.assert_discards(code=75, text="import-s3")
@@ -126,9 +133,19 @@ class RehearsalTests(InstallationCase):
         self.assertIn("rehearsal", await self.run_command("doctor", "journal", code=None))
         self.assertEqual(await self.read_objects(), before)
 
+        self.store.journal.is_rehearsal = False
+        await self.assert_state(DatabaseState.WAITING)
+        self.assertFalse(await self.make_watch().permit_deletion(), "in a server that has opened the real objects")
+
         self.settings += CLUSTER
         with self.assertRaisesRegex(ConfigurationInvalid, r"remove \[cluster\]"):
             await open_for_administration(self.configuration, reactor)
+
+    async def test_rehearsal_does_not_become_the_writer(self) -> None:
+        await self.lose_database()
+        await self.restore(is_rehearsal=True)
+        with self.assertRaisesRegex(BackupFailed, "is a rehearsal: use an empty database"):
+            await self.restore(replace=True, at=LATEST)
 
     async def test_rehearsal_replaces_no_real_database_and_joins_no_cells(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "is no rehearsal: use an empty database"):

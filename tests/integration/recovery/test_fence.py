@@ -21,8 +21,9 @@ from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.journal import fence, jobs, names
 from sora.recovery.journal.fence import JournalMissing
 from sora.recovery.journal.writer import NotTheWriter
+from sora.recovery.restore.whole_database import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
-from sora.recovery.states import Activity, DatabaseState
+from sora.recovery.states import PAUSE_MAX, Activity, DatabaseState
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.accounts import AccountStatus
 from tests.faults.environment import SKIP_LONG
@@ -146,6 +147,46 @@ class CopyTests(FenceCase):
         self.end_connections()
         self.assertEqual(list(await self.store.accounts.find_recipients([ANN])), [ANN])
         self.assertTrue((await self.store.journal.read_record()).is_checked)
+
+    async def test_database_is_unchecked_at_a_start_only_after_a_pause(self) -> None:
+        await self.run_watch()
+        for age, is_checked in ((PAUSE_MAX / 2, True), (PAUSE_MAX * 2, False)):
+            self.sql(f"UPDATE journal_watch SET alive_at = NULL, visited_at = now() - interval '{age} s'")
+            await self.store.journal.forget_check(after_pause=PAUSE_MAX)
+            self.assertEqual((await self.store.journal.read_record()).is_checked, is_checked)
+
+    async def test_older_object_store_holds_mail_until_the_import_and_brings_back_no_purged_account(self) -> None:
+        bob = await self.create_account(BOB)
+        await self.write_journal()
+        self.purge_account(bob)
+        await self.write_journal()
+        await self.stored.delete([(await self.list_journal()).head.key])
+        self.sql(RESTART_POSTGRESQL)
+        for _ in range(2):
+            await self.assert_state(DatabaseState.WAITING)
+        await self.import_objects()
+        self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN])
+        await self.assert_state(DatabaseState.WRITER)
+
+    async def test_old_copy_that_is_brought_forward_brings_back_no_purged_account(self) -> None:
+        bob = await self.create_account(BOB)
+        await self.write_journal()
+        await self.store.accounts.set_status(bob, AccountStatus.SUSPENDED)
+        copy = await self.copy_database()
+        self.purge_account(bob)
+        await self.write_journal()
+        await self.use_database(copy)
+        await self.deliver("only here")
+        await self.restore(at=LATEST, replace=True)
+        self.assertEqual([row.address for row in await self.store.accounts.list_accounts()], [ANN])
+        self.assert_mail("ann inbox old", "ann inbox only here")
+
+    async def test_later_backup_of_a_replaced_database_does_not_take_the_place_of_the_journal(self) -> None:
+        await self.fail_over(lambda: self.store.accounts.set_password(self.ann, "{BLF-CRYPT}another"))
+        await self.back_up()
+        await self.lose_database()
+        await self.restore()
+        self.assertEqual(await self.read_password(), "{BLF-CRYPT}another")
 
     async def test_database_that_has_replaced_the_compared_one_stays_unchecked(self) -> None:
         compared = await self.store.journal.read_record()
@@ -331,9 +372,9 @@ class FailOverTests(FenceCase):
             with self.assertRaisesRegex(BackupFailed, "Stop that server first"):
                 await command()
         patch.restore()
-        self.patch(fence, "aio", mock.Mock(sleep=lambda *_: succeed(None)))
-        await self.run_watch()
-        await self.assert_state(DatabaseState.LACKS_MAIL)
+        # The other server may only be restarting.
+        await fence.give_sign_of_life(self.objects, 0.0)
+        await self.assert_keeps_waiting()
 
     @skipIf(SKIP_LONG, SKIP_LONG)
     async def test_mail_that_a_standby_lacks_survives_the_loss_of_that_standby(self) -> None:

@@ -12,7 +12,8 @@ from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.rights import RightsEdit, parse_rights
-from sora.recovery.journal import content, jobs, names
+from sora.recovery.journal import content, jobs, names, snapshots
+from sora.recovery.journal import writer as writer_module
 from sora.recovery.journal.listing import expire_journal
 from sora.recovery.journal.names import JournalPosition
 from sora.recovery.restore.database_load import LoadPurpose
@@ -33,6 +34,10 @@ INSERT INTO deliveries
 SELECT {at}, 'q', 'm', 's', 'r', 1, 'a', '', '', 'stored', '', '' FROM generate_series(1, 3)
 """
 OLD_DAY = "CREATE TABLE deliveries_20010101 PARTITION OF deliveries FOR VALUES FROM ('2001-01-01') TO ('2001-01-02')"
+
+
+def _refuse(_: object) -> None:
+    raise ObjectStoreUnavailable("503")
 
 
 class JournalCase(InstallationCase):
@@ -176,6 +181,34 @@ class FailureTests(JournalCase):
         await self.assert_journal_is_exact()
         self.assertEqual(await self.count_timelines(), 1)
 
+    async def test_stored_segment_is_not_forgotten_however_many_later_ones_fail(self) -> None:
+        self.patch(snapshots, "_RECENT_ATTEMPTS", 1)
+        objects = self.objects
+        put, writer = objects.put, self.open_writer(objects=objects)
+        await self.deliver("first")
+        await writer.write_segment()
+        await self.deliver("second")
+        for attempt in (put, *[lambda *_: succeed(None)] * 4):
+            self.patch(objects, "put", lambda *arguments, attempt=attempt: attempt(*arguments).addCallback(_refuse))
+            with self.assertRaises(ObjectStoreUnavailable):
+                await writer.write_segment()
+        self.assertEqual(len((await self.store.journal.read_record()).attempts), 3)
+        await self.assert_journal_is_exact()
+
+    async def test_segment_counts_although_the_object_store_lists_it_late(self) -> None:
+        objects, hidden = self.objects, []
+        put, list_keys = objects.put, objects.list_keys
+
+        def hide(page: list[Any]) -> list[Any]:
+            return [one for one in page if one[0] not in hidden]
+
+        self.patch(objects, "put", lambda key, data: hidden.append(key) or put(key, data))
+        self.patch(objects, "list_keys", lambda **chosen: list_keys(**chosen).addCallback(hide))
+        self.patch(writer_module, "aio", mock.Mock(wraps=aio, sleep=lambda *_: succeed(hidden.clear())))
+        await self.deliver("late")
+        await self.open_writer(objects=objects).write_segment()
+        self.assertFalse(await self.store.journal.has_notes())
+
     async def test_segment_of_a_node_that_has_hung_does_not_disturb_those_of_another(self) -> None:
         objects, arrived, released = self.objects, Deferred(), Deferred()
         put, slow = objects.put, self.open_writer(await self.open_store(self.name), objects)
@@ -260,10 +293,17 @@ class JobTests(JournalCase):
         self.assertLessEqual(pause, 2)
         self.assertFalse(await self.store.journal.has_notes())
 
+    async def test_lost_base_is_noticed_and_replaced(self) -> None:
+        await self.stored.delete(await self.list_keys(names.BASES_PREFIX))
+        await self.run_watch()
+        self.assertTrue(await self.store.journal.is_base_due(age_min=3_600, age_max=3_600))
+        await self.assert_journal_is_exact()
+
     async def test_stop_stores_the_last_changes(self) -> None:
         keeper = self.make_keeper()
         keeper.startService()
         await self.deliver("last")
+        await self.store.leases.acquire("journal", "a cancelled round", seconds=60)
         await keeper.stopService()
         self.assertFalse(await self.store.journal.has_notes())
 
@@ -298,7 +338,8 @@ class ExpiryTests(JournalCase):
 
     async def test_each_moment_since_the_limit_stays_restorable(self) -> None:
         positions = await self.write_three_bases()
-        await expire_journal(self.objects, before=(await self.list_journal()).segments[positions[1]].moment, kept=[])
+        listing = await self.list_journal()
+        await expire_journal(self.objects, listing, before=listing.segments[positions[1]].moment, kept=[])
         self.assertEqual(await self.list_restorable(positions), [False, True, True])
 
     async def test_state_whose_mail_is_not_merged_does_not_expire(self) -> None:

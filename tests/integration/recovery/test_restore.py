@@ -1,6 +1,6 @@
 """A restore keeps the mail that arrived after its moment, however often it is run or interrupted."""
 
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from shutil import rmtree
 from typing import Any
 from unittest import mock, skipIf
@@ -243,6 +243,20 @@ class ReplacedDatabaseTests(InstallationCase):
         with self.assertRaisesRegex(BackupFailed, "(?s)cannot be saved.*--without-later-mail"):
             await self.restore(replace=True)
         self.assert_mail("ann inbox old", "ann inbox later")
+
+
+class ReplacedDatabaseGuardTests(InstallationCase):
+    async def test_later_mail_returns_although_an_old_segment_is_damaged(self) -> None:
+        await self.back_up()
+        await self.deliver("later")
+        await self.write_journal()
+        await self.stored.put((await self.list_journal()).head.key, b"damaged")
+        await self.restore(replace=True)
+        self.assert_mail("ann inbox old", "ann inbox later")
+
+    async def test_moment_in_the_future_is_refused(self) -> None:
+        with self.assertRaisesRegex(BackupFailed, "in the future: it is now"):
+            await self.restore(replace=True, at=await self.write_journal() + timedelta(hours=1))
 
 
 class NumberTests(InstallationCase):

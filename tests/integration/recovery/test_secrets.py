@@ -3,6 +3,7 @@
 from unittest import skipIf
 
 from sora.core.password_marker import make_marker
+from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.journal import content, names
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.seal import SealingKeyMissing
@@ -70,6 +71,23 @@ class SealingKeyTests(SecretCase):
         for key, data in (await self.read_objects()).items():
             self.assertNotIn(ANN.encode(), data, key)
             self.assertNotIn(b"\x28\xb5\x2f\xfd", data[:4], key)
+
+    async def test_segment_that_was_changed_without_the_key_is_refused(self) -> None:
+        await self.store.accounts.add_alias(self.ann, CARL)
+        await self.write_journal()
+        key = (await self.list_journal()).head.key
+        await self.stored.put(key, content.encode_entry(*content.decode_entry(key, await self.objects.get(key)), b"?"))
+        await self.lose_database()
+        with self.assertRaisesRegex(BackupFailed, "wrong signature"):
+            await self.import_objects()
+
+    async def test_journal_that_no_sealing_key_vouches_for_is_loaded_only_on_request(self) -> None:
+        await self.stored.delete(await self.list_keys(names.KEYS_PREFIX))
+        await self.lose_database()
+        with self.assertRaisesRegex(BackupFailed, "somebody else has written it.*--accept-missing-parts"):
+            await self.import_objects()
+        await self.import_objects(accepts_missing_parts=True)
+        self.assertIsNone(await self.read_password())
 
     async def test_missing_sealing_key_is_named_and_nothing_counts_as_damaged(self) -> None:
         await self.lose_database()

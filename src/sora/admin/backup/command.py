@@ -101,7 +101,7 @@ async def _make_backup(
         keep = section.keep
     storage = await open_for_administration(configuration, reactor)
     closers.append(storage.close)
-    if storage.store.is_rehearsal:
+    if storage.store.journal.is_rehearsal:
         raise BackupFailed("this database is a rehearsal, whose backups would take the place of the real ones")
     await record_command(storage.store)
     database = await pin_primary(storage.database, reactor)
@@ -112,7 +112,7 @@ async def _make_backup(
     if had_backups and await repository.is_empty():
         raise explain_emptied_place(location)
     objects = open_mail_objects(configuration, reactor, closers)
-    warnings = await _warn_of_old_copy(storage)
+    warnings = await _check_for_old_copy(storage, had_backups=had_backups)
     files = collect_host_files(configuration, config) if repository.is_encrypted and config is not None else None
     source = BackupSource(
         database=database,
@@ -166,14 +166,19 @@ def _print_backup(made: dict[str, Any]) -> None:
         print_text(f"{made['backups_deleted']} older backups were deleted")
 
 
-async def _warn_of_old_copy(storage: "OpenStorage") -> list[str]:
-    """Return a warning unless the database is known to be the writer, or has never had a journal."""
+async def _check_for_old_copy(storage: "OpenStorage", *, had_backups: bool) -> list[str]:
+    """Return a warning unless the database is known to be the writer, or has never had a journal.
+
+    Raises `BackupFailed` if a database that waits would add to the backups of its successor.
+    """
     from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
-    from sora.recovery.states import DatabaseState, find_state
+    from sora.recovery.backup.repository import BackupFailed
+    from sora.recovery.states import DatabaseState, explain_state, find_state
 
     record = await storage.store.journal.read_record()
-    if find_state(record) is DatabaseState.UNCHECKED:
-        with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
-            record = await storage.compare_with_journal()
+    with suppress(ObjectStoreUnavailable, ConfigurationInvalid):
+        record = await storage.compare_with_journal()
+    if had_backups and find_state(record) is DatabaseState.WAITING:
+        raise BackupFailed(f"this database may be backed up only to a new place, with --to: {explain_state(record)}")
     is_doubtful = find_state(record) is DatabaseState.WAITING or (record.has_begun and not record.is_checked)
     return ["the database may be an old copy: see `sora-admin doctor journal`"] * is_doubtful

@@ -342,6 +342,8 @@ def _restore_bodies(request: _RestoreRequest) -> None:
 
 
 def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal: bool) -> None:
+    from sora.recovery.restore.saved_states import format_moment
+
     uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
     configuration = request.invocation.load_configuration()
     state = configuration.embedded.state
@@ -359,6 +361,7 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
                 choice = await backups.choose()
         except (BackupFailed, ConfigurationInvalid) as error:
             if not may_lack_backup:
+                print_note("without a backup, `restore --at latest` takes the journal in the object store")
                 raise
             failure = error
         if uses_defaults and choice is not None and choice.source.backup.files is not None and not has_state(state):
@@ -378,11 +381,9 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
         return None if choice is None else choice.source.backup, result
 
     backup, result = request.run(work, needs_place=False)
-    what = (
-        f"backup {backup.name}"
-        if backup and not result.point
-        else f"the database of {result.point:%Y-%m-%d %H:%M:%S} UTC"
-    )
+    what = f"backup {backup.name}" if backup else ""
+    if result.point is not None:
+        what = f"the database of {format_moment(result.point.timestamp())} UTC"
     text = f"{what} is restored" + f" into {state}" * uses_defaults + " as a rehearsal" * is_rehearsal
     _report_restore(request, backup, result, text, ": start the server")
 

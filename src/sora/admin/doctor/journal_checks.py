@@ -10,7 +10,7 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
     if service.storage is None:
         return [NO_DATABASE]
     store, is_enabled = service.storage.store, service.configuration.catalogue.enabled
-    record = await store.journal.read_record()
+    record, findings = await store.journal.read_record(), []
     try:
         record = await service.storage.compare_with_journal()
     except (ObjectStoreUnavailable, ConfigurationInvalid) as error:
@@ -21,7 +21,8 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
                     str(error),
                 )
             ]
-    state, findings = find_state(record), []
+        findings.append(make_warning("the database cannot be compared with the journal", str(error)))
+    state = find_state(record)
     if state is DatabaseState.WAITING:
         return [make_error("all mail and all sign-ins wait for you", explain_state(record) or "")]
     if state is DatabaseState.REHEARSAL:
@@ -34,6 +35,11 @@ async def check_journal(service: ExaminedService) -> list[DoctorFinding]:
             make_error(
                 "the object store has mail that this database lacks, so the clean-up deletes nothing there", step
             )
+        )
+    if tables := await store.journal.list_disabled_triggers():
+        step = "enable them, and run `INSERT INTO journal_notes VALUES ('*')` in the database for a new base"
+        findings.append(
+            make_error(f"the journal misses changes, because {', '.join(tables)} has disabled triggers", step)
         )
     if (is_enabled or record.is_attended) and (lag := await store.journal.measure_lag()) > LAG_MAX:
         text = f"the journal is {lag / 60:,.0f} minutes behind, and so much would be lost with the database"

@@ -36,7 +36,7 @@ def open_objects(
     store: PostgresStore | None = None,
 ) -> PackStore:
     """Open the object store, with decryption if keys are configured."""
-    is_rehearsal = store is not None and store.is_rehearsal
+    is_rehearsal = store is not None and bool(store.journal.is_rehearsal)
     stored = open_stored_objects(
         configuration, reactor, closers, serving=serving, store=store, is_rehearsal=is_rehearsal
     )

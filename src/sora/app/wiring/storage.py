@@ -32,7 +32,7 @@ from sora.mail.body_reader import READ_TIME, READS_AT_ONCE, CachedBodyReader
 from sora.mail.text_reader import TextReader
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.state_gate import OtherCellGate, OwnDatabaseGate
-from sora.recovery.states import list_rehearsal_complaints
+from sora.recovery.states import PAUSE_MAX, list_rehearsal_complaints
 from sora.storage.disk.cache import SegmentCache
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.disk.text_cache import TextCache
@@ -182,6 +182,7 @@ class OpenStorage:
         needs_journal = self.configuration.catalogue.enabled
         self.gate = OwnDatabaseGate(self.store, lambda: self.objects, self._reactor, needs_journal=needs_journal)
         self.store.accounts.lookup = self.gate
+        await self.store.journal.forget_check(after_pause=PAUSE_MAX)
         with suppress(SoraError):
             await self.gate.check_addresses()
 
@@ -349,8 +350,8 @@ async def open_database(
     )
     closers.append(store.stop)
     await store.start()
-    store.is_rehearsal = (await store.journal.read_record()).is_rehearsal
-    if store.is_rehearsal and (complaints := list_rehearsal_complaints(configuration)):
+    store.journal.is_rehearsal = (await store.journal.read_record()).is_rehearsal
+    if store.journal.is_rehearsal and (complaints := list_rehearsal_complaints(configuration)):
         raise ConfigurationInvalid(complaints)
     wants_packs = configuration.storage.text_packs is not False
     store.policy.texts.are_packed = wants_packs and await store.is_delta_required(TEXT_PACKS_DELTA)

@@ -9,10 +9,11 @@ from sora.core.errors import Corrupt
 from sora.recovery.catalogue import layout
 from sora.recovery.catalogue.layout import PREFIX
 from sora.storage.interfaces.journal import JournalStore
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 
 _WHOLE_MARK: Final = re.compile(rb"0|[0-9]+\.0")
 """A mark that was cut off would be a lower number."""
+_CLOCK_DIFFERENCE_MAX: Final = 10.0
 _DATABASE_NAME: Final = re.compile(r"[0-9a-f]+")
 _SHARED_PREFIXES: Final = (
     *(layout.GONE_PREFIX, layout.PURGED_PREFIX, layout.HEIR_PREFIX, layout.MISSING_PREFIX),
@@ -36,6 +37,15 @@ async def list_earlier_catalogues(journal: JournalStore, objects: ObjectStore) -
     """Return the catalogues of other databases than this one, which may have mail that it lacks."""
     own = (await journal.read_catalogue_state())["name"]
     return [name for name in await list_catalogue_names(objects) if name != own]
+
+
+async def has_catalogue_after(objects: ObjectStore, moment: float) -> bool:
+    """Return whether an earlier release has written to a catalogue well after a moment."""
+    for name in await list_catalogue_names(objects):
+        async for page in iterate_object_pages(objects, f"{PREFIX}{name}/"):
+            if any(written > moment + _CLOCK_DIFFERENCE_MAX for _, _, written in page):
+                return True
+    return False
 
 
 async def read_mark(objects: ObjectStore, name: str) -> float | None:

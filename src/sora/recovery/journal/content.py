@@ -2,18 +2,21 @@
 
     block: length of the title (2) | length of the data (4) | title: KIND TABLE | data
 
-A base or segment begins with a block of the kind `header`. Rows are in PostgreSQL's binary format for COPY, without its
-header and trailer. They are only ever loaded as data. Everything here may block for the size of a part.
+A base or segment begins with a block of the kind `header`, and ends with a `signature`. Rows are in PostgreSQL's
+binary format for COPY, without its header and trailer. They are only ever loaded as data. Everything here may block for
+the size of a part.
 """
 
+import hmac
 import json
 import struct
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from enum import Enum
 from typing import Any, Final
 
 import attrs
 import zstandard
+from blake3 import blake3
 
 from sora.core.errors import Corrupt
 
@@ -40,6 +43,8 @@ class BlockKind(Enum):
     """Encrypted rows of a secret table."""
     CLEAR = "clear"
     """What is left of these rows without their secrets."""
+    SIGNATURE = "signature"
+    """A keyed hash of all earlier blocks. Without it, whoever can write to the object store could change any right."""
 
 
 @attrs.frozen
@@ -77,16 +82,29 @@ class JournalHeader:
     """The key and the BLAKE3 hash of each part, in their order. The object's own blocks follow them."""
 
 
-def encode_blocks(blocks: Iterable[JournalBlock], header: JournalHeader | None = None) -> bytes:
-    """Return the content of a part or, with a header, of a base or segment."""
-    if header is not None:
-        values = attrs.asdict(header) | {"format": FORMAT}
-        blocks = [JournalBlock(BlockKind.HEADER, "", json.dumps(values).encode()), *blocks]
-    pieces = []
+def _iterate_pieces(blocks: Iterable[JournalBlock]) -> Iterator[bytes]:
     for block in blocks:
         title = f"{block.kind.value} {block.table}".encode()
-        pieces += [_LENGTHS.pack(len(title), len(block.data)), title, block.data]
-    return zstandard.ZstdCompressor(level=_LEVEL, write_checksum=True).compress(b"".join(pieces))
+        yield from (_LENGTHS.pack(len(title), len(block.data)), title, block.data)
+
+
+def _sign_blocks(blocks: Iterable[JournalBlock], secret_key: bytes) -> bytes:
+    hasher = blake3(key=hmac.digest(secret_key, b"signature", "sha256"))
+    for piece in _iterate_pieces(blocks):
+        hasher.update(piece)
+    return hasher.digest()
+
+
+def encode_blocks(blocks: Iterable[JournalBlock]) -> bytes:
+    """Return the content of a part."""
+    return zstandard.ZstdCompressor(level=_LEVEL, write_checksum=True).compress(b"".join(_iterate_pieces(blocks)))
+
+
+def encode_entry(header: JournalHeader, blocks: Iterable[JournalBlock], secret_key: bytes) -> bytes:
+    """Return the content of a base or segment."""
+    values = attrs.asdict(header) | {"format": FORMAT}
+    blocks = [JournalBlock(BlockKind.HEADER, "", json.dumps(values).encode()), *blocks]
+    return encode_blocks([*blocks, JournalBlock(BlockKind.SIGNATURE, "", _sign_blocks(blocks, secret_key))])
 
 
 def decode_blocks(packed: bytes) -> list[JournalBlock]:
@@ -107,16 +125,18 @@ def decode_blocks(packed: bytes) -> list[JournalBlock]:
     return blocks
 
 
-def decode_entry(key: str, packed: bytes) -> tuple[JournalHeader, list[JournalBlock]]:
-    """Return the header and the other blocks of the base or segment with a key. Raises `Corrupt`."""
+def decode_entry(key: str, packed: bytes, secret_key: bytes | None = None) -> tuple[JournalHeader, list[JournalBlock]]:
+    """Return the header and the rows of a base or segment. `secret_key` checks its signature. Raises `Corrupt`."""
     try:
-        first, *blocks = decode_blocks(packed)
+        first, *blocks, signature = decode_blocks(packed)
         values: dict[str, Any] = json.loads(first.data)
         if values["format"] != FORMAT:
             raise Corrupt("was written by a newer version of sora")
         header = JournalHeader(**{name: values[name] for name in attrs.fields_dict(JournalHeader)})
     except (KeyError, RecursionError, TypeError, ValueError):
         raise Corrupt("is damaged") from None
+    if secret_key is not None and not hmac.compare_digest(signature.data, _sign_blocks([first, *blocks], secret_key)):
+        raise Corrupt("has a wrong signature, so this database has not written it")
     if header.key != key:
         raise Corrupt("has the content of another object")
     return header, blocks

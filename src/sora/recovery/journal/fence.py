@@ -54,6 +54,12 @@ class JournalMissing(ObjectStoreUnavailable):
         )
 
 
+class SegmentNotListed(ObjectStoreUnavailable):
+    """The listing of the object store lags behind its objects."""
+
+    code = ObjectStoreUnavailable.code
+
+
 @attrs.frozen
 class JournalFence:
     """The fence of one database. Methods raise the errors of both stores."""
@@ -89,6 +95,11 @@ class JournalFence:
         record = await self.store.journal.read_record()
         return await self.check() if find_state(record) is DatabaseState.UNCHECKED else record
 
+    async def list_stored_attempts(self, record: JournalRecord) -> list[str]:
+        """Return the unconfirmed segments that the object store has. Forgotten ones would count as another writer's."""
+        listed = await self._list_segments(_find_first_number(record)) if record.attempts else []
+        return sorted({str(segment.position) for segment in listed}.intersection(record.attempts))
+
     async def _find_hold(
         self, earlier: JournalRecord, stored: JournalPosition | None
     ) -> tuple[JournalRecord, str | None]:
@@ -101,14 +112,15 @@ class JournalFence:
             is_new = not (record.has_begun or await self.store.accounts.list_accounts(limit=1))
             return record, _LOST_DATABASE if is_new else _OTHER_WRITER
         if stored is not None and stored.number >= first and not _has_position(listed, str(stored)):
-            raise ObjectStoreUnavailable("the object store does not list a segment that it has just accepted")
+            raise SegmentNotListed("the object store does not list a segment that it has just accepted")
         if not record.has_begun:
             return record, await self._compare_with_catalogue()
         if earlier.position is None or record.position != earlier.position or _has_position(listed, record.position):
             return record, None
-        if (others := await self._list_segments(0)) and not (record.is_checked and await self._is_own(others[0])):
+        is_in_use = record.is_checked and record.hold is None
+        if (others := await self._list_segments(0)) and not (is_in_use and await self.is_own(others[0])):
             return record, _OLDER_STORE
-        if not record.is_checked:
+        if not is_in_use:
             raise JournalMissing
         # The object store has lost the last segments while the database was in use.
         await self.store.journal.take_over(first)
@@ -120,13 +132,19 @@ class JournalFence:
         )
         return [segment for key, _, _ in page if (segment := names.parse_segment_key(key)) is not None]
 
-    async def _is_own(self, segment: SegmentName) -> bool:
+    async def is_own(self, segment: SegmentName) -> bool:
         """Return whether this database, or one that it descends from, has written a segment."""
         try:
             header, _ = content.decode_entry(segment.key, await self.objects.get(segment.key) or b"")
         except Corrupt:
             return False
         return header.database == await self.store.journal.read_database_name()
+
+    async def count_later_segments(self, record: JournalRecord, head: SegmentName | None) -> int | None:
+        """Return how far the newest segment is ahead of the database, or behind it; None if another has written it."""
+        if head is None or not await self.is_own(head):
+            return None
+        return head.position.number - (0 if record.position is None else _find_first_number(record))
 
     async def _compare_with_catalogue(self) -> str | None:
         """Return why a database without a journal must wait, by what earlier releases have left in the object store."""
@@ -159,7 +177,10 @@ def _has_position(segments: list[SegmentName], position: str | None) -> bool:
 
 async def give_sign_of_life(objects: ObjectStore, period: float) -> None:
     """Show that the writer runs, and that it does so again within `period` seconds. 0: it has stopped."""
-    await objects.put(names.ALIVE_KEY, json.dumps({"period": period, "beat": secrets.token_hex(8)}).encode())
+    try:
+        await objects.put(names.ALIVE_KEY, json.dumps({"period": period, "beat": secrets.token_hex(8)}).encode())
+    except ObjectStoreUnavailable as error:
+        raise ObjectStoreUnavailable(f"{names.ALIVE_KEY} cannot be overwritten: {error}") from None
 
 
 async def _read_sign_of_life(objects: ObjectStore) -> tuple[float, str]:

@@ -115,7 +115,7 @@ class JournalKeeper(BackgroundWorker):
                 is_allowed(find_state(await journal.read_record()), Activity.WRITE_JOURNAL)
                 and await journal.has_notes()
             ):
-                await self._writer.write_segment()
+                await self._writer.write_segment(is_last=True)
             if self._base is not None:
                 await self._base
 
@@ -175,8 +175,8 @@ class WriterWatch(BackgroundWorker):
         await self._watch_lag(record)
         is_writer = is_allowed(find_state(record), Activity.WRITE_JOURNAL)
         self._writer_copy = record.copy_name if is_writer else self._writer_copy
-        # The sign is claimed a round early, so that two are at most a period apart.
-        early = self._period - self._interval
+        # Rounds are never quite on time.
+        early = self._period - self._interval / 2
         if is_writer and not await self._journal.claim_sign_of_life(early, writes_journal=self._keeper is not None):
             return False
         record = await self._fence.check()
@@ -189,6 +189,8 @@ class WriterWatch(BackgroundWorker):
                 await self._clean_up(record)
             except ObjectStoreUnavailable:
                 if self._fence.needs_journal:
+                    # Only a job whose rounds fail one after the other counts as stuck.
+                    await self._journal.request_sign_of_life()
                     raise
         return False
 
@@ -217,9 +219,10 @@ class WriterWatch(BackgroundWorker):
         lost = await self._list_lost_segments(record)
         # If the writer was exchanged under this very process, the signs of life are its own.
         has_failed_over = self._writer_copy not in (None, record.copy_name)
-        if not lost or (
-            not has_failed_over and await fences.is_writer_alive(self._objects, self._reactor, lambda _: None)
-        ):
+        if not lost:
+            return False
+        if not has_failed_over and await self._has_rival():
+            self._examined_position = record.position
             return False
         async with hold_lease(self._fence.store.leases, "restore", seconds=self._period, clock=self._clock) as lease:
             if lease is None or await self._journal.read_record() != record:
@@ -235,6 +238,14 @@ class WriterWatch(BackgroundWorker):
             count=len(lost),
         )
         return True
+
+    async def _has_rival(self) -> bool:
+        """Return whether another database is or was in use. A restart of its server must not let this one take over."""
+        if await self._journal.has_seen_rival():
+            return True
+        if is_alive := await fences.is_writer_alive(self._objects, self._reactor, lambda _: None):
+            await self._journal.record_rival()
+        return is_alive
 
     async def _list_lost_segments(self, record: JournalRecord) -> list[JournalPosition]:
         """Return the segments that the database lacks, newest first; none unless it lacks only a little mail."""
@@ -270,7 +281,13 @@ class WriterWatch(BackgroundWorker):
         self._next_cleanup = self._clock.seconds() + _CLEANUP_INTERVAL
         sources = await self._journal.list_unmerged_sources()
         kept = [JournalPosition.parse(source) for source in sources if source[0].isdigit()]
-        await expire_journal(self._objects, before=time.time() - self._keep, kept=kept, is_abandoned=is_abandoned)
+        listing = await list_journal(self._objects)
+        if not is_abandoned and listing.find_point(JournalPosition.parse(record.position or "")) is None:
+            log.error("the journal has lost a base or a segment, and gets a new base", event="journal-broken")
+            await self._journal.forget_base()
+            return
+        before = time.time() - self._keep
+        await expire_journal(self._objects, listing, before=before, kept=kept, is_abandoned=is_abandoned)
         # A database without mail may be waiting for `import-s3`.
         if len(kept) == len(sources) and not is_abandoned and await self._journal.has_had_mail():
             own, names = (await self._journal.read_catalogue_state())["name"], await list_catalogue_names(self._objects)
@@ -281,7 +298,7 @@ class WriterWatch(BackgroundWorker):
     async def permit_deletion(self) -> bool:
         """Return True once a segment has all changes so far, and if the database may then delete objects."""
         record = await self._journal.read_record()
-        if record.is_rehearsal:
+        if find_state(record) is DatabaseState.REHEARSAL:
             # Its object store deletes only what the rehearsal has stored itself.
             return True
         if not is_allowed(find_state(record), Activity.DELETE_OBJECTS):

@@ -106,13 +106,17 @@ async def list_journal(objects: ObjectStore) -> JournalListing:
 
 
 async def expire_journal(
-    objects: ObjectStore, *, before: float, kept: Collection[JournalPosition], is_abandoned: bool = False
+    objects: ObjectStore,
+    listing: JournalListing,
+    *,
+    before: float,
+    kept: Collection[JournalPosition],
+    is_abandoned: bool = False,
 ) -> int:
     """Delete what only points before a moment need, except for the `kept` ones. Returns the number of objects.
 
     `is_abandoned`: no node writes the journal, so its last point expires too. The newest segment stays for the fence.
     """
-    listing = await list_journal(objects)
     old_bases = [one for one in listing.bases.values() if one.moment <= before and one.position in listing.segments]
     if not old_bases or (head := listing.head) is None:
         return 0

@@ -26,9 +26,11 @@ from sora.storage.seal import KeyRing, open_sealed_object
 _SEGMENTS_AT_ONCE: Final = 16
 _STEP: Final = "journal_step integer DEFAULT current_setting('sora.journal_step')::integer"
 
-# Without its second factor, a password of the user directory would open an account alone.
+# No signature was checked, so no row may let anybody in. Without its second factor,
+# a password of the user directory would open an account alone.
 _FORGET_SECRETS: Final = """
-DELETE FROM secrets WHERE account_id IN (SELECT account_id FROM second_factors);
+DELETE FROM secrets WHERE account_id IN (SELECT account_id FROM second_factors) OR NOT starts_with(hash, '{DIRECTORY}');
+DELETE FROM masters; DELETE FROM api_keys; DELETE FROM keys WHERE name <> 'catalogue';
 DELETE FROM second_factors; DELETE FROM certificates; DELETE FROM authority_accounts;
 INSERT INTO keys (name, value)
 VALUES ('scram salts', coalesce(%(salt_key)s, uuid_send(gen_random_uuid()) || uuid_send(gen_random_uuid())))
@@ -52,11 +54,13 @@ class JournalReader:
 
     objects: ObjectStore
     reactor: Reactor
+    secret_key: bytes | None = attrs.field(default=None, repr=False)
+    """The key that checks the signatures."""
 
     async def read_entry(self, key: str) -> tuple[JournalHeader, list[JournalBlock]]:
         """Return the header of a base or segment, and the blocks in its own object."""
         try:
-            return await self._run(content.decode_entry, key, await self._read_object(key))  # type: ignore[no-any-return]
+            return await self._run(content.decode_entry, key, await self._read_object(key), self.secret_key)  # type: ignore[no-any-return]
         except Corrupt as error:
             raise JournalDamaged(key, error) from None
 

@@ -43,7 +43,8 @@ _ACCESS_TABLES: Final = frozenset(
 _CREDENTIAL_TABLES: Final = ("secrets", "second_factors")
 """Each use changes their rows. Only a row that is gone takes access away."""
 _ACCESS_CHANGES_MAX: Final = 100
-_ATTEMPTS_MAX: Final = 100
+_RECENT_ATTEMPTS: Final = 100
+"""So many attempts are remembered although the object store lacks them, because they may still arrive."""
 
 # A node that hangs must not keep the others from writing.
 _BEGIN: Final = """
@@ -63,11 +64,13 @@ _SEQUENCES: Final = """
 SELECT sequencename::text, last_value FROM pg_sequences WHERE schemaname = current_schema() AND last_value IS NOT NULL
 """
 _NAME_NOTES: Final = f"SELECT DISTINCT {NOTE_NAME} FROM journal_notes WHERE relation = ANY (%s) LIMIT %s"
-_ADD_ATTEMPT: Final = f"""
+_ADD_ATTEMPT: Final = """
 INSERT INTO journal_position DEFAULT VALUES ON CONFLICT DO NOTHING;
 UPDATE journal_position
    SET number = number + 1,
-       attempts = attempts[cardinality(attempts) - {_ATTEMPTS_MAX}:] || (number + 1 || '-' || %(token)s);
+       attempts = ARRAY(SELECT a FROM unnest(attempts) WITH ORDINALITY AS u (a, n)
+                         WHERE n > cardinality(attempts) - %(recent)s OR a = ANY (%(stored)s::text[]) ORDER BY n)
+                  || (number + 1 || '-' || %(token)s);
 UPDATE journal_notes SET cut = (SELECT number FROM journal_position) WHERE cut IS NULL;
 SELECT number FROM journal_position
 """
@@ -250,12 +253,12 @@ class SnapshotReader:
             **fields,
         )
         self._connection.commit()
-        data, self._sink = content.encode_blocks(sink.blocks, header), None
+        data, self._sink = content.encode_entry(header, sink.blocks, snapshot.secret_key), None
         return ReadEntry(data, len(data) + sink.stored_size, snapshot.secret_key, snapshot.layout)
 
     # ------------------------------------------------------------ segments
 
-    def read_segment(self) -> tuple[SegmentName, ReadEntry] | None:
+    def read_segment(self, stored_attempts: list[str]) -> tuple[SegmentName, ReadEntry] | None:
         """Return the next segment, which the database then has as its last attempt; None if nothing has changed."""
         with self._use_connection() as cursor:
             cursor.execute(f"{_BEGIN.format(patience='2min')}; {_LOCK}")
@@ -264,7 +267,9 @@ class SnapshotReader:
                 self._connection.rollback()
                 return None
             position = JournalPosition(0)
-            cursor.execute(_ADD_ATTEMPT, {"token": position.token})
+            cursor.execute(
+                _ADD_ATTEMPT, {"token": position.token, "recent": _RECENT_ATTEMPTS, "stored": stored_attempts}
+            )
             position = attrs.evolve(position, number=cursor.fetchone()[0])
             after = None if snapshot.needs_timeline else JournalPosition.parse(snapshot.position or "")
             name = SegmentName(position, after, snapshot.moment)

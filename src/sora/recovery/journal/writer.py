@@ -1,6 +1,7 @@
 """Stores segments and bases. Servers and restores both use this, and several nodes may do so at the same time."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Any, Final, TypeVar
 
 from twisted.internet.defer import Deferred
@@ -11,12 +12,13 @@ from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, DatabaseUnavailable, Temporary
 from sora.recovery.backup.database_dump import pin_primary
-from sora.recovery.journal.fence import JournalFence
-from sora.recovery.journal.names import JournalPosition
+from sora.recovery.journal.fence import JournalFence, SegmentNotListed
+from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.secret_keys import store_secret_key
 from sora.recovery.journal.snapshots import BaseSnapshot, ReadEntry, SnapshotReader
 from sora.recovery.states import Activity, explain_state, find_state, is_allowed
 from sora.storage.held_lease import hold_lease
+from sora.storage.interfaces.journal import JournalRecord
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.store import PostgresStore
 
@@ -27,6 +29,8 @@ _SEGMENT_WEIGHT_MIN: Final = 65_536
 """Replaying a segment costs at least as much as loading so many octets of a base."""
 _LEASE_SECONDS: Final = 5.0
 """The lease only keeps nodes from wasting work. A segment is right without it."""
+_LISTING_PAUSES: Final = (0.5, 1.0, 2.0, 4.0)
+"""Some object stores list a new object only after a moment."""
 _ATTEMPT_PAUSE: Final = 0.25
 _ATTEMPTS_MAX: Final = 120
 
@@ -58,20 +62,23 @@ class JournalWriter:
             self._segment_reader.abort()
             self._segment_reader = None
 
-    async def write_segment(self) -> None:
-        """Store all that has changed as the next segment, which begins a timeline if one is needed."""
+    async def write_segment(self, *, is_last: bool = False) -> None:
+        """Store all that has changed as the next segment, which begins a timeline if one is needed.
+
+        `is_last`: do not leave that to the holder of the lease, which may be a cancelled round of this process.
+        """
         record = await self._fence.check()
         if not is_allowed(find_state(record), Activity.WRITE_JOURNAL):
             raise NotTheWriter(explain_state(record) or "")
         async with hold_lease(self._store.leases, "journal", seconds=_LEASE_SECONDS, clock=self._reactor) as lease:
-            if lease is None:
+            if lease is None and not is_last:
                 raise Busy("another node is writing a segment")
-            await self._store_segment()
+            await self._store_segment(await self._fence.list_stored_attempts(record))
 
-    async def _store_segment(self) -> None:
+    async def _store_segment(self, stored_attempts: list[str]) -> None:
         reader = self._segment_reader = self._segment_reader or await self._open_reader()
         try:
-            if (read := await self._run(reader, reader.read_segment)) is None:
+            if (read := await self._run(reader, reader.read_segment, stored_attempts)) is None:
                 return
             name, entry = read
             if str(name.position) not in (await self._store.journal.read_record()).attempts:
@@ -80,7 +87,7 @@ class JournalWriter:
             self.close()
             raise
         await self._store_entry(name.key, entry)
-        if (record := await self._fence.check(stored=name.position)).hold is not None:
+        if (record := await self._check_stored_segment(name.position)).hold is not None:
             await self._objects.delete([name.key])
             raise NotTheWriter(record.hold)
         weight = max(entry.size, _SEGMENT_WEIGHT_MIN)
@@ -88,6 +95,13 @@ class JournalWriter:
             str(name.position), layout=entry.layout, weight=weight, is_start=name.after is None
         ):
             raise Busy("another node has begun a later segment")
+
+    async def _check_stored_segment(self, position: JournalPosition) -> JournalRecord:
+        for pause in _LISTING_PAUSES:
+            with suppress(SegmentNotListed):
+                return await self._fence.check(stored=position)
+            await aio.sleep(self._reactor, pause)
+        return await self._fence.check(stored=position)
 
     async def begin_base(self) -> "Deferred[None] | None":
         """Take the snapshot for a base, and return its storing. None: a segment must be stored first."""
@@ -127,9 +141,12 @@ class JournalWriter:
             else:
                 return
 
-    async def save_copy(self, number: int) -> None:
-        """Store a base of a database that is not the writer, beside the segment `number`. No segment continues it."""
-        known = await self._store.journal.read_known_uids(is_recorded=False)
+    async def save_copy(self, head: SegmentName | None) -> None:
+        """Store a base of a database that is not the writer, beside the newest segment. No segment continues it."""
+        journal, number = self._store.journal, 0 if head is None else head.position.number
+        later_count = await self._fence.count_later_segments(await journal.read_record(), head)
+        # Only a journal that has gone on from this database has all that the database has recorded.
+        known = await journal.read_known_uids(is_recorded=False) if later_count and later_count > 0 else {}
         reader = await self._open_reader()
         try:
             snapshot = await self._run(reader, reader.begin_base, JournalPosition(number))

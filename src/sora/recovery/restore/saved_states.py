@@ -104,6 +104,11 @@ class JournalState:
         listing = JournalListing(dict(listing.segments), dict(listing.bases))
         state = cls(reader, listing, position, until, accepts_earlier, salt_keys, operator_keys)
         await state.choose_point()
+        if host.configuration.storage.sealing.enabled and not (state.has_secrets or accepts_earlier):
+            raise JournalIncomplete(
+                "no sealing key opens the key that proves the journal genuine. Either sealing was off when it was"
+                " written, or somebody else has written it"
+            )
         return state
 
     @property
@@ -179,7 +184,7 @@ class JournalState:
     async def iterate_steps(self, loader: DumpLoader) -> AsyncIterator[tuple[Callable[[], None], int]]:
         """Yield the blocking calls that load the rows, each with its octets. Raises `JournalDamaged`."""
         yield partial(loader.begin_replay, self.header, self._secret_key), 0
-        async for header, blocks in self._reader.iterate_blocks(self.point):
+        async for header, blocks in attrs.evolve(self._reader, secret_key=self._secret_key).iterate_blocks(self.point):
             yield partial(loader.write_blocks, header, blocks), sum(len(block.data) for block in blocks)
         yield partial(loader.finish_replay, self.point), 0
 

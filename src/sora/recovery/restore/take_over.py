@@ -16,11 +16,17 @@ import attrs
 
 from sora.mail.body_reader import CachedBodyReader
 from sora.recovery.backup.repository import BackupFailed
-from sora.recovery.catalogue.remains import list_catalogue_names, list_earlier_catalogues, remove_catalogues
+from sora.recovery.catalogue.remains import (
+    has_catalogue_after,
+    list_catalogue_names,
+    list_earlier_catalogues,
+    remove_catalogues,
+)
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
 from sora.recovery.journal import fence
+from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.listing import JournalListing, list_journal
-from sora.recovery.journal.names import JournalPosition
+from sora.recovery.journal.names import ALIVE_KEY, JournalPosition
 from sora.recovery.journal.secret_keys import list_operator_keys
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.host import RestoreHost
@@ -78,6 +84,8 @@ async def require_no_writer(host: RestoreHost, objects: ObjectStore) -> None:
             "a server with another database is using this object store, and the two would delete each other's mail."
             " Stop that server first, or try the restore safely with `sora-admin restore --rehearse`"
         )
+    if await objects.read_size(ALIVE_KEY) is None and await list_catalogue_names(objects):
+        host.tell("servers of earlier releases give no sign of life: if one still uses this object store, stop it now")
     # A repetition of the command need not watch again.
     await fence.give_sign_of_life(objects, 0.0)
 
@@ -178,14 +186,21 @@ class TakeOver:
         is_loaded = loaded_moment is not None
         is_ancestor = head is not None and any(str(one.position) in own for one in listing.iterate_back(head.position))
         known = await self._journal.read_known_uids(is_recorded=is_loaded) if is_loaded or is_ancestor else {}
-        states = [UnmergedState(str(one), known, is_reviewed=True) for one in listing.list_saved_copies()]
+        states = [UnmergedState(str(one), is_reviewed=True) for one in listing.list_saved_copies()]
         if listing.find_last_point() is None and await list_catalogue_names(self._site.objects):
             return [UnmergedState(CATALOGUE, known), *states]
+        if head is not None and await has_catalogue_after(self._site.objects, head.moment):
+            # The operator had gone back to an earlier release.
+            states.append(UnmergedState(CATALOGUE, known))
         if head is None or str(head.position) in own:
             return states
         own_number = 0 if record.position is None else JournalPosition.parse(record.position).number
         if loaded_moment is not None and head.position.number <= own_number and head.moment <= loaded_moment:
             # The object store is an older copy than the backup.
+            return states
+        later_count = await JournalFence(self._site.store, self._site.objects).count_later_segments(record, head)
+        if not is_loaded and later_count is not None and later_count < 0:
+            # The object store is an older copy than the database.
             return states
         return [UnmergedState(str(head.position), known), *states]
 
@@ -269,7 +284,7 @@ class TakeOver:
                     salt_keys=[salt_key],
                     accepts_earlier=self._options.accepts_missing_parts,
                 )
-                known = known if saved.header.known is None else _intersect(known, saved.header.known)
+                known = (saved.header.known or {}) | known
             store, _ = await stack.enter_async_context(
                 open_scratch_store(saved, host.configuration.embedded, host.reactor, host.show)
             )

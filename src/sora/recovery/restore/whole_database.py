@@ -6,7 +6,7 @@ transaction, which also makes the database wait. `take_over.py` then ends the wa
 
 from collections.abc import Callable
 from contextlib import closing, suppress
-from datetime import UTC, datetime
+from datetime import UTC, datetime, timedelta
 from typing import Any, Final, TypeVar, cast
 
 import attrs
@@ -42,6 +42,7 @@ from sora.storage.postgres.connection.settings import DatabaseSettings
 T = TypeVar("T")
 LATEST: Final = datetime.max.replace(tzinfo=UTC)
 """The moment that `--at latest` names."""
+_CLOCK_DIFFERENCE_MAX: Final = timedelta(minutes=1)
 _UNUSED_CHECKS: Final = 20
 _UNUSED_INTERVAL: Final = 0.1
 _NO_SECRETS: Final = (
@@ -133,7 +134,7 @@ class DatabaseRestore:
         )
         if loaded is None:
             if facts.accounts and not wishes.is_rehearsal:
-                warnings += await self._save_replaced_database()
+                warnings += await self._save_replaced_database(source)
             purpose = LoadPurpose.REHEARSAL if wishes.is_rehearsal else LoadPurpose.SERVICE
             await self._load_state(source, purpose)
         later_mail = LaterMail.POSTPONED if advice else LaterMail.EXPECTED
@@ -190,10 +191,11 @@ class DatabaseRestore:
         wishes, configuration = self._wishes, self._host.configuration
         if facts.connections:
             text = f"{len(facts.connections)} other connections, from {', '.join(sorted(set(facts.connections)))}"
-            raise BackupFailed(f"the database has {text}: stop every sora server of this database first")
+            step = "stop every sora server of this database first, and let a pooler close its idle connections"
+            raise BackupFailed(f"the database has {text}: {step}")
         if facts.tables and not facts.is_sora:
             raise BackupFailed(f"the schema {facts.schema!r} of the database has tables of another program")
-        if facts.accounts and wishes.is_rehearsal != facts.is_rehearsal and (wishes.is_rehearsal or is_loaded):
+        if facts.accounts and wishes.is_rehearsal != facts.is_rehearsal:
             kind = "a rehearsal" if facts.is_rehearsal else "no rehearsal"
             raise BackupFailed(f"the database has {facts.accounts} accounts, and is {kind}: use an empty database")
         if facts.accounts and not (wishes.replace or is_loaded):
@@ -206,6 +208,11 @@ class DatabaseRestore:
         backup, at = None if self._chosen is None else self._chosen.source, self._wishes.at
         if backup is not None and at is None and is_replacing and not self._wishes.is_rehearsal:
             return backup
+        now = datetime.fromtimestamp(self._host.reactor.seconds(), UTC)
+        if at is not None and now + _CLOCK_DIFFERENCE_MAX < at < LATEST and not (backup and backup.moment > now):
+            raise BackupFailed(
+                f"--at names a moment in the future: it is now {now:%Y-%m-%dT%H:%M} in UTC. Or use --at latest"
+            )
         listing = await list_journal(objects)
         if at is None or at == LATEST:
             state = await self._open_point_after(backup, objects, listing)
@@ -214,14 +221,20 @@ class DatabaseRestore:
         else:
             keys, until = await self._list_salt_keys(), at.timestamp()
             state = await JournalState.open(self._host, objects, listing, point.position, salt_keys=keys, until=until)
+            if any(one.position > point.position and one.moment <= until for one in listing.segments.values()):
+                self._host.tell(f"warning: the journal has a gap after {format_moment(point.moment)}")
         if backup is None and state is None:
             first = min((base.moment for base in listing.bases.values()), default=None)
             extent = "has no point" if first is None else f"begins at {format_moment(first)}"
             raise NoSuchPoint(f"the journal in the object store {extent}")
         if backup is None or state is None:
             return cast(SavedState, backup or state)
-        # The journal of another database takes the place of a backup only on request. Otherwise its mail is merged.
-        return state if state.moment > backup.moment and (at == LATEST or state.database == backup.database) else backup
+        if state.database != backup.database:
+            # The journal of another database takes the place of a backup only on request. Otherwise its mail is merged.
+            return state if at == LATEST and state.moment > backup.moment else backup
+        # A database that was replaced may have made a backup since.
+        is_later = state.point.position.number > backup.inventory.journal_number or state.moment > backup.moment
+        return state if is_later else backup
 
     async def _open_point_after(
         self, backup: ReadableBackup | None, objects: ObjectStore, listing: JournalListing
@@ -253,7 +266,7 @@ class DatabaseRestore:
                 self._host, objects, listing, position, salt_keys=keys, accepts_earlier=accepts_earlier
             )
         except JournalIncomplete as error:
-            raise JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
+            raise error if accepts_earlier else JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
 
     async def _list_salt_keys(self) -> list[bytes]:
         """Return the secrets of the backup and of the present database, from which the journal's key may be derived."""
@@ -283,7 +296,7 @@ class DatabaseRestore:
                     with closing(open_writer(host, host.make_site(store, host.read_bodies_in(self._stored)))) as writer:
                         await writer.write_everything()
 
-    async def _save_replaced_database(self) -> list[str]:
+    async def _save_replaced_database(self, source: SavedState) -> list[str]:
         """Store what only the database has that is about to be dropped. Returns a warning if it is too damaged."""
         host = self._host
         try:
@@ -297,11 +310,16 @@ class DatabaseRestore:
                 with closing(open_writer(host, site)) as writer:
                     if is_allowed(find_state(record), Activity.WRITE_JOURNAL):
                         await writer.write_everything()
+                        position = (await store.journal.read_record()).position
+                        if not isinstance(source, JournalState) or str(source.point.position) != position:
+                            # The later mail must not depend on older objects, which nothing has read yet.
+                            await store.journal.forget_base()
+                            await writer.write_everything()
                     elif not record.is_rehearsal:
-                        head = (await list_journal(site.objects)).head
-                        await writer.save_copy(0 if head is None else head.position.number)
+                        await writer.save_copy((await list_journal(site.objects)).head)
         except (SoraError, psycopg2.Error) as error:
-            if self._wishes.with_later_mail and isinstance(error, SoraError) and error.temporary:
+            is_temporary = isinstance(error, SoraError) and error.temporary
+            if self._wishes.with_later_mail and (is_temporary or not host.configuration.catalogue.enabled):
                 advice = "try again, or give it up with --without-later-mail"
                 raise BackupFailed(
                     f"the mail that only the present database has cannot be saved: {error}; {advice}"
@@ -323,7 +341,7 @@ class DatabaseRestore:
         host, chosen = self._host, self._chosen
         losses, not_restored = list(chosen.skipped if chosen and source is chosen.source else ()), []
         warnings = list(chosen.warnings) if chosen else []
-        later_changes = f"changes after {source.moment:%Y-%m-%d %H:%M:%S} UTC"
+        later_changes = f"changes after {format_moment(source.moment.timestamp())} UTC"
         async with host.open_store(self._settings) as store:
             # Their prepared statements and their caches are those of the replaced tables.
             await self._ask(database_dump.disconnect_servers)

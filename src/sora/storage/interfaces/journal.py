@@ -49,6 +49,9 @@ class JournalStore(Protocol):
     def measure_lag(self) -> "Deferred[float]":
         """Return the age in seconds of the oldest change that the journal could not restore; 0 if there is none."""
 
+    def list_disabled_triggers(self) -> "Deferred[list[str]]":
+        """Return the tables whose changes the journal misses, because somebody has disabled their triggers."""
+
     def list_unmerged_sources(self) -> "Deferred[list[str]]":
         """Return the states in the object store that may have mail which the database lacks."""
 

@@ -164,8 +164,6 @@ class PostgresStore(MailStore):
         self.stuck_items = PostgresStuckItems(*parts)
         self.leases = PostgresLeases(*parts)
         self.certificates = PostgresCertificates(*parts)
-        self.is_rehearsal = False
-        """Whether `restore --rehearse` has made the database."""
         self.user_directory: Any = None
         """The `UserDirectory` that stands behind the lookups of accounts, if one is configured."""
 

@@ -1,6 +1,8 @@
 """The commands with the object store of an earlier release, and how the journal replaces its catalogue."""
 
+import os
 import shutil
+import time
 from unittest import skipIf
 
 from sora.recovery.catalogue.remains import list_catalogue_names
@@ -76,6 +78,15 @@ class UpgradeTests(InstallationCase):
         await self.lose_database()
         await self.import_objects()
         self.assertEqual(await describe_accounts(self.store, self.objects), EXPECTED["accounts"])
+
+    async def test_catalogue_that_an_earlier_release_has_written_after_the_journal_is_merged(self) -> None:
+        await self.become_its_database()
+        await self.write_journal()
+        for path in (self.directory / "objects").rglob("*"):
+            os.utime(path, (time.time() + 3_600,) * 2)
+        await self.lose_database()
+        await self.import_objects()
+        self.assertGreater(len(await self.store.accounts.list_accounts()), 1)
 
     async def test_backup_from_before_the_journal_gets_its_later_mail_from_the_catalogue(self) -> None:
         await self.import_objects(only=frozenset({BOB}))

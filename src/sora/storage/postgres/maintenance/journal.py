@@ -8,12 +8,14 @@ wait for one is in `journal_watch`.
 
 import json
 from collections.abc import Collection
+from contextlib import suppress
 from datetime import datetime
 from typing import Any, Final
 
 import attrs
 
 from sora.aio import returns_deferred
+from sora.core.errors import Temporary
 from sora.core.events import EVERYONE_FEED_ID
 from sora.core.ids import AccountId, PermanentId
 from sora.storage.interfaces.journal import JournalRecord
@@ -57,12 +59,16 @@ SELECT coalesce(extract(epoch FROM now() - least((SELECT min(noted_at) FROM jour
                                                  CASE WHEN NOT {_HAS_BASE} THEN began_at END)), 0)::float8
   FROM {_ROWS}
 """)
+_DISABLED_TRIGGERS: Final = """
+SELECT DISTINCT relname::text FROM pg_trigger JOIN pg_class AS c ON c.oid = tgrelid
+ WHERE starts_with(tgname, 'journal_') AND tgenabled = 'D' AND relnamespace = current_schema()::regnamespace ORDER BY 1
+"""
 _HAS_NOTES: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes)")
 _HAS_ALL_NOTES: Final = (
     f"SELECT NOT EXISTS (SELECT unnest(%(names)s::text[]) EXCEPT SELECT {NOTE_NAME} FROM journal_notes)"
 )
 _IS_BASE_DUE: Final = SqlStatement(f"""
-SELECT NOT {_HAS_BASE} OR weight > base_weight AND now() - base_at > make_interval(secs =>
+SELECT NOT {_HAS_BASE} OR base_at > now() OR weight > base_weight AND now() - base_at > make_interval(secs =>
            CASE WHEN weight - base_weight > base_size THEN %(age_min)s::float8 ELSE %(age_max)s::float8 END)
   FROM {_ROWS}
 """)
@@ -76,6 +82,10 @@ _RECORD_CHECK: Final = f"""
 UPDATE journal_watch SET checked_by = {_COPY_NAME}, hold = %(hold)s
  WHERE (SELECT position FROM journal_position) IS NOT DISTINCT FROM %(position)s
 RETURNING CASE WHEN %(hold)s IS NOT NULL THEN {_ANNOUNCE} END
+"""
+_FORGET_CHECK: Final = """
+UPDATE journal_watch SET checked_by = NULL
+ WHERE greatest(alive_at, visited_at) < now() - make_interval(secs => %(pause)s)
 """
 _CLAIM_SIGN_OF_LIFE: Final = SqlStatement("""
 INSERT INTO journal_watch AS w (alive_at, visited_at) VALUES (now(), CASE WHEN %(writes)s::boolean THEN now() END)
@@ -140,7 +150,8 @@ WITH noted AS (
 SELECT coalesce(json_object_agg(permanent_id, uids), '{}')::text
   FROM (SELECT account_id, json_object_agg(mailbox, uid) AS uids FROM known GROUP BY 1) AS by_account
   JOIN accounts ON id = account_id
- WHERE id > 0 AND (%(is_recorded)s OR id NOT IN (SELECT unnest(key1) FROM journal_notes WHERE relation = 'accounts'))
+ WHERE id > 0 AND (%(is_recorded)s OR NOT EXISTS (
+           SELECT FROM journal_notes WHERE relation = 'accounts' AND id = ANY (key1) AND noted_at <= created_at))
 """
 _LIST_UNMERGED: Final = "SELECT source, known::text, is_reviewed, is_declined FROM unmerged_states ORDER BY is_reviewed"
 _SAVE_UNMERGED: Final = """
@@ -197,10 +208,16 @@ class UnmergedState:
 class PostgresJournal(SqlStore):
     """`storage.interfaces.journal.JournalStore` on PostgreSQL, with the further methods that only recovery uses."""
 
+    is_rehearsal: bool | None = None
+    """Whether this process has opened the object store for a rehearsal; None if it does not matter."""
+
     @returns_deferred
     async def read_record(self) -> JournalRecord:
         [row] = await self._database.fetch(_RECORD)
         values = dict(zip(attrs.fields_dict(JournalRecord), row, strict=True))
+        if self.is_rehearsal not in (None, values["is_rehearsal"]):
+            # A restore has replaced the database under this process, whose object store is now the wrong one.
+            values |= {"is_rehearsal": True, "is_unfinished": True}
         return JournalRecord(**values | {"attempts": tuple(values["attempts"])})
 
     @returns_deferred
@@ -221,6 +238,20 @@ class PostgresJournal(SqlStore):
         statements = [_WITHOUT_WAITING, _ADD_WATCH, _RECORD_CHECK, *[_REQUEST_CELL_COMPARISON] * bool(hold)]
         await self._change(";".join(statements), hold=hold, position=compared.position)
 
+    async def forget_check(self, *, after_pause: float) -> None:
+        """Make the database unchecked if no node has run for some seconds, in which it may have been replaced."""
+        # A read-only database is compared again after each new connection.
+        with suppress(Temporary):
+            await self._change(f"{_WITHOUT_WAITING}; {_FORGET_CHECK}", pause=after_pause)
+
+    async def record_rival(self) -> None:
+        """Record that another database was seen in use while this one had its present position."""
+        await self._change("UPDATE journal_watch SET rival_position = (SELECT position FROM journal_position)")
+
+    async def has_seen_rival(self) -> bool:
+        """Return whether `record_rival` was called at the present position."""
+        return bool(await self._read_value(f"SELECT rival_position = position FROM {_ROWS}"))
+
     async def claim_sign_of_life(self, period: float, *, writes_journal: bool) -> bool:
         """Return True to one caller in each `period` of seconds."""
         return await self._change(_CLAIM_SIGN_OF_LIFE, period=float(period), writes=writes_journal)
@@ -237,6 +268,10 @@ class PostgresJournal(SqlStore):
         """Return whether bodies wait for their upload. A segment would contain them."""
         return bool(await self._read_value("SELECT EXISTS (SELECT FROM staged_bodies)"))
 
+    @returns_deferred
+    async def list_disabled_triggers(self) -> list[str]:
+        return [table for (table,) in await self._database.fetch(_DISABLED_TRIGGERS)]
+
     async def has_all_notes(self, names: Collection[str]) -> bool:
         """Return whether the database has the changes with some names of `NOTE_NAME`, and no segment of them yet."""
         return bool(await self._read_value(_HAS_ALL_NOTES, names=list(names)))
@@ -252,6 +287,10 @@ class PostgresJournal(SqlStore):
     async def record_base(self, timeline: str, *, size: int, weight: int) -> None:
         """Record a base of `size` octets, which was made when the segments of the database had reached `weight`."""
         await self._change(f"{_ADD_WATCH}; {_RECORD_BASE}", timeline=timeline, size=size, weight=weight)
+
+    async def forget_base(self) -> None:
+        """Make a base due at once, and a segment before it, because no position has two bases."""
+        await self._change("UPDATE journal_watch SET base_timeline = NULL; INSERT INTO journal_notes VALUES ('base')")
 
     async def add_barrier(self, name: str) -> None:
         """Add a note without rows, if there are any notes. It goes when all earlier changes are in the journal."""

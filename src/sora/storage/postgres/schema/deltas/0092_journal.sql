@@ -13,6 +13,8 @@ CREATE TABLE journal_notes (
 -- Compressing the keys of 1,000 messages takes five times as long as deleting these.
 ALTER TABLE journal_notes ALTER key1 SET STORAGE EXTERNAL, ALTER key2 SET STORAGE EXTERNAL, ALTER key3 SET STORAGE EXTERNAL,
                           ALTER others SET STORAGE EXTERNAL;
+-- In a database that publishes all tables, PostgreSQL would otherwise refuse to delete notes.
+ALTER TABLE journal_notes REPLICA IDENTITY FULL;
 COMMENT ON TABLE journal_notes IS
     'The keys of the rows that one statement has changed, until a segment has these rows. Keys of integers are in key1 '
     'to key3, all others in `others`. `cut` is the number of the first segment that was made of the note.';
@@ -37,6 +39,7 @@ CREATE TABLE journal_watch (
     is_single        boolean PRIMARY KEY DEFAULT true CHECK (is_single),
     checked_by       text,
     hold             text,
+    rival_position   text,
     restored_moment  double precision,
     alive_at         timestamptz,
     visited_at       timestamptz,
@@ -46,8 +49,9 @@ CREATE TABLE journal_watch (
     base_weight      bigint
 );
 COMMENT ON TABLE journal_watch IS
-    'The copy of the database that was last compared with the journal, why it waits for the operator, the last sign of '
-    'life, the last round of a node that writes the journal, and the newest base.';
+    'The copy of the database that was last compared with the journal, why it waits for the operator, its position when '
+    'it saw another database in use, the last sign of life, the last round of a node that writes the journal, and the '
+    'newest base.';
 
 CREATE TABLE unmerged_states (
     source       text COLLATE "C" PRIMARY KEY,
