@@ -130,7 +130,10 @@ def run_in_reactor(main: Callable[[Any], "Work[T]"]) -> T:
 
     reactor.addSystemEventTrigger("before", "shutdown", stop)
     reactor.callWhenRunning(begin)
-    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM)}
+    handlers = {number: signal.getsignal(number) for number in (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)}
+    if handlers[signal.SIGHUP] == signal.SIG_DFL:
+        # A closed terminal must not leave a temporary PostgreSQL running.
+        signal.signal(signal.SIGHUP, lambda *_: signal.raise_signal(signal.SIGTERM))
     reactor.run()
     # The reactor leaves its handlers installed, so that the rest of the command could not be interrupted.
     for number, handler in handlers.items():

@@ -18,6 +18,7 @@ from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import Activity, DatabaseState
 from sora.servers.admin_api.health import _check_journal
 from sora.storage.postgres.maintenance.journal import UnmergedState
+from tests.integration import warm
 from tests.integration.recovery.installation import ANN, RESTART_POSTGRESQL, InstallationCase
 
 DISCARD = ("check", "--repair", "--discard-orphans")
@@ -140,6 +141,10 @@ class RehearsalTests(InstallationCase):
         self.settings += CLUSTER
         with self.assertRaisesRegex(ConfigurationInvalid, r"remove \[cluster\]"):
             await open_for_administration(self.configuration, reactor)
+
+    def test_rehearsal_needs_a_configuration_of_its_own(self) -> None:
+        done = warm.run("sora-admin", "restore", "--rehearse", expect=2)
+        self.assertIn("its own --config", done.stderr)
 
     async def test_rehearsal_does_not_become_the_writer(self) -> None:
         await self.lose_database()

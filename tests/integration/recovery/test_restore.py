@@ -254,6 +254,13 @@ class ReplacedDatabaseGuardTests(InstallationCase):
         await self.restore(replace=True)
         self.assert_mail("ann inbox old", "ann inbox later")
 
+    async def test_dropped_table_does_not_become_part_of_the_last_point(self) -> None:
+        self.sql("DROP TABLE messages CASCADE")
+        with self.assertRaisesRegex(BackupFailed, "lacks the table messages"):
+            await self.write_journal()
+        await self.restore(replace=True, at=LATEST)
+        self.assert_mail("ann inbox old")
+
     async def test_moment_in_the_future_is_refused(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "in the future: it is now"):
             await self.restore(replace=True, at=await self.write_journal() + timedelta(hours=1))

@@ -125,7 +125,9 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
     async with host.open_store(settings) as store:
         listing = await find_point_to_load(store, host.read_bodies_in(host.open_stored_objects()), options)
     loaded = None
-    if listing is not None:
+    if listing is not None and options.dry_run:
+        host.tell("without --dry-run, the whole database returns from the journal, with more than is counted here")
+    elif listing is not None:
         loaded = await DatabaseRestore(host, None, RestoreWishes()).import_journal(settings, listing, options)
         if options.owner is None:
             async with host.open_store(settings) as store:
@@ -136,6 +138,8 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
     host.cells = storage.cells
     await record_command(storage.store)
     total = await import_objects(host, host.make_site(storage.store, storage.objects), options)
+    if listing is not None and options.dry_run:
+        total.not_restored = []
     return total if loaded is None else attrs.evolve(loaded, recovered=total.recovered)
 
 

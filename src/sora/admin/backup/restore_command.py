@@ -347,6 +347,8 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
     uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
     configuration = request.invocation.load_configuration()
     state = configuration.embedded.state
+    if is_rehearsal and request.invocation.state is None and request.invocation.find_config() in (None, HOST_FILE):
+        raise click.UsageError("a rehearsal must not take the place of the real server: give it its own --config")
 
     async def work(backups: _OpenBackups) -> "tuple[Backup | None, BackupRestoreResult]":
         from sora.recovery.backup.repository import BackupFailed
@@ -385,7 +387,7 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
     if result.point is not None:
         what = f"the database of {format_moment(result.point.timestamp())} UTC"
     text = f"{what} is restored" + f" into {state}" * uses_defaults + " as a rehearsal" * is_rehearsal
-    _report_restore(request, backup, result, text, ": start the server")
+    _report_restore(request, backup, result, text, "" if configuration.cells else ": start the server")
 
 
 def _extract_files(request: _RestoreRequest, folder: Path) -> None:

@@ -24,7 +24,8 @@ async def find_membership(
         raise ConfigurationInvalid([f"the database of the pool {selected} is the cell {name}"])
     if selected or configuration.uses_mail_storage():
         database = f"the database of {selected}" if selected else "the database"
-        raise ConfigurationInvalid([f"{database} is no cell yet: run `sora-admin cells init` or `cells add` first"])
+        step = "run `sora-admin cells init` or `cells add` first, or `restore --at latest` for a lost cell"
+        raise ConfigurationInvalid([f"{database} is no cell yet: {step}"])
     return None
 
 

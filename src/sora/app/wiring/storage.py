@@ -446,6 +446,7 @@ class CellStores:
             schema = await read_schema_status(settings, reactor)
             if schema.missing or schema.needed > schema.newest:
                 advice = f"run `sora-admin migrate up --cell {name}`" if schema.missing else "upgrade this host"
+                advice += "" if schema.version else ", or `restore --at latest` on its host if its database was lost"
                 text = f"the cell {name} has schema {schema.version}, and this program has {schema.newest}: {advice}"
                 raise ConfigurationInvalid([text])
             # The nodes of the cell decide whether its settings are safe.

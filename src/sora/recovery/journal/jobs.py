@@ -159,7 +159,7 @@ class WriterWatch(BackgroundWorker):
         self._keep = keep
         self._period = self._interval * _ROUNDS_IN_PERIOD
         self._next_cleanup = reactor.seconds() + self._period
-        self._reported_hold: str | None = None
+        self._reported_text: str | None = None
         self._writer_copy: str | None = None
         """The copy of the database that this process has last known as the writer."""
         self._examined_position: str | None = None
@@ -206,10 +206,12 @@ class WriterWatch(BackgroundWorker):
             log.warn("too many changes wait for the journal, which will begin again with a base", event="uncatalogued")
 
     def _report_state(self, record: JournalRecord) -> None:
-        hold = explain_state(record) if find_state(record) is DatabaseState.WAITING else None
-        if hold is not None and hold != self._reported_hold:
-            log.error("the database waits for the operator: {why}", event="database-set-back", why=hold)
-        self._reported_hold = hold
+        state, text = find_state(record), explain_state(record)
+        if text != self._reported_text and state is DatabaseState.WAITING:
+            log.error("the database waits for the operator: {why}", event="database-set-back", why=text)
+        if text != self._reported_text and state is DatabaseState.REHEARSAL:
+            log.warn("this server is a rehearsal, and the mail that it takes is not kept", event="rehearsal")
+        self._reported_text = text
 
     async def _continue_after_fail_over(self, record: JournalRecord) -> bool:
         """Take the journal over if the database lacks only a few segments with mail, and no other one is in use.

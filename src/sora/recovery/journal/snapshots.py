@@ -214,6 +214,8 @@ class SnapshotReader:
         except (psycopg2.DataError, errors.DataCorrupted, errors.IndexCorrupted, psycopg2.ProgrammingError) as error:
             raise BackupFailed(f"the database is damaged, or refuses the journal: {str(error).strip()}") from None
         except (psycopg2.Error, BackupFailed) as error:
+            if isinstance(error, BackupFailed) and self._connection is not None:
+                raise
             raise DatabaseUnavailable(f"the journal cannot read the database: {str(error).strip()}") from None
 
     def _take_snapshot(self, cursor: Any) -> _Snapshot:
@@ -223,6 +225,10 @@ class SnapshotReader:
         snapshot = self._snapshot = _Snapshot(*facts, journal_tables.read_recorded_tables(cursor.fetchall()))  # type: ignore[call-arg]
         if snapshot.version > load_deltas()[-1].version:
             raise Busy("the database has a newer schema, so only upgraded nodes write the journal")
+        missing = journal_tables.RECORDED - {table.name for table in snapshot.tables}
+        if missing and snapshot.version == load_deltas()[-1].version:
+            # A new base would make the damage the last point.
+            raise BackupFailed(f"the database is damaged: it lacks the table {', '.join(sorted(missing))}")
         return snapshot
 
     def _copy_table(self, cursor: Any, sink: _BlockSink, table: RecordedTable, rows: str) -> int:

@@ -30,7 +30,7 @@ async def find_point_to_load(
     store: PostgresStore, objects: ObjectStore, options: RebuildOptions
 ) -> JournalListing | None:
     """Return the journal if its last point should replace the database, which has no accounts; otherwise None."""
-    if options.only or options.dry_run or await store.accounts.list_accounts(limit=1):
+    if options.only or await store.accounts.list_accounts(limit=1):
         return None
     record = await store.journal.read_record()
     listing = await list_journal(objects)

@@ -73,7 +73,7 @@ async def require_no_writer(host: RestoreHost, objects: ObjectStore) -> None:
     """Raise `BackupFailed` if a server gives signs of life in an object store."""
 
     def tell(seconds: float) -> None:
-        host.tell(f"the last server of this object store has not stopped cleanly: watching it for {seconds:.0f} s")
+        host.tell(f"a server of this object store runs, or has not stopped cleanly: watching for {seconds:.0f} s")
 
     try:
         is_alive = await fence.is_writer_alive(objects, host.reactor, tell)

@@ -240,6 +240,11 @@ class DatabaseRestore:
         self, backup: ReadableBackup | None, objects: ObjectStore, listing: JournalListing
     ) -> JournalState | None:
         """Return the last point of the journal; None if the backup has all that the journal has."""
+        if listing.head is None and backup is not None and backup.inventory.journal_number:
+            self._host.tell(
+                "warning: the object store has no journal, so all changes after the backup are missing. Unless it was"
+                " lost, correct `[s3]` or `storage.objects`, and run `restore --replace --at latest` before the start"
+            )
         if listing.head is None or (
             backup is not None and listing.head.position.number <= backup.inventory.journal_number
         ):
