@@ -2,6 +2,7 @@
 
 import contextlib
 import signal
+from functools import partial
 from typing import Any
 
 from twisted.internet import reactor
@@ -130,11 +131,12 @@ class FailoverTests(DatabaseFaultCase):
 
     # Covers P3 of docs/develop/test-cases.md.
     async def test_database_failover_does_not_reuse_the_uids_of_lost_messages(self) -> None:
+        ask = partial(self.primary.execute, self.settings.name)
         await self.start_server()
         self.assertEqual(await self.deliver(message("known to both")), 250)
         session = await self.open_imap()
         # A standby that lacks the beginning of the journal would wait for the operator.
-        await self.until(lambda: self.sql("SELECT FROM journal_watch WHERE base_at IS NOT NULL") == [()])
+        await self.until(lambda: ask("SELECT FROM journal_watch WHERE base_at IS NOT NULL") == [()])
         await in_thread(self.standby.halt)
         self.primary.execute("postgres", "ALTER SYSTEM SET synchronous_standby_names = ''")
         self.primary.execute("postgres", "SELECT pg_reload_conf()")
@@ -142,7 +144,7 @@ class FailoverTests(DatabaseFaultCase):
             self.assertEqual(await self.deliver(message(f"lost {number}")), 250)
         await self.check_session(session, [1, 2, 3])
         # The journal gets ahead of the standby.
-        await self.until(lambda: not self.sql("SELECT FROM journal_notes WHERE relation = 'messages'"), 30.0)
+        await self.until(lambda: not ask("SELECT FROM journal_notes WHERE relation = 'messages'"), 30.0)
         await in_thread(self.primary.halt, signal.SIGKILL)
         await in_thread(self.standby.start)
         await in_thread(self.standby.promote)

@@ -38,6 +38,7 @@ from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 from sora.recovery.states import DatabaseState, find_state
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
+from sora.storage.postgres.sql_store import StoragePolicy
 from sora.storage.postgres.store import PostgresStore
 from tests.contract.mail import message, new_message
 from tests.integration import warm
@@ -142,7 +143,8 @@ class InstallationCase(unittest.TestCase):
         return name
 
     async def open_store(self, name: str) -> PostgresStore:
-        store = PostgresStore(server().settings(name), reactor)
+        # The audit trail writes a second after a deletion, which would leave notes at any point of a test.
+        store = PostgresStore(server().settings(name), reactor, policy=StoragePolicy(audit_mail=False))
         self.addCleanup(lambda: Deferred.fromCoroutine(store.stop()))
         await store.start()
         return store

@@ -131,7 +131,9 @@ class CopyTests(FenceCase):
         await self.assert_state(DatabaseState.WAITING)
 
     async def test_running_server_holds_mail_as_soon_as_it_connects_to_an_old_copy(self) -> None:
-        await self.start_gate()
+        gate = await self.start_gate()
+        self.patch(gate.lookup, "find_cached_recipient", lambda _: "cached")
+        self.assertEqual(gate.find_cached_recipient(ANN), "cached")
         [(position,)] = self.sql("SELECT position FROM journal_position")
         await self.deliver("later")
         await self.write_journal()

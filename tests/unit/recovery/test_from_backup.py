@@ -24,6 +24,7 @@ class ChooseBackupTests(MemoryBackupCase):
     def make_restore(self, chosen: ChosenBackup, cell: str = "", *, replace: bool = False) -> DatabaseRestore:
         """Return a restore on a host that has selected a cell, or none."""
         self.patch(whole_database, "pin_primary", mock.AsyncMock())
+        self.patch(whole_database, "require_no_writer", mock.AsyncMock())
         host = mock.Mock(configuration=Configuration(selected_cell=cell), reactor=self.reactor)
         host.start_database = mock.AsyncMock()
         restore = DatabaseRestore(host, chosen, RestoreWishes(replace=replace))

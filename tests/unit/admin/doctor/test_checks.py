@@ -234,7 +234,7 @@ class MailTests(DoctorTestCase):
 
     def test_doctor_reports_that_mail_waits_while_the_object_store_cannot_rule_out_a_restore(self) -> None:
         self.patch(type(self.storage), "compare_with_journal", lambda _: fail(ObjectStoreUnavailable("no answer")))
-        self.assertEqual(self.examine("journal"), [])
+        self.assertIn("cannot be compared", self.examine("journal")[0].text)
         self.storage.store.journal.record = JournalRecord(is_checked=False)
         (finding,) = self.examine("journal")
         self.assertEqual((finding.text.startswith("all mail waits"), finding.next_step), (True, "no answer"))

@@ -20,7 +20,7 @@ class DatabaseHealthTests(unittest.SynchronousTestCase):
         self.clock = Clock()
 
     def probe_database(self, answer: "Deferred[Any]", *, needs_standby: bool = False) -> "Deferred[str]":
-        database: Any = SimpleNamespace(commit_probe=lambda: answer, needs_standby=needs_standby)
+        database: Any = SimpleNamespace(commit_probe=lambda _: answer, needs_standby=needs_standby)
         return start(health.check_database(database, self.clock))
 
     def test_read_only_database_fails_the_readiness_check(self) -> None:
@@ -33,7 +33,10 @@ class DatabaseHealthTests(unittest.SynchronousTestCase):
         self.assertEqual(self.successResultOf(reason), "the database or its synchronous standby does not answer")
 
     def test_health_check_passes_if_the_database_responds(self) -> None:
-        self.assertEqual(self.successResultOf(self.probe_database(succeed([(1,)]))), "")
+        self.assertEqual(self.successResultOf(self.probe_database(succeed(False))), "")
+
+    def test_database_that_waits_for_its_operator_is_not_ready(self) -> None:
+        self.assertIn("import-s3", self.successResultOf(self.probe_database(succeed(True))))
 
     def test_failed_health_check_does_not_reveal_the_host_name_of_the_database(self) -> None:
         away = self.probe_database(fail(DatabaseUnavailable("db1.example.org: connection refused")))
@@ -95,10 +98,10 @@ class WorkerTests(unittest.SynchronousTestCase):
         self.patch(
             child.roles,
             "storage",
-            SimpleNamespace(store=SimpleNamespace(database=SimpleNamespace(commit_probe=lambda: answer))),
+            SimpleNamespace(store=SimpleNamespace(database=SimpleNamespace(commit_probe=lambda _: answer))),
         )
         child.handle_message(process_channel.REQUEST, asked)
-        answer.callback([(1,)])
+        answer.callback(False)
         self.assertEqual(
             [(word, json.loads(content)) for word, content in told],
             [
