@@ -73,7 +73,8 @@ def _sync_cells(world: World, cell: str) -> None:
 def back_up(world: World) -> None:
     for cell in world.settings.cells:
         wait_for_none(world, cell, "outbox WHERE failed_at IS NULL", "mail does not leave the queue")
-        _run_perhaps_twice(world, "backup", cell)
+        # The database remembers a place that was lost.
+        _run_perhaps_twice(world, "backup" + " --new-place" * (cell not in world.backups), cell)
         world.backups[cell] = copy.deepcopy(world.model)
 
 
