@@ -8,10 +8,13 @@ from sora.core.errors import AccountMoved, AddressPassesOn, ConfigurationInvalid
 from sora.mail.delivery.recipient_lookup import resolve_recipients
 from sora.mail.filing_decision import DeliveryTarget
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
-from sora.recovery.restore import temporary_database
+from sora.recovery.restore import merge, temporary_database
 from sora.recovery.restore.from_object_store import import_objects
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.cells.own_cell import OwnCell
+from sora.storage.postgres.store import PostgresStore
+from sora import aio
+from twisted.internet import reactor
 from sora.storage.postgres.moves.copier import RowCopier
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message
@@ -138,6 +141,15 @@ class MovedAccountTests(CellCase):
 
         await self.one.accounts.set_status(self.account, AccountStatus.DELETED)
         await self.move_with_step(RowCopier, "copy_round", release)
+
+    async def test_rows_that_a_move_has_left_do_not_keep_a_later_address_from_its_account(self) -> None:
+        # A restore opens the database without the cell directory.
+        store = PostgresStore(self.one.pool.settings, reactor)
+        self.addCleanup(lambda: aio.start(store.stop()))
+        await store.start()
+        self.assertIsNotNone(await merge._find_holder(store, ADDRESS))
+        await self.move("two")
+        self.assertIsNone(await merge._find_holder(store, ADDRESS))
 
     async def test_rows_that_a_move_has_left_are_not_marked_and_so_do_not_stop_a_restore(self) -> None:
         await self.move("two")

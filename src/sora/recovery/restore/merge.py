@@ -294,7 +294,9 @@ async def _find_person(store: PostgresStore, account: AccountRow) -> str | None:
 
 
 async def _find_holder(store: PostgresStore, address: str) -> AccountRow | None:
+    """Return the account that has an address. The rows that a move has left behind do not count."""
     try:
-        return await store.accounts.read_account(address)
+        holder = await store.accounts.read_account(address)
     except (NoSuchAccount, AccountElsewhere):
         return None
+    return None if await OwnCell(store.database).has_left_rows(holder.permanent_id) else holder
