@@ -108,7 +108,7 @@ def store_letter(world: World) -> None:
     message = letters.write_letter(number)
     if door == "IMAP":
         with world.open_imap(person) as client:
-            world.run_imap(person, client, f"APPEND {mailbox}", message)
+            world.run_imap(person, client, f'APPEND "{mailbox}"', message)
     elif door == "JMAP":
         jmap = world.open_jmap(person)
         blob = jmap.fetch("POST", f"/jmap/upload/{jmap.account}", message)["blobId"]
@@ -179,7 +179,7 @@ def move_or_copy_letter(world: World) -> None:
         world.chance(60),
     )
     if door == "IMAP":
-        _run_on_letter(world, person, source, number, f"UID {'MOVE' if moves else 'COPY'} {{}} {target}")
+        _run_on_letter(world, person, source, number, f"UID {'MOVE' if moves else 'COPY'} {{}} " + f'"{target}"')
     elif door == "JMAP":
         jmap, key = _find_email(world, person, number)
         ids = {jmap.list_mailboxes()[name]["id"]: True for name in ([target] if moves else [source, target])}
@@ -291,7 +291,7 @@ def rename_mailbox(world: World) -> None:
     new, door = world.pick(set(_FOLDERS) - set(person.mail.mailboxes)), world.pick(("IMAP", "user API", "operator"))
     if door == "IMAP":
         with world.open_imap(person) as client:
-            world.run_imap(person, client, f"RENAME {old} {new}")
+            world.run_imap(person, client, f'RENAME "{old}" {new}')
     elif door == "user API":
         world.call_user_api(person, "POST /mailboxes/{mailbox}/rename", mailbox=old, name=new)
     else:
@@ -310,7 +310,7 @@ def delete_mailbox(world: World) -> None:
     )
     if door == "IMAP":
         with world.open_imap(person) as client:
-            world.run_imap(person, client, f"DELETE {name}")
+            world.run_imap(person, client, f'DELETE "{name}"')
     elif door == "user API":
         world.call_user_api(person, "DELETE /mailboxes/{mailbox}", mailbox=name)
     else:

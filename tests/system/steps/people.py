@@ -477,7 +477,7 @@ def change_right(world: World) -> None:
             world.run_imap(
                 owner,
                 client,
-                f"DELETEACL {name} {reader.address}" if is_revoked else f"SETACL {name} {reader.address} lr",
+                f'DELETEACL "{name}" {reader.address}' if is_revoked else f'SETACL "{name}" {reader.address} lr',
             )
     elif is_revoked:
         command = "acl revoke --email {email} --mailbox {mailbox} --identifier {identifier}"
