@@ -261,6 +261,11 @@ class ReplacedDatabaseGuardTests(InstallationCase):
         await self.restore(replace=True, at=LATEST)
         self.assert_mail("ann inbox old")
 
+    async def test_latest_point_has_the_changes_that_only_the_replaced_database_had(self) -> None:
+        await self.expunge("old")
+        await self.restore(replace=True, at=LATEST)
+        self.assert_mail()
+
     async def test_moment_in_the_future_is_refused(self) -> None:
         with self.assertRaisesRegex(BackupFailed, "in the future: it is now"):
             await self.restore(replace=True, at=await self.write_journal() + timedelta(hours=1))
