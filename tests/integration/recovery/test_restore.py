@@ -225,15 +225,16 @@ class ReplacedDatabaseTests(InstallationCase):
         self.assert_mail("ann inbox new", "ann inbox old")
 
     @long
-    async def test_damaged_database_is_replaced_only_on_request_and_gets_what_the_journal_has(self) -> None:
+    async def test_damaged_database_gets_what_the_journal_has_and_without_a_journal_needs_consent(self) -> None:
         await self.back_up()
         await self.deliver("later")
         await self.write_journal()
         self.sql("DROP TABLE journal_notes")
+        settings, self.settings = self.settings, f"{self.settings}[catalogue]\nenabled = false\n"
         with self.assertRaisesRegex(BackupFailed, "(?s)cannot be saved.*--without-later-mail"):
             await self.restore(replace=True)
-        self.assertIn("cannot be read", (await self.restore(replace=True, with_later_mail=False)).warnings[0])
-        await self.import_objects()
+        self.settings = settings
+        self.assertIn("cannot be read", (await self.restore(replace=True)).warnings[0])
         self.assert_mail("ann inbox old", "ann inbox later")
 
     async def test_restore_changes_nothing_while_the_object_store_takes_no_segment(self) -> None:
