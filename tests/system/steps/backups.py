@@ -517,7 +517,8 @@ def restore_beside_running_server(world: World) -> None:
     if world.chance(30):
         expect_refusal("restore --replace --at latest", cell, "stop every sora server")
     else:
-        command = world.pick(("restore", "import-s3"))
+        restore = "restore" if world.installation.has_backups(cell) else "restore --at latest"
+        command = world.pick((restore, "import-s3"))
         _use_spare_host(world, cell, partial(expect_refusal, command, SPARE, "Stop that server first"))
 
 
