@@ -19,7 +19,12 @@ start_server() {
     # Reading the log is much cheaper than asking again and again.
     wait_for grep -qE 'listening on|cannot start|^sora: ' "/var/log/$1.log"
     if grep -E 'cannot start|^sora: ' "/var/log/$1.log"; then return 1; fi
-    wait_for sora-admin health --config "$2"
+    wait_for has_started "$2"
+}
+
+# For systemd, a server has also started while its database waits for the operator.
+has_started() {
+    grep -E '^ok|the database waits for' <<< "$(sora-admin health --config "$1" 2>&1)"
 }
 
 stop_server() {
