@@ -2,6 +2,9 @@
 
 from unittest import mock, skipIf
 
+from twisted.internet import reactor
+
+from sora import aio
 from sora.admin.backup.command_host import CommandHost
 from sora.app.wiring.closers import Closers
 from sora.core.errors import AccountMoved, AddressPassesOn, ConfigurationInvalid, Impossible
@@ -12,10 +15,8 @@ from sora.recovery.restore import merge, temporary_database
 from sora.recovery.restore.from_object_store import import_objects
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.postgres.cells.own_cell import OwnCell
-from sora.storage.postgres.store import PostgresStore
-from sora import aio
-from twisted.internet import reactor
 from sora.storage.postgres.moves.copier import RowCopier
+from sora.storage.postgres.store import PostgresStore
 from tests.contract.base import ADDRESS, FIRST, HASH
 from tests.contract.mail import message, new_message
 from tests.faults.environment import SKIP_LONG
