@@ -210,7 +210,9 @@ class WriterWatch(BackgroundWorker):
         if text != self._reported_text and state is DatabaseState.WAITING:
             log.error("the database waits for the operator: {why}", event="database-set-back", why=text)
         if text != self._reported_text and state is DatabaseState.REHEARSAL:
-            log.warn("this server is a rehearsal, and the mail that it takes is not kept", event="rehearsal")
+            log.warn(
+                "this server is a rehearsal, and the mail that it takes is not kept", event="database-is-rehearsal"
+            )
         self._reported_text = text
 
     async def _continue_after_fail_over(self, record: JournalRecord) -> bool:
