@@ -2,9 +2,11 @@
 
 # ruff: noqa: S608  the pieces are constants, ids, and names from PostgreSQL's catalog
 
+import contextlib
 from typing import Any
 from unittest import mock, skipIf
 
+from psycopg2.errors import LockNotAvailable
 from twisted.internet import reactor
 from twisted.internet.defer import Deferred, fail, succeed
 
@@ -180,6 +182,19 @@ class FailureTests(JournalCase):
         await self.expunge("lost with the answer")
         await self.assert_journal_is_exact()
         self.assertEqual(await self.count_timelines(), 1)
+
+    async def test_row_is_recorded_although_it_moves_to_the_table_of_its_day_meanwhile(self) -> None:
+        self.sql(LOG_DELIVERIES.format(at="now() + interval '5 days'"))
+        take_snapshot = snapshots.SnapshotReader._take_snapshot
+
+        def take_and_move(reader: Any, cursor: Any) -> Any:
+            snapshot = take_snapshot(reader, cursor)
+            with contextlib.suppress(LockNotAvailable):
+                self.sql("SELECT keep_days('deliveries', 86400, 6)")
+            return snapshot
+
+        self.patch(snapshots.SnapshotReader, "_take_snapshot", take_and_move)
+        await self.assert_journal_is_exact()
 
     async def test_stored_segment_is_not_forgotten_however_many_later_ones_fail(self) -> None:
         self.patch(snapshots, "_RECENT_ATTEMPTS", 1)

@@ -52,6 +52,8 @@ SET TRANSACTION ISOLATION LEVEL REPEATABLE READ;
 SET LOCAL lock_timeout = '5s'; SET LOCAL jit = off; SET LOCAL idle_in_transaction_session_timeout = '{patience}'
 """
 _LOCK: Final = "LOCK journal_position IN EXCLUSIVE MODE"
+# A partition that is attached after the snapshot would hide the rows that have moved into it.
+_LOCK_DAILY_TABLES: Final = f"LOCK {', '.join(DAILY_TABLES)} IN ACCESS SHARE MODE"
 _FACTS: Final = """
 SELECT extract(epoch FROM now())::float8, (SELECT max(version) FROM schema_version),
        (SELECT max(version) FROM schema_functions), (SELECT encode(value, 'hex') FROM keys WHERE name = 'catalogue'),
@@ -267,7 +269,7 @@ class SnapshotReader:
     def read_segment(self, stored_attempts: list[str]) -> tuple[SegmentName, ReadEntry] | None:
         """Return the next segment, which the database then has as its last attempt; None if nothing has changed."""
         with self._use_connection() as cursor:
-            cursor.execute(f"{_BEGIN.format(patience='2min')}; {_LOCK}")
+            cursor.execute(f"{_BEGIN.format(patience='2min')}; {_LOCK_DAILY_TABLES}; {_LOCK}")
             snapshot = self._take_snapshot(cursor)
             if not (snapshot.noted or snapshot.needs_timeline):
                 self._connection.rollback()
