@@ -33,7 +33,7 @@ class DatabaseState(Enum):
 
 
 class Activity(Enum):
-    """What a state allows or forbids."""
+    """A kind of work that a state of the database allows or forbids."""
 
     USE_ADDRESSES = auto()
     """Deliver or send mail, change an account, or sign in with a token or certificate that only names an address."""

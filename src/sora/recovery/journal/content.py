@@ -33,7 +33,7 @@ _LEVEL: Final = -3
 
 
 class BlockKind(Enum):
-    """What a block has."""
+    """The kind of data in a block."""
 
     HEADER = "header"
     KEYS = "keys"
@@ -42,7 +42,7 @@ class BlockKind(Enum):
     SEALED = "sealed"
     """Encrypted rows of a secret table."""
     CLEAR = "clear"
-    """What is left of these rows without their secrets."""
+    """The rows of a secret table, with their secrets removed."""
     SIGNATURE = "signature"
     """A keyed hash of all earlier blocks. Without it, whoever can write to the object store could change any right."""
 

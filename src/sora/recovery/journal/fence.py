@@ -151,7 +151,7 @@ class JournalFence:
         from sora.recovery.catalogue.remains import list_earlier_catalogues, read_mark
 
         journal = self.store.journal
-        name = (await journal.read_catalogue_state())["name"]
+        name = await journal.read_database_name()
         mark = await read_mark(self.objects, name)
         # A node of the earlier release raises the mark in the database first.
         state = await journal.read_catalogue_state()

@@ -294,7 +294,7 @@ class WriterWatch(BackgroundWorker):
         await expire_journal(self._objects, listing, before=before, kept=kept, is_abandoned=is_abandoned)
         # A database without mail may be waiting for `import-s3`.
         if len(kept) == len(sources) and not is_abandoned and await self._journal.has_had_mail():
-            own, names = (await self._journal.read_catalogue_state())["name"], await list_catalogue_names(self._objects)
+            own, names = await self._journal.read_database_name(), await list_catalogue_names(self._objects)
             await remove_catalogues(self._objects, [name for name in names if name == own])
             if set(names) <= {own}:
                 await self._remove_labels()

@@ -134,8 +134,8 @@ class StateMerge:
                 await self._review_account(former, live)
 
     async def _has_common_past(self) -> bool:
-        own, other = [await store.journal.read_catalogue_state() for store in (self._site.store, self._source.store)]
-        if own["name"] == other["name"]:
+        own, other = [await store.journal.read_database_name() for store in (self._site.store, self._source.store)]
+        if own == other:
             return True
         async for _, live in self._iterate_accounts():
             if live is not None:
