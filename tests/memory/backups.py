@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
-from sora.storage.interfaces.backups import BackupRecord
+from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
 from tests.memory.state import returns_fired_deferred
 
 
@@ -13,6 +13,11 @@ class MemoryBackups:
     def __init__(self, seconds: Callable[[], float]) -> None:
         self._seconds = seconds
         self._records: list[BackupRecord] = []
+        self.progress: FollowingProgress | None = None
+
+    @returns_fired_deferred
+    def read_progress(self) -> FollowingProgress | None:
+        return self.progress
 
     @returns_fired_deferred
     def record(self, backup: BackupRecord) -> None:

@@ -349,16 +349,26 @@ class CatalogueSection:
 
 @attrs.frozen(kw_only=True)
 class BackupSection:
-    """Backups by `sora-admin backup`."""
+    """Backups by `sora-admin backup`, and the copying between them."""
 
     place: str | None = setting(
         TEXT, None, "Where backups are kept: an absolute directory, or s3://BUCKET/PREFIX.", example="/var/backups/sora"
     )
     keep: float | None = setting(
-        in_range(DURATION, 1.0), None, "Delete backups in that place that are older. The newest stays.", example="30d"
+        in_range(DURATION, 1.0),
+        None,
+        "Each backup deletes what is older in that place. The newest stays.",
+        example="30d",
     )
-    verify_days: int = setting(
-        integer(1, 365), 1, "Spread the reading of bodies that are in the backups already over so many days."
+    follow: bool = setting(
+        BOOLEAN, True, "Once that place has a backup, copy the journal and new bodies there all the time."
+    )
+    verify_days: int | None = setting(
+        integer(1, 365),
+        None,
+        "Spread the reading of what is in the place already over so many days. Default: 30 for a bucket; for a"
+        " directory one day for each GiB, and at most 30.",
+        example=30,
     )
     key: Secret | None = setting(
         SECRET,

@@ -121,7 +121,7 @@ async def _make_backup(
         files=files.encode() if files is not None else None,
         missing_files=tuple(files.problems) if files is not None else (),
     )
-    run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=section.verify_days)
+    run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=section.verify_days or 1)
     async with run_alone(storage.store.leases, reactor) as confirm_lease:
         repository.confirm_lease = confirm_lease
         try:

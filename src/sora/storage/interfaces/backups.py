@@ -20,8 +20,30 @@ class BackupRecord:
     """Octets of everything in the backup."""
 
 
+@value
+class FollowingProgress:
+    """How far the server has copied its journal and its bodies to the place of the backups."""
+
+    place: str
+    position: str | None
+    """The last segment that the place can restore; None after a failure, and while the place lacks a base."""
+    complete_at: datetime | None
+    """The place has all changes that were acknowledged before."""
+    is_current: bool
+    """Whether nothing has changed since."""
+    visited_at: datetime
+    """When a node has last tried to copy. It does so every few seconds."""
+    problem: str | None
+    """Why that attempt has failed."""
+    lacking: int
+    """Bodies since the last backup that the server could not copy, because they are missing or damaged."""
+
+
 class Backups(Protocol):
-    """Completed backups."""
+    """Completed backups, and the copying between them."""
+
+    def read_progress(self) -> "Deferred[FollowingProgress | None]":
+        """Return the progress; None if no node has followed since PostgreSQL's last crash or fail-over."""
 
     def record(self, backup: BackupRecord) -> "Deferred[None]":
         """Remember a backup that is complete."""

@@ -22,6 +22,7 @@ LEFT_OUT: Final = frozenset(
         *("schema_functions", "cell_comparison", "directory_sync"),
         # These describe running processes.
         *("leases", "describing", "destinations", "stuck_items", "challenges", "unbroken", "queued_notices"),
+        "backup_progress",
         # Every restore ends all sign-ins.
         *("sessions", "push_subscriptions"),
         # These belong to the journal itself, or only to earlier programs.

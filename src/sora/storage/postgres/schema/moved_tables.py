@@ -166,7 +166,7 @@ LOCAL_TABLES: Final = (
     *("unlabelled_messages", "awaited_addresses", "stuck_items"),
     *("journal_notes", "journal_position", "journal_watch", "unmerged_states"),
     # What has happened in this cell.
-    *("deliveries", "audit_events", "master_uses", "api_calls", "backups", "directory_sync"),
+    *("deliveries", "audit_events", "master_uses", "api_calls", "backups", "backup_progress", "directory_sync"),
     # The administration of this cell and its nodes.
     *("api_keys", "masters", "keys", "switches", "leases", "destinations", "describing"),
     *("certificates", "challenges", "authority_accounts"),
