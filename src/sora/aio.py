@@ -4,6 +4,7 @@ The code above the adapters uses coroutines, and Deferreds only where Twisted or
 Twisted's `CancelledError` is an `Exception`; no function here swallows it.
 """
 
+import math
 from collections.abc import Awaitable, Callable, Coroutine, Generator, Iterable
 from contextvars import copy_context
 from functools import wraps
@@ -120,7 +121,9 @@ def call_after_turn(reactor: IReactorTime, call: Callable[[], None]) -> None:
 
 
 def timeout(wait: "Deferred[T]", seconds: float, clock: IReactorTime, error: Callable[[], Exception]) -> "Deferred[T]":
-    """Cancel `wait` after `seconds` and fail with `error()` instead."""
+    """Cancel `wait` after `seconds` and fail with `error()` instead. `math.inf` sets no limit."""
+    if seconds == math.inf:
+        return wait
 
     def expired(result: "T | Failure", _: float) -> "T | Failure":
         return Failure(error())  # type: ignore[no-untyped-call]

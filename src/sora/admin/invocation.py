@@ -52,6 +52,9 @@ INTERRUPTED: Final = 130
 class CommandStorage(Protocol):
     """The database and the object store that a command uses; `app.wiring.storage` opens them."""
 
+    on_outage: Callable[[str], None] | None
+    """If this is set before `objects` is used, requests wait through outages, and report that here."""
+
     @property
     def store(self) -> "MailStore":
         """The database."""
@@ -191,8 +194,11 @@ class Invocation:
             self._configuration = configuration.with_state_directory(self.state, self.find_config())
         return self._configuration
 
-    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]") -> T:
-        """Open the storage, run `work` and close the storage. An expected error ends the command with its text."""
+    def run_with_storage(self, work: "Callable[[CommandStorage, Reactor], Work[T]]", *, waits: bool = False) -> T:
+        """Open the storage, run `work` and close the storage. An expected error ends the command with its text.
+
+        `waits`: the command is long, and waits through outages of the object store.
+        """
         from sora.admin.command_audit import record_command
 
         self.load_configuration()
@@ -200,6 +206,8 @@ class Invocation:
         async def main(reactor: "Reactor") -> T:
             storage = await self._open_storage(reactor)
             try:
+                if waits:
+                    storage.on_outage = print_note
                 storage.doubt_addresses()
                 await record_command(storage.store)
                 return await work(storage, reactor)

@@ -212,6 +212,11 @@ class S3Section:
     deadline: float = setting(
         in_range(DURATION, 0.1), 45.0, "Timeout of an operation with all its attempts, plus one second for each MiB."
     )
+    command_wait: float = setting(
+        in_range(DURATION, 0, 43_200),
+        3_600.0,
+        "How long backup, restore, check, export and import wait while the store is throttling or away.",
+    )
     connect_timeout: float = setting(in_range(DURATION, 0.1), 5.0, "Timeout for opening a connection.")
     attempts_max: int = setting(integer(1, 100), 5, "Maximum number of attempts of one operation.")
     max_connections: int = setting(integer(1, 10_000), 32, "Simultaneous requests of each process.")

@@ -61,6 +61,27 @@ class ObjectStoreUnavailable(Temporary):
     """The object store cannot be reached, or answers with errors."""
 
 
+class StoreInterrupted(ObjectStoreUnavailable):
+    """The object store is throttling or away, so waiting may help. It says nothing about any object."""
+
+    code = ObjectStoreUnavailable.code
+
+    def __init__(
+        self, text: str, *, has_answered: bool = True, is_throttled: bool = False, retry_after: float = 0.0
+    ) -> None:
+        """`has_answered`: the store has ever sent a response. `retry_after`: the seconds that it has asked for."""
+        super().__init__(text)
+        self.has_answered = has_answered
+        self.is_throttled = is_throttled
+        self.retry_after = retry_after
+
+
+class StoreStaysAway(ObjectStoreUnavailable):
+    """A command has waited for the object store as long as it may. It must end, without a verdict on any object."""
+
+    code = ObjectStoreUnavailable.code
+
+
 class IssuerUnavailable(Temporary):
     """The OAuth issuer does not answer, so a token cannot be checked."""
 

@@ -15,7 +15,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from sora import aio
-from sora.core.errors import BodyMissing, BodyUnavailable, Corrupt, SoraError, Temporary
+from sora.core.errors import BodyMissing, BodyUnavailable, Corrupt, SoraError, StoreStaysAway, Temporary
 from sora.core.ids import BodyId
 from sora.observe import metrics
 from sora.storage.disk.cache import SegmentCache
@@ -70,7 +70,10 @@ class CachedBodyReader:
         self._loads: set[Deferred[None]] = set()
 
     def read_bodies(self, refs: Sequence[BodyRef]) -> "Deferred[dict[BodyId, bytes | Exception]]":
-        """Return each body or the reason why it cannot be read now (`BodyUnavailable`, `Corrupt`)."""
+        """Return each body or the reason why it cannot be read now (`BodyUnavailable`, `Corrupt`).
+
+        Raises `StoreStaysAway` of a `PatientObjectStore`, for which `deadline` must be `math.inf`.
+        """
         outcomes: dict[BodyId, BodyOutcome] = {}
         missing: dict[BodyId, tuple[BodyRef, Deferred[bytes | None] | None]] = {}
         for ref in refs:
@@ -208,7 +211,9 @@ class CachedBodyReader:
             else:
                 self._track_load(together, self._load_packed(self._packs, together))
         for body, once in waits.items():
-            found[body] = await once.wait()
+            found[body] = outcome = await once.wait()
+            if isinstance(outcome, StoreStaysAway):
+                raise outcome
         return found
 
     def _track_load(self, refs: Sequence[BodyRef], load: "Deferred[None]") -> None:
@@ -298,6 +303,8 @@ class CachedBodyReader:
         failure = None
         try:
             data = await self._slots.run(self._objects.get, ref.object_key)
+        except StoreStaysAway:
+            raise
         except Temporary as error:
             if not ask_staging:
                 raise BodyUnavailable(f"the body cannot be read now: {error}") from error
@@ -343,7 +350,7 @@ class CachedBodyReader:
 
 def _to_read_error(reason: BaseException | None) -> Exception:
     """Return the error that readers get for the reason that ended a load."""
-    if isinstance(reason, BodyUnavailable | Corrupt):
+    if isinstance(reason, BodyUnavailable | Corrupt | StoreStaysAway):
         return reason
     if reason is None or isinstance(reason, CancelledError | Temporary):
         return BodyUnavailable("the body cannot be read now")

@@ -140,13 +140,18 @@ class OwnDatabaseGate(StateGate):
         *,
         needs_journal: bool,
         is_serving: bool = True,
+        waits: bool = False,
     ) -> None:
-        """`needs_journal` is that of `JournalFence`. `open_objects` may raise `ConfigurationInvalid`."""
+        """`needs_journal` is that of `JournalFence`. `open_objects` may raise `ConfigurationInvalid`.
+
+        `waits`: the object store waits through outages, so the comparison with the journal has no time limit.
+        """
         super().__init__(store, is_serving=is_serving)
         self._store = store
         self._open_objects = open_objects
         self._reactor = reactor
         self._needs_journal = needs_journal
+        self._check_time_max = math.inf if waits else _CHECK_TIME_MAX
         self._state = DatabaseState.UNCHECKED
         if is_serving:
             # `record_check` and `begin_restore` send this notice.
@@ -182,7 +187,7 @@ class OwnDatabaseGate(StateGate):
                 raise
             return attrs.evolve(record, is_checked=True)
         make_error = partial(ObjectStoreUnavailable, "the object store does not answer")
-        return await aio.timeout(aio.start(fence.check()), _CHECK_TIME_MAX, self._reactor, make_error)
+        return await aio.timeout(aio.start(fence.check()), self._check_time_max, self._reactor, make_error)
 
     async def _check_sign_in(self) -> None:
         # The object store may hang. The job `writer_watch` keeps asking it.

@@ -41,6 +41,7 @@ class MemoryStorage:
     closed: int = 0
     user_directory: None = None
     cell_router: None = None
+    on_outage: Callable[[str], None] | None = None
 
     @property
     def bodies(self) -> UncachedBodyReader:

@@ -20,7 +20,7 @@ from sora.aio import Reactor
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.database import check_and_migrate, find_or_start_database
 from sora.app.wiring.objects import mark_state, open_stored_objects, read_bodies_in
-from sora.app.wiring.storage import CellStores, open_database
+from sora.app.wiring.storage import CellStores, OpenStorage, open_database
 from sora.config.host_resources import count_usable_processors
 from sora.config.location import has_state
 from sora.config.model import Configuration
@@ -93,6 +93,8 @@ class CommandHost:
         self._threads = FileThreads(reactor, THREAD_COUNT, "restore")
         self._processes = ReadingProcesses(reactor, count_usable_processors())
         self._parsed_count = 0
+        self._buckets: dict[bool, ObjectStore] = {}
+        """The open bucket, by whether it is that of a rehearsal. All steps share it, and so wait together."""
         closers += [partial(maybeDeferred, self._threads.stop), partial(maybeDeferred, self._processes.stop)]
 
     def show(self, step: str, done: int) -> None:
@@ -120,7 +122,19 @@ class CommandHost:
         self.configuration.require_references("s3", "storage")
         if is_rehearsal:
             make_state_directory(self.configuration.embedded)
-        return open_stored_objects(self.configuration, self.reactor, self._closers, is_rehearsal=is_rehearsal)
+        stored = self._buckets.get(is_rehearsal) or open_stored_objects(
+            self.configuration, self.reactor, self._closers, is_rehearsal=is_rehearsal, on_outage=self.tell
+        )
+        if self.configuration.s3 is not None:
+            self._buckets[is_rehearsal] = stored
+        return stored
+
+    def make_storage_site(self, storage: OpenStorage) -> RebuildSite:
+        """Return the site of the configured storage, whose bucket waits through outages."""
+        if self.configuration.s3 is None:
+            return self.make_site(storage.store, storage.objects)
+        stored = self.open_stored_objects(is_rehearsal=bool(storage.store.journal.is_rehearsal))
+        return self.make_site(storage.store, self.read_bodies_in(stored))
 
     def read_bodies_in(self, stored: ObjectStore) -> PackStore:
         return read_bodies_in(stored, self.configuration, self.reactor)
@@ -163,4 +177,5 @@ class CommandHost:
         if location is None or location.cell == store.cell.name or location.is_lost:
             return None
         other = await self.cells.open_cell(location.cell)
+        other.on_outage = self.tell
         return self.make_site(other.store, other.objects)

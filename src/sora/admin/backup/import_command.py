@@ -137,7 +137,7 @@ async def _import_objects(host: "CommandHost", options: "RebuildOptions", closer
     closers.append(storage.close)
     host.cells = storage.cells
     await record_command(storage.store)
-    total = await import_objects(host, host.make_site(storage.store, storage.objects), options)
+    total = await import_objects(host, host.make_storage_site(storage), options)
     if listing is not None and options.dry_run:
         total.not_restored = []
     return total if loaded is None else attrs.evolve(loaded, recovered=total.recovered)

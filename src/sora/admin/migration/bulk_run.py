@@ -243,5 +243,5 @@ def run_bulk_command(
         ) as opened:
             return await work(opened)
 
-    if not invocation.run_with_storage(run):
+    if not invocation.run_with_storage(run, waits=True):
         sys.exit(REFUSED)

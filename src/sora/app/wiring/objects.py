@@ -1,5 +1,6 @@
 """Opens the object store of a configuration. Without `[s3]`, bodies are stored in the state directory."""
 
+from collections.abc import Callable
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
@@ -15,6 +16,7 @@ from sora.storage.disk.root_access import act_as_owner
 from sora.storage.interfaces.objects import ObjectStore, PackStore
 from sora.storage.overlay import OverlayObjectStore
 from sora.storage.packing import PackingObjectStore
+from sora.storage.patient import PatientObjectStore
 from sora.storage.postgres.store import PostgresStore
 from sora.storage.s3.section_check import find_s3_complaints
 from sora.storage.seal import KeylessObjectStore, KeyRing, SealedObjectStore
@@ -26,6 +28,9 @@ OBJECTS_DIRECTORY: Final = "objects"
 """The directory of message bodies in the state directory."""
 _REHEARSAL_DIRECTORY: Final = "rehearsal"
 
+OnOutage = Callable[[str], None]
+"""Prints a line about the waiting for an object store."""
+
 
 def open_objects(
     configuration: Configuration,
@@ -34,11 +39,12 @@ def open_objects(
     *,
     serving: bool = False,
     store: PostgresStore | None = None,
+    on_outage: OnOutage | None = None,
 ) -> PackStore:
-    """Open the object store, with decryption if keys are configured."""
+    """Open the object store, with decryption if keys are configured. The keywords are as in `open_stored_objects`."""
     is_rehearsal = store is not None and bool(store.journal.is_rehearsal)
     stored = open_stored_objects(
-        configuration, reactor, closers, serving=serving, store=store, is_rehearsal=is_rehearsal
+        configuration, reactor, closers, serving=serving, store=store, is_rehearsal=is_rehearsal, on_outage=on_outage
     )
     return read_bodies_in(stored, configuration, reactor)
 
@@ -51,12 +57,14 @@ def open_stored_objects(
     serving: bool = False,
     store: PostgresStore | None = None,
     is_rehearsal: bool = False,
+    on_outage: OnOutage | None = None,
 ) -> ObjectStore:
     """Open the object store without decoding: packs are single objects, and encrypted objects stay encrypted.
 
     Unless it is `serving`, root uses the rights of a directory's owner, who may have put links into it. With the
     `store` whose bodies are in a directory, a disk that is not mounted is told from a new directory. A rehearsal only
-    reads the object store, and has a directory for its own changes.
+    reads the object store, and has a directory for its own changes. With `on_outage`, requests to a bucket wait
+    through outages.
     """
     inner: DirectoryObjectStore | S3ObjectStore
     if configuration.s3 is not None:
@@ -73,14 +81,29 @@ def open_stored_objects(
             is_in_use=None if store is None else store.bodies.has_stored_bodies,
         )
     closers.append(inner.close)
+    stored: ObjectStore = inner
+    if configuration.s3 is not None and on_outage is not None:
+        stored = make_patient(inner, configuration.s3, reactor, on_outage)
     if not is_rehearsal:
-        return inner
+        return stored
     state = configuration.embedded.state
     own = DirectoryObjectStore(
         state / _REHEARSAL_DIRECTORY, reactor=reactor, owner=None if serving else find_store_owner(state)
     )
     closers.append(own.close)
-    return OverlayObjectStore(own, inner)
+    return OverlayObjectStore(own, stored)
+
+
+def make_patient(bucket: ObjectStore, section: S3Section, reactor: Reactor, on_outage: OnOutage) -> ObjectStore:
+    """Return a view of a bucket for a long command, whose requests wait through throttling and outages."""
+    return PatientObjectStore(
+        bucket,
+        reactor,
+        name=f"the bucket {section.bucket}",
+        tell=on_outage,
+        wait_max=section.command_wait,
+        first_wait_max=section.deadline,
+    )
 
 
 def remove_labels(configuration: Configuration) -> None:
@@ -134,6 +157,13 @@ def mark_state(configuration: Configuration) -> None:
         # If the rights are missing, storing the first message reports the reason.
         with suppress(OSError), act_as_owner(configuration.embedded.state):
             make_folders(configuration.embedded.state / OBJECTS_DIRECTORY)
+
+
+async def try_multipart_abort(section: S3Section, key: str, reactor: Reactor, closers: Closers) -> None:
+    """Begin a multipart upload and abort it, if the bucket has such uploads."""
+    bucket = open_bucket(section, reactor)
+    closers.append(bucket.close)
+    await bucket.try_abort(key)
 
 
 def open_bucket(section: S3Section, reactor: Reactor) -> "S3ObjectStore":

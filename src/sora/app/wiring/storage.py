@@ -23,7 +23,7 @@ from sora.app.wiring.database import (
     make_database_settings,
     make_reader_settings,
 )
-from sora.app.wiring.objects import make_key_ring, mark_state, open_bucket, open_objects
+from sora.app.wiring.objects import OnOutage, make_key_ring, mark_state, open_objects, try_multipart_abort
 from sora.app.wiring.state_directory import require_state
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid, DatabaseUnavailable, SoraError
@@ -91,6 +91,8 @@ class OpenStorage:
 
     gate: OwnDatabaseGate | None = None
     """Knows the state of the database, in a server that uses mail storage."""
+    on_outage: OnOutage | None = None
+    """Set by a long command before it uses `objects`, which then waits through outages."""
 
     def __attrs_post_init__(self) -> None:
         self.store.policy.texts.source = self
@@ -109,14 +111,16 @@ class OpenStorage:
     @cached_property
     def objects(self) -> PackStore:
         """The object store. Raises `ConfigurationInvalid` if secrets are missing or no server has used it."""
-        configuration = self.configuration
-        if self.is_serving:
+        configuration, serving = self.configuration, self.is_serving
+        if serving:
             mark_state(configuration)
         else:
             configuration.require_references("s3", "storage")
             if configuration.s3 is None and configuration.storage.objects is None:
                 require_state(configuration.embedded.state)
-        return open_objects(configuration, self._reactor, self._closers, serving=self.is_serving, store=self.store)
+        return open_objects(
+            configuration, self._reactor, self._closers, serving=serving, store=self.store, on_outage=self.on_outage
+        )
 
     @cached_property
     def cache(self) -> SegmentCache | None:
@@ -147,13 +151,9 @@ class OpenStorage:
 
     def make_bulk_reader(self, *, concurrency: int = READS_AT_ONCE, deadline: float = READ_TIME) -> CachedBodyReader:
         """Return a reader for bodies that no client has asked for. It has limits of its own, and fills no cache."""
+        bodies, deadline = self.store.bodies, deadline if self.on_outage is None else math.inf
         return CachedBodyReader(
-            self.store.bodies,
-            self.objects,
-            clock=self._reactor,
-            memory_max=0,
-            concurrency=concurrency,
-            deadline=deadline,
+            bodies, self.objects, clock=self._reactor, memory_max=0, concurrency=concurrency, deadline=deadline
         )
 
     @cached_property
@@ -195,8 +195,9 @@ class OpenStorage:
         configuration = self.configuration
         # The settings of this host say nothing about the journal of a cell that it has selected.
         needs_journal = configuration.catalogue.enabled or bool(configuration.selected_cell)
-        self.store.accounts.lookup = OwnDatabaseGate(
-            self.store, lambda: self.objects, self._reactor, needs_journal=needs_journal, is_serving=False
+        store, waits = self.store, self.on_outage is not None
+        store.accounts.lookup = OwnDatabaseGate(
+            store, lambda: self.objects, self._reactor, needs_journal=needs_journal, is_serving=False, waits=waits
         )
         if self.cells is not None:
             self.cells.doubts_addresses = True
@@ -204,9 +205,7 @@ class OpenStorage:
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the object store has such uploads."""
         if self.configuration.s3 is not None:
-            bucket = open_bucket(self.configuration.s3, self._reactor)
-            self._closers.append(bucket.close)
-            await bucket.try_abort(key)
+            await try_multipart_abort(self.configuration.s3, key, self._reactor, self._closers)
 
     async def list_remarks(self) -> list[str]:
         """Return advice about the database, and what a start of the server would find missing in it."""

@@ -32,6 +32,11 @@ _ORIGINS_MAX: Final = 16
 class NoAnswer(ObjectStoreUnavailable):
     """There is no complete response: the connection failed, or the response was too slow, truncated or too large."""
 
+    def __init__(self, text: str, *, is_lasting: bool = False) -> None:
+        """`is_lasting`: waiting will not help."""
+        super().__init__(text)
+        self.is_lasting = is_lasting
+
 
 class NameUnknown(NoAnswer):
     """The server's name does not exist, or its certificate is for another name."""
@@ -97,10 +102,10 @@ class S3HttpClient:
             if self._is_closed:
                 self._pooled_client.close()
         if answer.is_cut:
-            raise NoAnswer("the answer is larger than allowed")
+            raise NoAnswer("the answer is larger than allowed", is_lasting=True)
         if answer.is_unframed and answer.status < 300:
             # Only the text of an error may end with the connection: an object could be truncated.
-            raise NoAnswer("the answer has no length, and may have been cut short")
+            raise NoAnswer("the answer has no length, and may have been cut short", is_lasting=True)
         return answer
 
     def close(self) -> None:
@@ -184,11 +189,11 @@ def _make_no_answer(error: BaseException | None) -> NoAnswer:
     if isinstance(error, DNSLookupError):
         return NameUnknown(f"the name was not found: {error}")
     if isinstance(error, VerificationError):
-        return NameUnknown("the certificate is for another name than the one that was asked")
+        return NameUnknown("the certificate is for another name than the one that was asked", is_lasting=True)
     if isinstance(error, SSL.Error):
         reasons = ", ".join(entry[-1] for entry in error.args[0]) if error.args else ""
         if "certificate verify failed" in reasons:
-            return NoAnswer("the certificate is not trusted (s3.ca_file names who is)")
+            return NoAnswer("the certificate is not trusted (s3.ca_file names who is)", is_lasting=True)
         return NoAnswer(f"TLS failed: {reasons or 'the connection was closed'}")
     if isinstance(error, ConnectError | ConnectionClosed):
         return NoAnswer(f"connection failed: {error}")

@@ -15,7 +15,7 @@ from sora import aio
 from sora.aio import Reactor
 from sora.config.storage import S3Section
 from sora.core.breaker import BreakerState, CircuitBreaker
-from sora.core.errors import ObjectStoreUnavailable
+from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
 from sora.observe import metrics, storage_metrics
 from sora.observe.server_metrics import FAILURE, SUCCESS
 from sora.storage.s3 import xml
@@ -121,6 +121,9 @@ class S3Requests:
         self._base = make_base_url(settings)
         self._is_base_proven = uses_path_style(settings)
         """Whether a successful response has shown that `_base` is the bucket's URL."""
+        self._has_answered = False
+        self._last_trouble = ""
+        """Why the latest failed attempt of any request has failed."""
         self.peculiarities = StorePeculiarities()
         self._read_breaker, self._write_breaker = (
             CircuitBreaker(
@@ -153,15 +156,16 @@ class S3Requests:
         """Send a request and return a response whose status is in `request.good_statuses`.
 
         Raises `S3Refused` for a final error, and `ObjectStoreUnavailable` after the last attempt, at the
-        deadline, and at once while the circuit breaker is open.
+        deadline, and at once while the circuit breaker is open. That is a `StoreInterrupted` if waiting may help.
         """
         extra = (len(request.payload.data) + request.expected_octets) / _MIB
         deadline = self._settings.deadline + extra
-        troubles: list[str] = []
+        troubles: list[Exception] = []
 
         def late() -> ObjectStoreUnavailable:
             last = f"; at last: {troubles[-1]}" if troubles else ""
-            return ObjectStoreUnavailable(f"{self._describe_request(request)}: no success in {deadline:.0f} s{last}")
+            text = f"{self._describe_request(request)}: no success in {deadline:.0f} s{last}"
+            return self._make_error(text, troubles[-1] if troubles else None)
 
         since = self._reactor.seconds()
         try:
@@ -176,8 +180,16 @@ class S3Requests:
         """Return the name of a request and its store for messages."""
         return f"S3 {request.operation} at {self._settings.url}"
 
+    def _make_error(self, text: str, trouble: Exception | None) -> ObjectStoreUnavailable:
+        """Return the error for a request that is given up. `trouble` is why the last attempt has failed."""
+        if isinstance(trouble, S3Failing):
+            return StoreInterrupted(text, is_throttled=trouble.throttled, retry_after=trouble.wait)
+        if isinstance(trouble, UploadMismatch) or (isinstance(trouble, NoAnswer) and trouble.is_lasting):
+            return ObjectStoreUnavailable(text)
+        return StoreInterrupted(text, has_answered=self._has_answered)
+
     @aio.returns_deferred
-    async def _send_in_turn(self, request: S3Request, timeout: float, troubles: list[str]) -> WebAnswer:
+    async def _send_in_turn(self, request: S3Request, timeout: float, troubles: list[Exception]) -> WebAnswer:
         if (wait := self._slots.enter(reads=request.is_read)) is not None:
             await wait
         try:
@@ -185,7 +197,7 @@ class S3Requests:
         finally:
             self._slots.leave(reads=request.is_read)
 
-    async def _send_until_answered(self, request: S3Request, timeout: float, troubles: list[str]) -> WebAnswer:
+    async def _send_until_answered(self, request: S3Request, timeout: float, troubles: list[Exception]) -> WebAnswer:
         mended: set[str] = set()
         while True:
             wait = 0.0
@@ -198,12 +210,12 @@ class S3Requests:
                 mended.add(remedy)
                 continue
             except (NoAnswer, UploadMismatch, S3Failing) as error:
-                troubles.append(str(error))
+                troubles.append(error)
                 if isinstance(error, NameUnknown) and self._seek_by_path():
                     continue
                 if len(troubles) >= self._settings.attempts_max:
                     text = f"{self._describe_request(request)}: {error} ({len(troubles)} attempts)"
-                    raise ObjectStoreUnavailable(text) from error
+                    raise self._make_error(text, error) from error
                 log.debug(
                     "S3 {operation}: {reason}; trying again",
                     event="s3-again",
@@ -219,11 +231,14 @@ class S3Requests:
     async def _send_once(self, request: S3Request, timeout: float) -> WebAnswer:
         credentials = await self._signer.credentials()
         breaker = self._read_breaker if request.is_read else self._write_breaker
-        breaker.enter()
+        try:
+            breaker.enter()
+        except ObjectStoreUnavailable as error:
+            raise self._make_error(f"{error}; at last: {self._last_trouble}", None) from None
         outcome = "abandoned"
         try:
             reply = await self._send_and_redirect(request, credentials, timeout)
-            outcome = "answered"
+            outcome, self._has_answered = "answered", True
             if reply.status not in request.good_statuses:
                 raise make_refusal(request.operation, reply, self._settings.region)
             if request.check is not None:
@@ -234,14 +249,15 @@ class S3Requests:
             self._is_base_proven = self._is_base_proven or reply.status < 300
         except CancelledError:
             raise
-        except NoAnswer:
-            outcome = "silent"
+        except NoAnswer as error:
+            outcome, self._last_trouble = "silent", str(error)
             raise
         except UploadMismatch:
             outcome = "mismatch"
             raise
         except S3Failing as error:
             outcome = "throttled" if error.throttled else "failing"
+            self._last_trouble = str(error)
             raise
         finally:
             self._record_outcome(request.operation, outcome, breaker)

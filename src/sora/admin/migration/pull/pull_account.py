@@ -31,7 +31,7 @@ from sora.admin.migration.pull.remote import (
 from sora.admin.migration.pull.remote_answers import RemoteMessageSummary
 from sora.admin.migration.pull.remote_changes import RemoteChangeFollower, RemoteChanges
 from sora.core import flags
-from sora.core.errors import SoraError
+from sora.core.errors import SoraError, StoreStaysAway
 from sora.core.ids import MailboxId
 from sora.core.mailbox.names import INBOX
 from sora.mail.account_report import AccountReport
@@ -438,6 +438,8 @@ async def pull_accounts(
     async def pull(report: AccountReport) -> None:
         try:
             await _pull_account(run, attrs.evolve(server, user=names[report.path]), options, report)
+        except StoreStaysAway:
+            raise
         except SoraError as error:
             # A server that is unavailable or rejects one user must not stop the copying of other accounts.
             report.add_problem(report.path, str(error))
