@@ -221,14 +221,26 @@ class Invocation:
         return self._run_to_exit(lambda: self.run(work))  # type: ignore[no-any-return]
 
     def run_with_api(
-        self, work: "Callable[[OperationCaller], Work[T]]", *, database: bool = True, is_heavy: bool = False
+        self,
+        work: "Callable[[OperationCaller], Work[T]]",
+        *,
+        database: bool = True,
+        is_heavy: bool = False,
+        waits: bool = False,
     ) -> T:
         """Run `work` with the operations of the HTTP API: in a server if `find_server` has one, or in this process.
 
-        `database`: whether the operations need the database; some only ask the running server.
+        `database`: whether the operations need the database; some only ask the running server. `waits`: as in
+        `run_with_storage`; a server does not wait, so its operations must be repeatable.
         """
         server = self.find_server(is_recorded=database, is_heavy=is_heavy)
-        return self._run_here(work, database=database) if server is None else self.run_in_server(server, work)
+        if server is None:
+            return self._run_here(work, database=database, waits=waits)
+        if waits:
+            from sora.admin.client.patient_caller import PatientOperationCaller
+
+            server = PatientOperationCaller(server, self.load_configuration().s3)
+        return self.run_in_server(server, work)
 
     def find_server(self, *, is_recorded: bool, is_heavy: bool) -> "ServerConnection | None":
         """Return the server that `[admin_cli]` names, or else the one that runs on this host with this configuration.
@@ -254,7 +266,7 @@ class Invocation:
         with closing(server):
             return self._run_to_exit(lambda: _run_without_reactor(work(server)))
 
-    def _run_here(self, work: "Callable[[OperationCaller], Work[T]]", *, database: bool) -> T:
+    def _run_here(self, work: "Callable[[OperationCaller], Work[T]]", *, database: bool, waits: bool) -> T:
         from sora.admin.client.local_caller import make_caller_without_database, make_local_caller
 
         configuration = self.load_configuration()
@@ -264,7 +276,7 @@ class Invocation:
         def run_operations(storage: Any, reactor: "Reactor") -> "Work[T]":
             return work(make_local_caller(configuration, storage, reactor))
 
-        return self.run_with_storage(run_operations)
+        return self.run_with_storage(run_operations, waits=waits)
 
     def call(self, handler: "Handler[T]", /, **values: Any) -> T:
         """Call one operation of the HTTP API, and return its result."""

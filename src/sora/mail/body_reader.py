@@ -269,7 +269,9 @@ class CachedBodyReader:
         try:
             staged = await self._bodies.read_staged([ref.id for ref in refs])
         except Temporary:
-            staged = {}
+            # A body that is not in the object store may still be staged, and is not missing.
+            await self._accept_bodies(refs, [None] * len(refs), metrics.READ_STAGED, ask_staging=True)
+            return
         await self._accept_bodies(refs, [staged.get(ref.id) for ref in refs], metrics.READ_STAGED, ask_staging=False)
 
     @aio.returns_deferred

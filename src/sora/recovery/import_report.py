@@ -1,11 +1,12 @@
 """What `sora-admin import-s3` works with, and what it reports."""
 
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from typing import Protocol
 
 import attrs
 
 from sora.aio import Reactor
+from sora.core.errors import ObjectStoreUnavailable
 from sora.mail.account_report import AccountReport
 from sora.mail.append import Appender, DescribedBody
 from sora.storage.interfaces.account_parts import CELL_DATA, list_lost_parts
@@ -83,3 +84,12 @@ class RebuildTotals:
     notices: list[str] = attrs.Factory(list)
     """What needs the operator's attention, although the object store has nothing more to give."""
     not_restored: list[str] = attrs.Factory(lambda: [*list_lost_parts(by_rebuild=True), *CELL_DATA])
+
+
+def raise_unavailable(reasons: Mapping[str, str]) -> None:
+    """Raise `ObjectStoreUnavailable` if an import has left out objects. `reasons` says why, by key."""
+    for key, reason in reasons.items():
+        raise ObjectStoreUnavailable(
+            f"objects that cannot be read now: {len(reasons):,}, such as {key}: {reason}."
+            " They are not known to be lost: repeat the command when they can be read"
+        )

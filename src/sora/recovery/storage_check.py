@@ -9,7 +9,7 @@ from blake3 import blake3
 from twisted.internet.defer import Deferred
 
 from sora import aio
-from sora.core.errors import Corrupt, Impossible
+from sora.core.errors import Corrupt, Impossible, ObjectStoreUnavailable
 from sora.core.ids import AccountId, BodyId
 from sora.mail.append import make_object_key
 from sora.recovery.catalogue import layout, remains
@@ -22,6 +22,7 @@ from sora.storage.interfaces.journal import JournalStore
 from sora.storage.interfaces.model import BodyRef
 from sora.storage.interfaces.objects import PackStore
 from sora.storage.packs import find_content_name, find_slot, is_pack_key
+from sora.storage.seal import concerns_one_object
 
 PAGE: Final = 1_000
 NO_VERSION: Final = 2**31 - 1
@@ -141,6 +142,13 @@ class StorageCheck:
         `discard_orphans`: delete objects without a body. After the database was restored from a backup these may be the
         only copies of later messages, so look at them first.
         """
+        try:
+            return finding.kind != "object-unavailable" and await self._repair_finding(finding, discard_orphans)
+        except ObjectStoreUnavailable as error:
+            await self._raise_if_store_fails(error)
+            return False
+
+    async def _repair_finding(self, finding: CheckFinding, discard_orphans: bool) -> bool:
         if finding.kind == "object-orphan":
             if discard_orphans:
                 await self._audit.discard_objects([finding.where])
@@ -190,7 +198,12 @@ class StorageCheck:
         while listed := await self._objects.list_keys(prefix=packs.PACK_PREFIX, after=after, limit=PAGE):
             after = listed[-1][0]
             for pack, _, _ in listed:
-                for body in await self._objects.list_packed_bodies(pack):
+                try:
+                    bodies = await self._objects.list_packed_bodies(pack)
+                except ObjectStoreUnavailable as error:
+                    await self._raise_if_store_fails(error)
+                    continue
+                for body in bodies:
                     yield body.key
 
     # ------------------------------------------------------------ objects
@@ -248,9 +261,20 @@ class StorageCheck:
 
     async def _check_object(self, ref: BodyRef) -> CheckFinding | None:
         """Check one object again, since the listing may be older than the bodies."""
-        if self._contents:
-            return await self._check_content(ref)
-        return self._check_size(ref, await self._objects.read_size(ref.object_key))
+        try:
+            if self._contents:
+                return await self._check_content(ref)
+            return self._check_size(ref, await self._objects.read_size(ref.object_key))
+        except ObjectStoreUnavailable as error:
+            await self._raise_if_store_fails(error)
+            detail = f"the object cannot be read now, and is not known to be lost: {error}"
+            return CheckFinding("object-unavailable", f"body {ref.id} ({ref.object_key})", detail, (ref.id,))
+
+    async def _raise_if_store_fails(self, error: ObjectStoreUnavailable) -> None:
+        """Return only if a failed request concerns one object. Wrong credentials also make the listing fail."""
+        if not concerns_one_object(error):
+            raise error
+        await self._objects.list_keys(limit=1)
 
     async def find_damage(self, ref: BodyRef) -> str | None:
         """Read a body's object; return what is wrong with it, or None."""

@@ -22,6 +22,7 @@ from sora import aio
 from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted, StoreStaysAway
 from sora.core.units import format_duration
 from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.s3.slots import RequestSlots
 
 T = TypeVar("T")
 
@@ -71,19 +72,22 @@ class OutageWaiter:
 
         `read_other` tells whether another object can be read. If so, a request that keeps failing is given up alone.
         """
-        first_sent = math.inf
+        first_sent, is_suspect = math.inf, False
         while True:
-            has_turn = await self._wait_for_turn()
+            has_turn, fails_alone = await self._wait_for_turn(), False
             try:
                 while has_turn and (pause := self._next_attempt - self._now()) > 0:
                     await self._sleep(pause)
                 first_sent = min(first_sent, self._now())
+                # The other object comes first, because an open circuit breaker allows only one trial.
+                fails_alone = is_suspect and read_other is not None and await read_other()
                 return await self._send_once(request, has_turn=has_turn)
             except StoreInterrupted as error:
+                if fails_alone and not error.is_throttled:
+                    self._end_outage()
+                    text = f"{self._name} returns other objects, but not this one: {error}"
+                    raise ObjectStoreUnavailable(text) from error
                 is_suspect = not error.is_throttled and self._now() - first_sent >= self._wait_max * ONE_OBJECT_SHARE
-                if has_turn and is_suspect and read_other is not None and await read_other():
-                    # The store may have returned just now.
-                    return await self._send_last_time(request)
                 self._record_interruption(error, first_sent)
             finally:
                 if has_turn:
@@ -120,13 +124,6 @@ class OutageWaiter:
         if has_turn:
             self._end_outage()
         return result
-
-    async def _send_last_time(self, request: Callable[[], Awaitable[T]]) -> T:
-        self._end_outage()
-        try:
-            return await request()
-        except StoreInterrupted as error:
-            raise ObjectStoreUnavailable(f"{self._name} returns other objects, but not this one: {error}") from error
 
     def _record_interruption(self, error: StoreInterrupted, first_sent: float) -> None:
         """Plan the next attempt, and say that the command waits. Raises `StoreStaysAway` at the limit."""
@@ -171,9 +168,12 @@ class PatientObjectStore:
         tell: Callable[[str], None],
         wait_max: float,
         first_wait_max: float = math.inf,
+        concurrency: int = 32,
     ) -> None:
-        """The keywords are those of `OutageWaiter`."""
+        """At most `concurrency` requests are passed on at once. The other keywords are those of `OutageWaiter`."""
         self._inner = inner
+        # Requests that queue within the inner store would each use up their attempts before they learn of an outage.
+        self._slots = RequestSlots(concurrency, concurrency)
         self._waiter = OutageWaiter(
             now=reactor.seconds,
             sleep=partial(aio.sleep, reactor),
@@ -185,15 +185,15 @@ class PatientObjectStore:
         self._last_read_key: str | None = None
 
     def put(self, key: str, data: bytes) -> "Deferred[None]":
-        return aio.start(self._waiter.send(lambda: self._inner.put(key, data)))
+        return self._send(lambda: self._inner.put(key, data))
 
     def delete(self, keys: Iterable[str]) -> "Deferred[None]":
-        return aio.start(self._waiter.send(partial(self._inner.delete, list(keys))))
+        return self._send(partial(self._inner.delete, list(keys)))
 
     def list_keys(
         self, *, prefix: str = "", after: str = "", limit: int = 1000
     ) -> "Deferred[list[tuple[str, int, float]]]":
-        return aio.start(self._waiter.send(lambda: self._inner.list_keys(prefix=prefix, after=after, limit=limit)))
+        return self._send(lambda: self._inner.list_keys(prefix=prefix, after=after, limit=limit))
 
     def get(self, key: str) -> "Deferred[bytes | None]":
         return self._read_object(key, lambda: self._inner.get(key))
@@ -208,8 +208,19 @@ class PatientObjectStore:
         return self._read_object(key, lambda: self._inner.read_label(key))
 
     @aio.returns_deferred
+    async def _send(
+        self, request: Callable[[], Awaitable[T]], read_other: Callable[[], Awaitable[bool]] | None = None
+    ) -> T:
+        if (wait := self._slots.enter(reads=True)) is not None:
+            await wait
+        try:
+            return await self._waiter.send(request, read_other)
+        finally:
+            self._slots.leave(reads=True)
+
+    @aio.returns_deferred
     async def _read_object(self, key: str, read: Callable[[], Awaitable[T | None]]) -> T | None:
-        result = await self._waiter.send(read, partial(self._read_other, key))
+        result = await self._send(read, partial(self._read_other, key))
         if result is not None:
             self._last_read_key = key
         return result

@@ -25,7 +25,7 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.errors import Corrupt, ObjectStoreUnavailable
+from sora.core.errors import Corrupt, ObjectStoreUnavailable, StoreInterrupted, StoreStaysAway
 from sora.storage.interfaces.objects import ObjectStore, PackStore, PeculiarStore
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import PackedBody, PackMember, find_object_name
@@ -54,6 +54,11 @@ class SealingKeyMissing(ObjectStoreUnavailable):
     """Data is sealed with a key that is not on the ring."""
 
     code = ObjectStoreUnavailable.code
+
+
+def concerns_one_object(error: ObjectStoreUnavailable) -> bool:
+    """Tell whether a failed read may be the trouble of one object, so that a command should go on with the others."""
+    return not isinstance(error, StoreInterrupted | StoreStaysAway | SealingKeyMissing)
 
 
 class KeyRing:

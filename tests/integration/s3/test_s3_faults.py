@@ -10,7 +10,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
-from sora.core.errors import ObjectStoreUnavailable
+from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
 from sora.observe import metrics
 from sora.observe.meters import read_value
 from sora.storage.s3 import requests
@@ -167,6 +167,20 @@ class FaultTests(S3Case):
         for fault in (Fault.UNAVAILABLE, Fault.RESET, Fault.STALL, Fault.TRUNCATED):
             self.s3.faults = script(fault)
             self.assertEqual(await store.get("RESET"), b"data")
+
+    @aio.returns_deferred
+    async def test_s3_client_tells_interruptions_from_errors_that_waiting_cannot_cure(self) -> None:
+        for fault, expected in (
+            (Fault.SLOW_DOWN, (True, True)),
+            (Fault.UNAVAILABLE, (True, False)),
+            (Fault.RESET, (False, False)),
+            (Fault.FORBIDDEN, None),
+            (Fault.WRONG_TAG, None),
+        ):
+            self.s3.faults = lambda _, fault=fault: fault
+            error = await self.refused(self.store(attempts_max=1).put("a", b"data"), ObjectStoreUnavailable)
+            found = (error.has_answered, error.is_throttled) if isinstance(error, StoreInterrupted) else None
+            self.assertEqual(found, expected, fault)
 
     @aio.returns_deferred
     async def test_s3_403_response_is_not_retried(self) -> None:

@@ -16,7 +16,7 @@ from twisted.trial import unittest
 
 from sora.config.secret import Secret
 from sora.config.storage import S3Section
-from sora.core.errors import ObjectStoreUnavailable
+from sora.core.errors import ObjectStoreUnavailable, StoreInterrupted
 from sora.storage.s3.client import S3ObjectStore
 from tests.integration.s3.fake_s3 import ACCESS, REGION, SECRET, Fault, Server
 from tests.integration.s3.quirky_s3 import FakeResolver
@@ -93,6 +93,7 @@ class TlsTests(unittest.TestCase):
         with self.assertRaises(ObjectStoreUnavailable) as caught:
             await self.store(server, ca_file=None).put("a", b"data")
         self.assertIn("not trusted (s3.ca_file", str(caught.exception))
+        self.assertNotIsInstance(caught.exception, StoreInterrupted)
         self.assertEqual(server.s3.requests, [])
 
     async def test_s3_client_refuses_a_certificate_for_another_host_name(self) -> None:

@@ -10,7 +10,7 @@ import attrs
 import click
 from blake3 import blake3
 from click.testing import CliRunner, Result
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
@@ -18,7 +18,7 @@ from sora.admin.cli import main
 from sora.admin.invocation import Invocation
 from sora.auth import new_password
 from sora.config.model import Configuration
-from sora.core.errors import DatabaseUnavailable
+from sora.core.errors import DatabaseUnavailable, ObjectStoreUnavailable, StoreStaysAway
 from sora.mail.body_reader import CachedBodyReader
 from sora.protocols.sasl.passwords import hash_password, verify_password
 from sora.storage.interfaces.accounts import AccountStatus
@@ -398,6 +398,35 @@ class CheckTests(CliTestCase):
         self.put("a", b"body and seal")
         self.install_bodies(self.body(1, "a"))
         self.run_ok("check", "--config", str(self.config))
+
+    def fail_reads(self, key: str, error: Exception) -> None:
+        get = self.storage.objects.get
+        self.patch(self.storage.objects, "get", lambda asked: fail(error) if asked == key else get(asked))
+
+    def test_storage_repair_reports_a_refused_object_as_unavailable_and_changes_nothing(self) -> None:
+        self.put("a")
+        self.put("b")
+        staged = CheckFinding("staged-though-stored", "body 1", "it is in both places", (1,))
+        self.install_bodies(self.body(1, "a"), self.body(2, "b"), findings=(staged,))
+        self.fail_reads("a", ObjectStoreUnavailable("403"))
+        result = self.admin("check", "--contents", "--repair")
+        self.assertIn("object-unavailable: body 1 (a)", result.stdout)
+        self.assertIn("2 bodies, 2 objects: 2 findings\n", result.stdout)
+        self.assertEqual((result.exit_code, self.settled), (1, []))
+        self.install_bodies(self.body(1, "a"))
+        self.assertEqual(self.admin("check", "--contents").exit_code, 75)
+
+    def test_storage_check_waits_for_the_store_and_can_continue_after_giving_up(self) -> None:
+        keys = [f"k{number:02}" for number in range(60)]
+        for key in keys:
+            self.put(key)
+        self.install_bodies(*(self.body(number, key) for number, key in enumerate(keys, 1)))
+        self.fail_reads("k55", StoreStaysAway("away"))
+        result = self.admin("check", "--contents")
+        self.assertIsNotNone(self.storage.on_outage)
+        self.assertEqual((result.exit_code, result.stdout), (75, ""))
+        self.assertIn("--after objects:k49", result.stderr)
+        self.assertIn("10 bodies, 10 objects after objects:k49", self.run_ok("check", "--after", "objects:k49"))
 
     def test_storage_check_exits_with_tempfail_if_the_object_store_is_unavailable(self) -> None:
         self.storage.objects.is_unavailable = True

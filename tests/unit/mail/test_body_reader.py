@@ -1,5 +1,6 @@
 """Reading bodies: wherever they are, verified, each on its own, never an empty message (D9, U8)."""
 
+import math
 from array import array
 from collections.abc import Sequence
 from typing import Any
@@ -9,7 +10,7 @@ from twisted.internet.defer import CancelledError, Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial import unittest
 
-from sora.core.errors import BodyUnavailable, Corrupt, DatabaseUnavailable, ObjectStoreUnavailable
+from sora.core.errors import BodyUnavailable, Corrupt, DatabaseUnavailable, ObjectStoreUnavailable, StoreStaysAway
 from sora.core.ids import BodyId
 from sora.mail.body_reader import HASH_SLICE_MAX, QUIET_TIME, CachedBodyReader
 from sora.observe import metrics
@@ -111,6 +112,18 @@ class BodyLocationTests(ReaderCase):
         self.bodies.held[1] = b"staged"
         self.assertEqual(self.read(ref(1, b"staged", staged=True)), {1: b"staged"})
         self.assertEqual(self.objects.calls, [])
+
+    def test_staged_body_is_not_called_missing_if_the_database_fails_once(self) -> None:
+        answers = iter([fail(DatabaseUnavailable("away")), succeed({1: b"staged"})])
+        self.patch(self.bodies, "read_staged", lambda _: next(answers))
+        self.assertEqual(self.read(ref(1, b"staged", staged=True)), {1: b"staged"})
+
+    def test_reader_without_a_deadline_waits_and_raises_if_the_store_stays_away(self) -> None:
+        self.objects.slow = True
+        reading = self.make(deadline=math.inf).read_bodies([ref(1, b"body")])
+        self.clock.advance(3_600)
+        self.objects.waiting[0][1].errback(StoreStaysAway("away"))
+        self.failureResultOf(reading, StoreStaysAway)
 
     def test_message_bodies_awaiting_upload_are_read_in_one_database_call(self) -> None:
         refs = [ref(number, b"%d" % number, staged=True) for number in range(1, 6)]

@@ -61,6 +61,14 @@ class PatientTests(unittest.SynchronousTestCase):
         self.pass_time(61)
         self.assertEqual(self.bucket.times, [0, 30, 60])
 
+    def test_only_a_bounded_number_of_requests_is_passed_on(self) -> None:
+        sent: list[Deferred[bytes]] = []
+        self.bucket.get = lambda _: sent.append(Deferred()) or sent[-1]
+        for number in range(100):
+            self.store.get(str(number))
+        sent[0].callback(b"")
+        self.assertEqual(len(sent), 33)
+
     def test_refusal_is_raised_at_once(self) -> None:
         self.bucket.errors["*"] = error = ObjectStoreUnavailable("403")
         self.assertIs(self.failureResultOf(self.store.get("a")).value, error)
@@ -89,7 +97,7 @@ class PatientTests(unittest.SynchronousTestCase):
         self.pass_time(59)
         self.assertEqual(self.successResultOf(good), b"good")
         self.assertNoResult(bad)
-        self.pass_time(7)
+        self.pass_time(12)
         self.assertIs(self.failureResultOf(bad).type, ObjectStoreUnavailable)
         self.assertEqual(self.successResultOf(self.store.get("next")), b"next")
 

@@ -113,6 +113,8 @@ def _format_value(value: Any) -> str:
 def make_refusal(status: int, problem: Mapping[str, Any]) -> SoraError:
     """Return the error of a problem document, the same that the operation would raise in this process."""
     detail = str(problem.get("detail") or f"the answer has the status {status}")
+    if problem.get("outage"):
+        return errors.StoreInterrupted(detail)
     kind = getattr(errors, str(problem.get("code")), None)
     if isinstance(kind, type) and issubclass(kind, SoraError) and kind.__init__ is SoraError.__init__:
         return kind(detail)

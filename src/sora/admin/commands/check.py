@@ -1,5 +1,6 @@
 """`sora-admin check`: compares the database with the object store, and repairs errors if possible."""
 
+import shlex
 import sys
 from collections import Counter
 from pathlib import Path
@@ -9,9 +10,10 @@ import attrs
 import click
 
 from sora.admin.client.operation_caller import OperationCaller
-from sora.admin.invocation import REFUSED, Invocation, exit_refused, pass_invocation
+from sora.admin.invocation import REFUSED, TEMPORARY, Invocation, exit_refused, pass_invocation
 from sora.admin.parameters import address_callback
 from sora.admin.terminal import TerminalProgress, TerminalTable, json_option, print_json, print_note, print_text
+from sora.core.errors import StoreStaysAway
 from sora.servers.admin_api.storage_check import (
     CheckedPart,
     KeptBodies,
@@ -59,6 +61,7 @@ class _CheckReport:
     " later mail which was not brought in.",
 )
 @click.option("--account", callback=address_callback, help="Look only for the bodies of one account's messages.")
+@click.option("--after", "start", default="", metavar="POSITION", help="Continue a check that an outage has ended.")
 @click.option("--all", "everything", is_flag=True, help="Show all findings.")
 @json_option
 @pass_invocation
@@ -71,11 +74,12 @@ def check(
     repair: bool,
     discard_orphans: bool,
     account: str | None,
+    start: str,
     everything: bool,
 ) -> None:
     """Check that the database and the object store agree.
 
-    Exit code 1 if errors remain.
+    Exit code 1 if errors remain, 75 if the only trouble is that objects cannot be read now.
 
     Every counter and reference in the database is recounted, every body is looked for in the object store with its
     size, and objects older than a day that no body names are listed. Without --repair nothing is changed. May run
@@ -84,24 +88,33 @@ def check(
     With --json: one finding a line, then a summary.
     """
     printer = _FindingPrinter(as_json=as_json, everything=everything)
+    remaining_kinds: set[str] = set()
+
+    async def call_part(api: OperationCaller, after: str) -> CheckedPart:
+        parameters = {"after": after, "account": account, "contents": contents}
+        try:
+            if repair:
+                return await api(repair_storage, discard_orphans=discard_orphans, **parameters)
+            return await api(check_storage, **parameters)
+        except StoreStaysAway as error:
+            if not after:
+                raise
+            raise StoreStaysAway(f"{error}, if you add --after {shlex.quote(after)}") from None
 
     async def work(api: OperationCaller) -> _CheckReport:
         report = _CheckReport()
-        after: str | None = ""
+        after: str | None = start
         with TerminalProgress("bodies") as progress:
             while after is not None and report.complete:
-                parameters = {"after": after, "account": account, "contents": contents}
-                if repair:
-                    part = await api(repair_storage, discard_orphans=discard_orphans, **parameters)
-                else:
-                    part = await api(check_storage, **parameters)
+                part = await call_part(api, after)
+                remaining_kinds.update(finding.kind for finding in part.findings if not finding.repaired)
                 report.add_part(part, printer)
                 progress.show(report.bodies)
                 after = part.next_after
         return report
 
     try:
-        report = invocation.run_with_api(work, is_heavy=True)
+        report = invocation.run_with_api(work, is_heavy=True, waits=True)
     finally:
         # The findings are also printed if the check is interrupted.
         printer.print_summary()
@@ -110,11 +123,12 @@ def check(
     else:
         end = "nothing is wrong" if not report.findings else f"{report.findings} findings"
         mended = f", {report.repaired} repaired" if report.repaired else ""
-        print_text(f"{report.bodies} bodies, {report.objects} objects: {end}{mended}")
+        scope = f" after {start}" if start else ""
+        print_text(f"{report.bodies} bodies, {report.objects} objects{scope}: {end}{mended}")
         if not report.complete:
             print_note("the check ended there; there may be more")
     if report.findings > report.repaired or not report.complete:
-        sys.exit(REFUSED)
+        sys.exit(TEMPORARY if remaining_kinds == {"object-unavailable"} else REFUSED)
 
 
 class _FindingPrinter:

@@ -103,6 +103,7 @@ def make_patient(bucket: ObjectStore, section: S3Section, reactor: Reactor, on_o
         tell=on_outage,
         wait_max=section.command_wait,
         first_wait_max=section.deadline,
+        concurrency=section.max_connections,
     )
 
 

@@ -5,7 +5,7 @@ from datetime import UTC, datetime
 from typing import Final
 
 from sora import aio
-from sora.core.errors import OverQuota, SoraError
+from sora.core.errors import ObjectStoreUnavailable, OverQuota, SoraError
 from sora.core.ids import AccountId, MailboxId
 from sora.mail.account_report import AccountReport
 from sora.mail.append import DescribedBody
@@ -19,6 +19,7 @@ from sora.storage.interfaces.accounts import AccountRow
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import InsertedMessage, MailboxRow, NewBody, NewMailbox, NewMessage
 from sora.storage.packs import find_slot
+from sora.storage.seal import concerns_one_object
 
 _MISSING: Final = "its body is not in the object store: it is lost, unless it arrives later and you run `import-s3`"
 
@@ -48,6 +49,11 @@ async def read_bodies(
     async def read_body(key: str) -> bytes | str:
         try:
             raw = await work.read_object(key)
+        except ObjectStoreUnavailable as error:
+            if not concerns_one_object(error):
+                raise
+            work.unavailable_bodies[key] = str(error)
+            return f"its body cannot be read now: {error}"
         except SoraError as error:
             if error.temporary:
                 raise

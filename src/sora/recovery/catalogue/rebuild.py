@@ -16,7 +16,7 @@ from sora.recovery.catalogue.layout import list_catalogue
 from sora.recovery.catalogue.plan import PlannedAccount, RebuildPlan
 from sora.recovery.catalogue.survey import ObjectSurvey
 from sora.recovery.catalogue.workspace import RebuildWorkspace, SurveyFindings
-from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
+from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals, raise_unavailable
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.interfaces.accounts import AccountRow, describe_given_up_address
 from sora.storage.seal import SealingKeyMissing
@@ -62,6 +62,7 @@ async def rebuild_from_catalogue(site: RebuildSite, options: RebuildOptions) -> 
             _add_problems(work, total, refusals)
             return total
         total = await _rebuild_all(work)
+        raise_unavailable(work.unavailable_bodies)
     except SealingKeyMissing as error:
         raise SealingKeyMissing(f"{error}: {_KEY_ADVICE}") from None
     finally:

@@ -62,6 +62,8 @@ class RebuildWorkspace:
     """The accounts that get the mail of the plan's owners; None: the owner was deleted since, or is left out."""
     unreadable_bodies: set[str] = attrs.Factory(set)
     """The keys of the bodies that the object store has, but that are damaged or cannot be unsealed."""
+    unavailable_bodies: dict[str, str] = attrs.Factory(dict)
+    """Why bodies cannot be read now, by key. They are never given up."""
     unfinished: set[PermanentId] = attrs.Factory(set)
     """The owners of whom a mailbox or message was refused, or whose contacts could not be read."""
 

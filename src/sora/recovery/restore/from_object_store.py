@@ -7,12 +7,13 @@
 | any other                             | later states                         | merges them                         |
 """
 
+from sora.core.errors import ObjectStoreUnavailable
 from sora.recovery.backup.create import run_alone
 from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.catalogue.bodies import find_recovery_mailbox
 from sora.recovery.catalogue.formats import find_hash
 from sora.recovery.catalogue.remains import list_catalogue_names
-from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
+from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals, raise_unavailable
 from sora.recovery.journal.fence import JournalFence, JournalMissing
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.restore.host import RestoreHost
@@ -23,7 +24,7 @@ from sora.storage.interfaces.model import InsertedMessage, NewMessage
 from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 from sora.storage.packs import is_pack_key
 from sora.storage.postgres.store import PostgresStore
-from sora.storage.seal import SealingKeyMissing
+from sora.storage.seal import SealingKeyMissing, concerns_one_object
 
 
 async def find_point_to_load(
@@ -88,6 +89,7 @@ async def _restore_orphans(site: RebuildSite, address: str, folder: str) -> int:
     They include large messages that arrived after the last segment of a lost database.
     """
     store, count = site.store, 0
+    unavailable: dict[str, str] = {}
     owner = await store.accounts.read_account(address)
     scope = site.appender.find_dedup_scope(owner.id, owner.address)
     async for page in iterate_object_pages(site.objects):
@@ -95,7 +97,14 @@ async def _restore_orphans(site: RebuildSite, address: str, folder: str) -> int:
         for key in sorted(keys - await store.checks.find_known_keys(list(keys))) if keys else ():
             if await store.checks.find_bodies_by_hash(owner.id, find_hash(key)):
                 continue
-            if (raw := await site.objects.get(key)) is not None:
+            try:
+                raw = await site.objects.get(key)
+            except ObjectStoreUnavailable as error:
+                if not concerns_one_object(error):
+                    raise
+                unavailable[key] = str(error)
+                continue
+            if raw is not None:
                 [described] = await site.describe([raw])
                 mailbox = await find_recovery_mailbox(store, owner.id, folder)
                 body = await site.appender.place_body(described, scope)
@@ -103,4 +112,5 @@ async def _restore_orphans(site: RebuildSite, address: str, folder: str) -> int:
                 if not isinstance(outcome, InsertedMessage):
                     raise outcome
                 count += 1
+    raise_unavailable(unavailable)
     return count

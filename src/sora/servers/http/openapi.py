@@ -27,6 +27,7 @@ _PROBLEM_SCHEMA: Final = {
         "status": {"type": "integer"},
         "detail": {"type": "string"},
         "code": {"type": "string"},
+        "outage": {"type": "boolean", "description": "The object store is throttling or away, so waiting may help."},
         "errors": {
             "type": "array",
             "items": {

@@ -32,20 +32,27 @@ class RequestProblem(Exception):
         invalid_values: Sequence[InvalidValue] = (),
         code: str | None = None,
         headers: Sequence[tuple[bytes, bytes]] = (),
+        is_outage: bool = False,
     ) -> None:
-        """`code` names the reason for programs; `headers` are added to the answer."""
+        """`code` names the reason for programs; `headers` are added to the answer.
+
+        `is_outage`: the object store is throttling or away, so waiting may help.
+        """
         super().__init__(detail)
         self.status = status
         self.detail = detail
         self.invalid_values = invalid_values
         self.code = code
         self.headers = headers
+        self.is_outage = is_outage
 
     def to_dict(self) -> dict[str, Any]:
         """Return the problem as a JSON object."""
         members: dict[str, Any] = {"title": self.status.phrase, "status": self.status.value, "detail": self.detail}
         if self.code is not None:
             members["code"] = self.code
+        if self.is_outage:
+            members["outage"] = True
         if self.invalid_values:
             members["errors"] = [attrs.asdict(invalid) for invalid in self.invalid_values]
         return members
@@ -118,4 +125,5 @@ def make_error_problem(error: errors.SoraError) -> RequestProblem:
         invalid_values=[InvalidValue(f"{mistake.line}:{mistake.column}", mistake.message) for mistake in mistakes],
         code=error.code,
         headers=headers,
+        is_outage=isinstance(error, errors.StoreInterrupted),
     )

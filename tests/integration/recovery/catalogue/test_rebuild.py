@@ -16,11 +16,12 @@ from twisted.internet.defer import fail
 from sora import aio
 from sora.app.wiring.objects import read_bodies_in
 from sora.config.load import parse_configuration
-from sora.core.errors import DatabaseUnavailable
+from sora.core.errors import DatabaseUnavailable, ObjectStoreUnavailable
 from sora.mail.account_report import AccountReport
 from sora.mail.append import Appender, DescribedBody, describe_body
 from sora.mail.mailbox_rules import DEFAULT_MAILBOXES
 from sora.recovery.catalogue import mailboxes
+from sora.recovery.catalogue.formats import find_hash
 from sora.recovery.catalogue.rebuild import rebuild_from_catalogue
 from sora.recovery.catalogue.remains import remove_catalogues
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
@@ -242,6 +243,20 @@ class DamageTests(RebuildCase):
         self.assertEqual((total.complete, await self.describe()), (False, {}))
         total, accounts = await self.rebuild(accepts_missing_parts=True), await self.describe()
         self.assertEqual((total.complete, BOB in accounts, accounts[ANNA]), (False, False, ACCOUNTS[ANNA]))
+
+    async def test_refused_body_is_not_given_up_and_holds_up_no_account(self) -> None:
+        get, refused = self.objects.get, []
+
+        def refuse_first_body(key: str) -> Any:
+            if not refused and find_hash(key):
+                refused.append(key)
+            return fail(ObjectStoreUnavailable("403")) if key in refused else get(key)
+
+        refusing = mock.patch.object(self.objects, "get", refuse_first_body)
+        with refusing, self.assertRaisesRegex(ObjectStoreUnavailable, "cannot be read now: 1, such as"):
+            await self.rebuild(accepts_missing_parts=True)
+        self.assertEqual((await self.describe()).keys(), ACCOUNTS.keys())
+        self.assertGreater((await self.rebuild()).messages, 0)
 
     async def test_missing_sealing_key_is_named_and_nothing_counts_as_damaged(self) -> None:
         self.objects = read_bodies_in(self.bucket.stored, parse_configuration(""), reactor)

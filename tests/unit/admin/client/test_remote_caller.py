@@ -2,15 +2,18 @@
 
 import json
 import os
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.error import ConnectionDone
 from twisted.python.failure import Failure
 
+from sora.admin.client import patient_caller
 from sora.admin.client.remote_caller import RemoteOperationCaller
 from sora.app.wiring.state_directory import NothingKept
 from sora.auth.networks import LOOPBACK
-from sora.core.errors import Impossible
+from sora.core.errors import Impossible, StoreInterrupted
+from sora.recovery.storage_check import StorageCheck
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY
 from sora.servers.http.connection_limits import HttpConnectionLimits
 from sora.servers.http.server import ApiFactory
@@ -153,3 +156,19 @@ class RefusalTests(RemoteCliTestCase):
         result = self.admin("export-maildir", "--email", "ann@example.com", "--path", str(self.config.parent / "mail"))
         self.assertEqual(result.exit_code, 2)
         self.assertIn("this needs the database, and cannot be done by way of admin_cli.addr", result.stderr)
+
+
+class RemoteOutageTests(RemoteCliTestCase):
+    def test_check_repeats_a_part_while_the_object_store_of_the_server_is_away(self) -> None:
+        outages = [StoreInterrupted("503 SlowDown")] * 2
+
+        async def check_next_part(*_: object) -> tuple[list[Any], None]:
+            if outages:
+                raise outages.pop()
+            return [], None
+
+        self.patch(StorageCheck, "check_next_part", check_next_part)
+        self.patch(patient_caller, "time", SimpleNamespace(monotonic=self.clock.seconds, sleep=self.clock.advance))
+        result = self.admin("check")
+        self.assertEqual((result.exit_code, len(self.asked)), (0, 3))
+        self.assertEqual(result.stderr.count("waiting for the server's object store"), 1)
