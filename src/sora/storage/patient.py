@@ -137,7 +137,8 @@ class OutageWaiter:
         if self._final_text is None and waited >= limit:
             trouble = f"has been unavailable for {waited:.0f} s" if self._has_answered else "has never answered"
             advice = "Nothing is lost" if self._has_answered else "Check its endpoint. Nothing is lost"
-            self._final_text = f"{self._name} {trouble}: {error}. {advice}: {RESUMING_ADVICE}"
+            reason = str(error).rstrip(".")
+            self._final_text = f"{self._name} {trouble}: {reason}. {advice}: {RESUMING_ADVICE}"
         if self._final_text is not None:
             raise StoreStaysAway(self._final_text) from error
         pause = max(min(max(waited / 2, PAUSE_MIN), PAUSE_MAX), error.retry_after)
