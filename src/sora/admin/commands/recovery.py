@@ -17,12 +17,13 @@ from sora.admin.terminal import (
     print_note,
     print_text,
 )
+from sora.core.errors import NoSuchMailbox
 from sora.core.units import format_duration
 from sora.mail.mailbox_rules import normalize_mailbox_name
 from sora.mail.recovery import RestoredPart
 from sora.servers.admin_api.recovery import LISTED_MAX, list_deleted_mailboxes, list_deleted_messages, restore_mailbox
 from sora.servers.admin_api.recovery import restore_messages as restore_messages_
-from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage
+from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage, RestoredTree
 from sora.storage.interfaces.recovery import parse_expunged_id
 
 
@@ -183,8 +184,7 @@ def deleted_mailboxes(invocation: Invocation, *, account: str, as_json: bool) ->
 
     With --json one object a line.
     """
-
-    rows = invocation.run_with_api(lambda api: _list_deleted(api, account))
+    rows = invocation.call(list_deleted_mailboxes, email=account).mailboxes
     for row in rows:
         if as_json:
             print_json(row)
@@ -198,8 +198,15 @@ def deleted_mailboxes(invocation: Invocation, *, account: str, as_json: bool) ->
         print_note(f"nothing can be restored: {_describe_retention(invocation)}")
 
 
-async def _list_deleted(api: OperationCaller, account: str) -> tuple[DeletedMailbox, ...]:
-    return (await api(list_deleted_mailboxes, email=account)).mailboxes
+def _print_tree(tree: RestoredTree, *, as_json: bool) -> None:
+    for part in (tree,) if as_json else (tree, *tree.subfolders):
+        _print_part(part, would=False, as_json=as_json)
+    for other in tree.still_deleted:
+        name, deletion = make_visible(other.mailbox), f"was deleted at {format_time(other.deleted_at, '')}"
+        if other.mailbox == tree.mailbox:
+            print_note(f"there is another {name} that {deletion}: the same command restores it")
+        else:
+            print_note(f"{name} stays deleted: it {deletion}, not with {make_visible(tree.mailbox)}")
 
 
 @click.command(name="restore")
@@ -211,33 +218,31 @@ async def _list_deleted(api: OperationCaller, account: str) -> tuple[DeletedMail
 def restore_mailboxes(
     invocation: Invocation, *, account: str, names: tuple[str, ...], into: str | None, as_json: bool
 ) -> None:
-    """Restore deleted mailboxes with their messages.
+    """Restore deleted mailboxes with their messages and subfolders.
 
-    Of several with the same name the one that was deleted last is restored first. If there is a mailbox of that name,
-    the messages go into it.
+    A mailbox that was deleted from Trash is found by the name that it had before, and returns under that name. Of
+    several with the same name the one that was deleted last is restored first. If there is a mailbox of that name, the
+    messages go into it, unless it is shared: then they go into "NAME (restored)".
     """
 
     if not names:
         raise click.UsageError("name a mailbox")
 
     async def work(api: OperationCaller) -> list[str]:
-        former = await _list_deleted(api, account)
-        missing = []
-        for name in dict.fromkeys(map(normalize_mailbox_name, names)):
-            same = [mailbox for mailbox in former if mailbox.mailbox == name]
-            if not same:
-                missing.append(name)
+        refusals, restored = [], set[str]()
+        # Parents come first, because they bring their subfolders.
+        for name in sorted(set(map(normalize_mailbox_name, names))):
+            if name in restored:
                 continue
-            part = await api(restore_mailbox, email=account, mailbox=name, into=into)
-            _print_part(part, would=False, as_json=as_json)
-            if len(same) > 1:
-                earlier = f"{make_visible(name)} that was deleted at {format_time(same[1].deleted_at, '')}"
-                print_note(f"there is another {earlier}: the same command restores it")
-        return missing
+            try:
+                tree = await api(restore_mailbox, email=account, mailbox=name, into=into)
+            except NoSuchMailbox as error:
+                refusals.append(make_visible(str(error)))
+                continue
+            _print_tree(tree, as_json=as_json)
+            for part in tree.subfolders:
+                restored |= {part.mailbox, name + part.mailbox.removeprefix(tree.mailbox)}
+        return refusals
 
-    missing = invocation.run_with_api(work)
-    if missing:
-        exit_refused(
-            f"no deleted mailbox of this name can be restored: "
-            f"{make_visible(', '.join(missing))}; {_describe_retention(invocation)}"
-        )
+    if refusals := invocation.run_with_api(work):
+        exit_refused("; ".join([*refusals, _describe_retention(invocation)]))

@@ -104,7 +104,7 @@ def make_user_api(
         credentials=store.credentials,
         hashing=make_hasher(auth),
         credentials_max=auth.credentials_max,
-        recovery=MailRecovery(store.recoveries, store.mailboxes, store.quotas),
+        recovery=MailRecovery(store),
         quota_store=store.quotas,
         grace_period=configuration.cleanup.grace_period,
         call_records=store.api_keys,

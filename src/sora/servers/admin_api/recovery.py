@@ -6,7 +6,7 @@ from datetime import datetime
 
 import attrs
 
-from sora.mail.recovery import MailRecovery, RestoredPart
+from sora.mail.recovery import MailRecovery
 from sora.servers.admin_api.caller import ADDRESS, PAGE_SIZE_DEFAULT, AdministrationCaller, OneAccount
 from sora.servers.http.operation import OperationList, RequiredMembers, body, path, query
 from sora.servers.http.value_kinds import DATE_TIME, integer, text
@@ -17,6 +17,7 @@ from sora.servers.use_cases.recovery import (
     DeletedMessages,
     FindDeleted,
     RestoredMessageCount,
+    RestoredTree,
     read_deleted_mailboxes,
     read_deleted_messages,
     restore_deleted_mailbox,
@@ -31,8 +32,7 @@ LISTED_MAX = 100_000
 
 
 def _make_recovery(caller: AdministrationCaller) -> MailRecovery:
-    store = caller.services.store
-    return MailRecovery(store.recoveries, store.mailboxes, store.quotas)
+    return MailRecovery(caller.services.store)
 
 
 @attrs.frozen
@@ -90,8 +90,8 @@ class RestoreMailbox(ChooseDeletedMailbox):
 
 
 @OPERATIONS.add("POST", "/accounts/{email}/deleted-mailboxes/restore")
-async def restore_mailbox(caller: AdministrationCaller, command: RestoreMailbox) -> RestoredPart:
-    """Restore a deleted mailbox with its messages."""
+async def restore_mailbox(caller: AdministrationCaller, command: RestoreMailbox) -> RestoredTree:
+    """Restore a deleted mailbox with its messages and subfolders."""
     row = await caller.find_account(command.email)
     return await restore_deleted_mailbox(_make_recovery(caller), row.id, command.mailbox, into=command.into)
 

@@ -44,9 +44,9 @@ export class DeletedMail {
   }
 
   async restoreMailbox(mailbox) {
-    const { messages } = await call("restoreMailbox", {}, { ids: this.ids, body: { mailbox } });
+    const { messages, subfolders } = await call("restoreMailbox", {}, { ids: this.ids, body: { mailbox } });
     await this.load();
-    return t("deleted.restored", { count: messages });
+    return t("deleted.restored", { count: subfolders.reduce((sum, one) => sum + one.messages, messages) });
   }
 
   messageRow(message) {

@@ -206,14 +206,17 @@ async def get_deleted_mailboxes(context: JmapContext, command: GetObjects) -> di
 
 
 async def restore_deleted_mailboxes(context: JmapContext, command: RestoreObjects) -> dict[str, Any]:
-    """Answer DeletedMailbox/restore: mailboxes return with the messages that were deleted with them."""
+    """Answer DeletedMailbox/restore: mailboxes return with the messages and children that were deleted with them."""
     check_count(context, command.ids)
     deleted_mailboxes, names = await _find_deleted_mailboxes(context), dict[str, str]()
-    for id in command.ids:
-        if id in deleted_mailboxes:
-            part = await context.services.recovery.restore_mailbox(context.account, deleted_mailboxes[id])
+    recovery = context.services.recovery
+    for id in sorted(deleted_mailboxes.keys() & command.ids, key=lambda id: (deleted_mailboxes[id].name, id)):
+        if id not in names:
+            top, left = deleted_mailboxes[id], [one for key, one in deleted_mailboxes.items() if key not in names]
+            tree = await recovery.find_deleted_tree(context.account, top.name, left, top=top)
+            for former, part in zip(tree.mailboxes, await recovery.restore_tree(context.account, tree), strict=True):
+                names[write_id(ObjectKind.MAILBOX, former.id)] = part.into
             context.progress.record_change()
-            names[id] = part.into
     context.forget_view()
     view = await context.get_view()
     boxes = {id: find_mailbox(view, name) for id, name in names.items()}

@@ -7,14 +7,13 @@ from typing import TYPE_CHECKING, Any, Final
 
 import attrs
 
-from sora.core.errors import NoSuchMailbox
 from sora.core.ids import AccountId, MailboxId
-from sora.mail.mailbox_rules import normalize_mailbox_name
+from sora.mail.mailbox_rules import validate_mailbox_name
 from sora.mail.recovery import MailRecovery, RestoredPart
 from sora.servers.http.operation import body, query
 from sora.servers.http.value_kinds import BOOLEAN, DATE_TIME, RequestValueKind
 from sora.servers.use_cases.mailboxes import MAILBOX_NAME
-from sora.storage.interfaces.recovery import ExpungedChoice, format_expunged_id, parse_expunged_id
+from sora.storage.interfaces.recovery import ExpungedChoice, FormerMailbox, format_expunged_id, parse_expunged_id
 
 if TYPE_CHECKING:
     from sora.servers.use_cases.caller import SignedInCaller
@@ -55,7 +54,8 @@ class ChooseDeleted:
 @attrs.frozen
 class ChooseDeletedMailbox:
     mailbox: str = body(
-        MAILBOX_NAME, "The mailbox's name. If several had it, the one that was deleted last is restored."
+        MAILBOX_NAME,
+        "The mailbox's name, also without Trash, or its last part. Of several with one name, the last is restored.",
     )
     into: str | None = body(MAILBOX_NAME, "A new name for the mailbox.", None)
 
@@ -112,6 +112,15 @@ class DeletedMailboxes:
     mailboxes: tuple[DeletedMailbox, ...]
 
 
+@attrs.frozen(kw_only=True)
+class RestoredTree(RestoredPart):
+    """A restored mailbox, with the subfolders that were deleted with it."""
+
+    subfolders: tuple[RestoredPart, ...] = ()
+    still_deleted: tuple[DeletedMailbox, ...] = ()
+    """Other deleted mailboxes below it, or with the same last part of their name."""
+
+
 async def read_deleted_messages(
     recovery: MailRecovery, account: AccountId, choice: ExpungedChoice, *, limit: int
 ) -> DeletedMessages:
@@ -150,32 +159,32 @@ async def read_deleted_mailboxes(
     recovery: MailRecovery, account: AccountId, *, since: datetime | None = None
 ) -> DeletedMailboxes:
     """Return the deleted mailboxes that can be restored, without those that were deleted before `since`."""
-    return DeletedMailboxes(
-        tuple(
-            DeletedMailbox(
-                mailbox.name,
-                mailbox.messages,
-                mailbox.size,
-                mailbox.at,
-                mailbox.by.address,
-                mailbox.by.protocol,
-                mailbox.by.session,
-            )
-            for mailbox in await recovery.list_deleted_mailboxes(account)
-            if since is None or mailbox.at >= since
-        )
-    )
+    return DeletedMailboxes(tuple(map(_describe_mailbox, await _list_deleted_since(recovery, account, since))))
+
+
+async def _list_deleted_since(
+    recovery: MailRecovery, account: AccountId, since: datetime | None
+) -> list[FormerMailbox]:
+    return [former for former in await recovery.list_deleted_mailboxes(account) if since is None or former.at >= since]
+
+
+def _describe_mailbox(former: FormerMailbox) -> DeletedMailbox:
+    by = former.by
+    return DeletedMailbox(former.name, former.messages, former.size, former.at, by.address, by.protocol, by.session)
 
 
 async def restore_deleted_mailbox(
     recovery: MailRecovery, account: AccountId, mailbox: str, *, into: str | None, since: datetime | None = None
-) -> RestoredPart:
-    """Restore the mailbox of a name that was deleted last. Raises `NoSuchMailbox`."""
-    name = normalize_mailbox_name(mailbox)
-    for former in await recovery.list_deleted_mailboxes(account):
-        if former.name == name and (since is None or former.at >= since):
-            return await recovery.restore_mailbox(account, former, into=into)
-    raise NoSuchMailbox("no deleted mailbox of this name can be restored")
+) -> RestoredTree:
+    """Restore a mailbox by the name that its user knows. Raises as `find_deleted_tree` and `restore_tree`."""
+    tree = await recovery.find_deleted_tree(account, mailbox, await _list_deleted_since(recovery, account, since))
+    if into is not None:
+        tree = attrs.evolve(tree, into=validate_mailbox_name(into))
+    parts = await recovery.restore_tree(account, tree)
+    if parts[0].mailbox != tree.name:
+        parts.insert(0, RestoredPart(mailbox=tree.name, into=tree.into, made=False, messages=0, size=0))
+    others = tuple(map(_describe_mailbox, tree.others))
+    return RestoredTree(**attrs.asdict(parts[0]), subfolders=tuple(parts[1:]), still_deleted=others)
 
 
 def limit_to_grace_period(user: "SignedInCaller", since: datetime | None = None) -> datetime:

@@ -2,7 +2,6 @@
 
 import attrs
 
-from sora.mail.recovery import RestoredPart
 from sora.servers.http.operation import NoParameters, OperationList, RequiredMembers, query
 from sora.servers.http.value_kinds import integer
 from sora.servers.use_cases.caller import SignedInCaller
@@ -13,6 +12,7 @@ from sora.servers.use_cases.recovery import (
     DeletedMessages,
     FindDeleted,
     RestoredMessageCount,
+    RestoredTree,
     limit_to_grace_period,
     read_deleted_mailboxes,
     read_deleted_messages,
@@ -65,8 +65,8 @@ async def list_deleted_mailboxes(user: SignedInCaller, command: NoParameters) ->
 
 
 @OPERATIONS.add("POST", "/deleted/mailboxes/restore")
-async def restore_mailbox(user: SignedInCaller, command: ChooseDeletedMailbox) -> RestoredPart:
-    """Restore a deleted mailbox with its messages."""
+async def restore_mailbox(user: SignedInCaller, command: ChooseDeletedMailbox) -> RestoredTree:
+    """Restore a deleted mailbox with its messages and subfolders."""
     return await restore_deleted_mailbox(
         user.services.recovery, user.account, command.mailbox, into=command.into, since=limit_to_grace_period(user)
     )

@@ -159,6 +159,14 @@ class DeletedEmailTests(JmapTestCase):
         self.assertEqual(self.method("DeletedEmail/query")["ids"], [])
         self.assertEqual(self.method("DeletedEmail/restore", ids=every)["restored"], None)
 
+    def test_deleted_mailbox_returns_with_its_child_once_if_both_are_named(self) -> None:
+        create = {"k": {"name": "Work"}, "c": {"name": "May", "parentId": "#k"}}
+        made = self.method("Mailbox/set", create=create)["created"]
+        self.method("Mailbox/set", destroy=[made["c"]["id"], made["k"]["id"]])
+        ids = {one["name"]: one["id"] for one in self.method("DeletedMailbox/get")["list"]}
+        restored = self.method("DeletedMailbox/restore", ids=[ids["Work/May"], ids["Work"]])["restored"]
+        self.assertEqual((restored.keys(), self.method("DeletedMailbox/get")["list"]), (set(ids.values()), []))
+
     def test_jmap_restores_a_deleted_mailbox_with_its_messages(self) -> None:
         made = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
         self.upload(RAW, "Work")

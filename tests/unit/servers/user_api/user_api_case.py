@@ -153,7 +153,7 @@ class UserApiTestCase(unittest.SynchronousTestCase):
             credentials=store.credentials,
             hashing=PasswordHasher(COST, None),
             credentials_max=5,
-            recovery=MailRecovery(store.recoveries, store.mailboxes, store.quotas),
+            recovery=MailRecovery(store),
             quota_store=store.quotas,
             grace_period=14 * 86_400.0,
             sending_memory=SendingMemory(),
