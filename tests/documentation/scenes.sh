@@ -184,6 +184,10 @@ delete_mail() {
     wait_for sh -c 'sora-admin audit --account ann@example.org --limit 1 | grep expunge'
 }
 
+mark_all_as_read() {
+    in_mailbox ann@example.org INBOX "imap.store('1:*', '+FLAGS', r'\Seen')"
+}
+
 empty_folder_since_last_week() {
     run_sql "UPDATE messages SET save_date = now() - interval '10 days'"
     delete_mail Projects

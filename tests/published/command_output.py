@@ -43,7 +43,7 @@ from sora.servers.admin_api.storage_check import KeptBodies, ReportedFinding
 from sora.servers.admin_api.throttle import SignInsRemembered
 from sora.servers.admin_api.trace import TracedMessage
 from sora.servers.admin_api.uploads import ResolvedUploads, UploaderStatus
-from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage
+from sora.servers.use_cases.recovery import DeletedMailbox, DeletedMessage, RestoredTree
 from sora.servers.use_cases.summaries import Summary
 from sora.storage.interfaces.administrators import AdministratorRow
 from sora.storage.interfaces.api_keys import ApiKeyRow
@@ -53,9 +53,10 @@ from sora.storage.interfaces.outbox import Destination, QueueBacklog
 from sora.storage.interfaces.schema import SchemaStatus
 
 OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
+    "backup.account_command": ("restore", [AccountRestoreResult]),
     "backup.command": ("backup", []),
     "backup.import_command": ("import-s3", [RebuildTotals]),
-    "backup.restore_command": ("restore", [AccountRestoreResult, BackupCheckResult]),
+    "backup.restore_command": ("restore", [BackupCheckResult]),
     "commands.accounts": ("accounts", [Account]),
     "commands.administrators": ("administrators", [AdministratorRow]),
     "commands.affinity": ("affinity", [FoundHome]),
@@ -80,7 +81,7 @@ OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "commands.migrate": ("migrate", [SchemaStatus]),
     "commands.providers": ("providers", [ProviderLinks]),
     "commands.quota": ("quota", [QuotaUsage]),
-    "commands.recovery": ("recovery", [RestoredPart, DeletedMailbox, DeletedMessage]),
+    "commands.recovery": ("recovery", [RestoredPart, RestoredTree, DeletedMailbox, DeletedMessage]),
     "commands.relay": ("relay", [WaitingMessage, Destination, QueueBacklog]),
     "commands.search": ("search", [Summary]),
     "commands.second_factor": ("second_factor", [AccountFactors]),

@@ -24,7 +24,7 @@ _RECORDED_PARAMETERS: Final = frozenset(
         *("add_aliases", "aliases", "remove_aliases", "free_address", "status", "reason", "protocols", "networks"),
         *("domain", "domains", "group", "name", "names", "identifier", "rights", "which", "id", "ids", "recipients"),
         *("mailbox", "mailboxes", "messages", "into", "since", "until", "quota", "storage", "file"),
-        *("targets", "keep_copy", "members_may_send"),
+        *("targets", "keep_copy", "members_may_send", "emails", "at", "flags_only"),
     }
 )
 """Parameters that are recorded. None of them contains a secret."""
@@ -54,6 +54,7 @@ def describe_command() -> dict[str, Any] | None:
     if not words or (reads and not parameters.get("repair")) or parameters.get("dry_run"):
         return None
     whose = [str(parameters[name]) for name in _ACCOUNT_PARAMETERS if isinstance(parameters.get(name), str)]
+    whose += parameters.get("emails") or ()
     shown_words = [
         f"{name}={_format_value(value)}"
         for name, value in sorted(parameters.items())

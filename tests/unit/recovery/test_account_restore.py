@@ -703,4 +703,4 @@ class AccountRestoreTests(unittest.SynchronousTestCase):
 
     def test_restoring_an_account_fails_if_the_backup_does_not_contain_it(self) -> None:
         error = self.failureResultOf(aio.start(self.start_restore("eve@example.org")), BackupFailed)
-        self.assertEqual(str(error.value), "the backup has no account eve@example.org")
+        self.assertEqual(str(error.value), "the saved state has no account eve@example.org")

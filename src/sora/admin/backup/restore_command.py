@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, TypedDict, TypeVar, Unpack
 import attrs
 import click
 
+from sora.admin.backup.account_command import AccountCommand
 from sora.admin.backup.command import PLACE, choose_place
 from sora.admin.command_audit import record_command
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_error, pass_invocation
@@ -47,6 +48,9 @@ class _RestoreMode(TypedDict):
 
     emails: tuple[str, ...]
     into: str | None
+    mailboxes: tuple[str, ...]
+    flags_only: bool
+    dry_run: bool
     replace: bool
     without_later_mail: bool
     rehearse: bool
@@ -80,6 +84,11 @@ def _parse_moment_or_name(text: str) -> datetime:
     "--email", "emails", multiple=True, callback=address_callback, help="Only restore this account (repeatable)."
 )
 @click.option("--into", callback=address_callback, help="With one --email: the existing account that gets its mail.")
+@click.option(
+    "--mailbox", "mailboxes", multiple=True, help="With --email: only this mailbox and its subfolders (repeatable)."
+)
+@click.option("--flags-only", is_flag=True, help="With --email: only put back flags and keywords of present messages.")
+@click.option("--dry-run", is_flag=True, help="With --email: show what would be done, and change nothing.")
 @click.option("--replace", is_flag=True, help="Replace a database that has accounts.")
 @click.option(
     "--without-later-mail", is_flag=True, help="Leave out later mail, and do without damaged parts of the journal."
@@ -88,7 +97,7 @@ def _parse_moment_or_name(text: str) -> datetime:
 @click.option(
     "--new-host", is_flag=True, help="Also restore configuration and keys, and set up and start all services."
 )
-@click.option("--yes", "-y", is_flag=True, help="With --new-host: do not ask.")
+@click.option("--yes", "-y", is_flag=True, help="With --new-host, --mailbox or --flags-only: do not ask.")
 @click.option("--bodies", is_flag=True, help="Only copy back bodies that the server lacks or has damaged.")
 @click.option(
     "--files",
@@ -120,8 +129,7 @@ def restore(
     mode_values = (mode["emails"], mode["bodies"], mode["files"], mode["lists"], mode["checks"])
     if sum(map(bool, (*mode_values, mode["replace"] or mode["new_host"]))) > 1:
         raise click.UsageError("choose one of --email, --replace, --new-host, --bodies, --files, --list and --check")
-    if mode["into"] is not None and len(mode["emails"]) != 1:
-        raise click.UsageError("--into needs exactly one --email")
+    accounts = AccountCommand.from_options(mode, as_json=as_json)
     if mode["without_later_mail"] and any(mode_values):
         raise click.UsageError("--without-later-mail is only for restoring everything")
     if mode["rehearse"] and (any(mode_values) or mode["new_host"]):
@@ -132,7 +140,7 @@ def restore(
     elif mode["checks"]:
         _check_backup(request)
     elif mode["emails"]:
-        _restore_accounts(request, mode["emails"], mode["into"])
+        _restore_accounts(request, accounts)
     elif mode["bodies"]:
         _restore_bodies(request)
     elif mode["files"]:
@@ -302,7 +310,7 @@ def _check_backup(request: _RestoreRequest) -> None:
         sys.exit(REFUSED)
 
 
-def _restore_accounts(request: _RestoreRequest, emails: tuple[str, ...], into: str | None) -> None:
+def _restore_accounts(request: _RestoreRequest, command: AccountCommand) -> None:
     async def work(backups: _OpenBackups) -> "list[AccountRestoreResult]":
         from sora.app.wiring.storage import open_for_administration
 
@@ -312,24 +320,10 @@ def _restore_accounts(request: _RestoreRequest, emails: tuple[str, ...], into: s
         backups.closers.append(storage.close)
         await record_command(storage.store)
         site = backups.make_host().make_site(storage.store, storage.objects)
-        return await backups.make_run(choice).restore_accounts(site, emails, into)
+        wishes = command.make_wishes(backups.reactor, backups.progress)
+        return await backups.make_run(choice).restore_accounts(site, command.emails, command.into, wishes)
 
-    results = request.run(work)
-    for result in results:
-        if request.as_json:
-            print_json(result)
-            continue
-        created = ", which was created again" if result.created else ""
-        suspended = " and is suspended" if result.suspended else ""
-        counts = f"{result.messages:,} messages restored, {result.present:,} present already"
-        print_text(f"{result.account}{created}{suspended}: {counts}")
-        _print_warnings(result.problems)
-        if result.not_restored:
-            print_note(f"{result.account} has not got back: {', '.join(result.not_restored)}")
-        elif not result.problems:
-            print_note(f"{result.account} got only mail, scripts and contacts; everything else stays as it is now")
-    if any(result.problems for result in results):
-        sys.exit(REFUSED)
+    command.report_results(request.run(work))
 
 
 def _restore_bodies(request: _RestoreRequest) -> None:

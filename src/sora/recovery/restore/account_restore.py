@@ -1,21 +1,14 @@
-"""Restores single accounts from another state of the database into the live one, and changes no other account.
-
-A message that the account still has, in any mailbox, is not added again. Lost mailboxes get their former UIDVALIDITY
-and UIDs, so that clients do not download messages again, unless they get new mail before they are complete.
-"""
+"""Restores single accounts from another state of the database into the live one, and changes no other account."""
 
 import hashlib
-from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import Final
 
 import attrs
 
 from sora.core.address import find_released_address
-from sora.core.errors import AccountExists, BodyMissing, Corrupt, MailboxExists, NoSuchAccount, NotPermitted, SoraError
-from sora.core.flags import DELETED
-from sora.core.ids import MailboxId
+from sora.core.errors import AccountExists, MailboxExists, NoSuchAccount, SoraError
 from sora.core.mailbox.names import INBOX
 from sora.core.password_marker import is_marker
 from sora.core.rights import NO_RIGHTS, Rights, RightsEdit
@@ -29,256 +22,141 @@ from sora.mail.account_settings import (
     restore_scripts,
     restore_settings,
 )
-from sora.mail.append import Appender, DescribedBody
-from sora.mail.batches import BATCH_OCTETS, BATCH_SIZE, is_fatal
 from sora.mail.filtering.compiled_scripts import NAME_MAX
 from sora.mail.importing import (
     IMPORT_ACTOR,
-    UNKNOWN_SKIPS,
-    LostMailbox,
-    MailboxImporter,
-    MessageFingerprint,
-    describe_lost_mailbox,
 )
-from sora.mail.message_reader import split_rows
 from sora.recovery.backup.repository import BackupFailed
-from sora.recovery.restore.mailbox_audience import MailboxInStore, check_no_new_readers
+from sora.recovery.restore.flag_restore import restore_flags
+from sora.recovery.restore.mail_restore import AccountRestoreResult, MailRestore, SharedPast, name_mailbox
+from sora.recovery.restore.mailbox_pairs import pair_mailboxes
 from sora.storage.interfaces.account_parts import list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, CredentialKind, StoredCredentialHash
 from sora.storage.interfaces.contacts import iterate_card_pages
 from sora.storage.interfaces.credentials import NewCredential
 from sora.storage.interfaces.grants import VisibleMailbox
-from sora.storage.interfaces.mail_store import BodyReader, MailStore
-from sora.storage.interfaces.model import FetchRow, FetchWant, InsertedMessage, MailboxRow, NewMailbox, NewMessage
+from sora.storage.interfaces.mail_store import MailStore
+from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.second_factors import FactorKind
 
-PAGE: Final = 5_000
-_RECOUNTS_MAX: Final = 5
-"""How often the account is read again for messages that were moved while it was read."""
-_LOCATION: Final = FetchWant.BODY_REF | FetchWant.INTERNAL_DATE
+__all__ = [
+    "AccountRestore",
+    "AccountRestoreResult",
+    "AccountWishes",
+    "SharedPast",
+    "name_mailbox",
+    "read_receiving_account",
+]
 
 
-@attrs.define
-class AccountRestoreResult:
-    """The result of restoring one account."""
+@attrs.frozen(kw_only=True)
+class AccountWishes:
+    """Which parts of an account are restored, and whether at once."""
 
-    account: str
-    created: bool = False
-    messages: int = 0
-    present: int = 0
-    """Messages that the account still has."""
-    suspended: bool = False
-    """Whether the account came back suspended, as when it was suspended or deleted in the backup."""
-    problems: list[str] = attrs.Factory(list)
-    not_restored: list[str] = attrs.Factory(list)
-    """The parts that an account which was created again has not got back."""
+    mailboxes: Sequence[str] = ()
+    """Only these mailboxes with their subfolders, by former or present names."""
+    flags_only: bool = False
+    dry_run: bool = False
+    approve: Callable[[Sequence[AccountRestoreResult]], Awaitable[None]] | None = None
+    """Gets the results of a dry run before anything changes, and raises to prevent the restore."""
 
-
-def name_mailbox(mailbox: MailboxRow) -> str:
-    """Return the key of a mailbox in `KnownUids`."""
-    return f"{mailbox.uid_validity} {mailbox.id}"
+    @property
+    def is_partial(self) -> bool:
+        return bool(self.mailboxes) or self.flags_only
 
 
-@attrs.frozen
-class SharedPast:
-    """What the live account had too. In a merge of two timelines, that does not return: it was deleted on purpose."""
-
-    uids: Mapping[str, int]
-    """The account's part of `KnownUids`."""
-    deletion_times: Mapping[MessageFingerprint, float]
-    """When the live account has deleted the messages that it can still restore."""
-    is_exact: bool
-    """Whether the source has the real ids of its mailboxes, and knows when its messages were saved."""
-
-    def find_highest_uid(self, mailbox: MailboxRow) -> int | None:
-        """Return the highest UID that both had in a mailbox of the source; None if only the source had the mailbox."""
-        # Imported mailboxes may all have the same UIDVALIDITY.
-        if self.is_exact:
-            return self.uids.get(name_mailbox(mailbox))
-        return min((uid for key, uid in self.uids.items() if key.startswith(f"{mailbox.uid_validity} ")), default=None)
-
-    def has_message(self, mailbox: MailboxRow, row: FetchRow, fingerprint: MessageFingerprint) -> bool:
-        """Return whether the live account has had a message of the source since it was saved there."""
-        saved_at = row.save_date.timestamp() if row.save_date is not None and self.is_exact else 0.0
-        is_deleted = self.deletion_times.get(fingerprint, -1.0) >= saved_at
-        return is_deleted or row.uid <= (self.find_highest_uid(mailbox) or 0)
+WHOLE_ACCOUNT: Final = AccountWishes()
 
 
-@attrs.frozen
-class _FormerMailbox:
-    """A mailbox of the backup."""
+class AccountRestore(MailRestore):
+    """Restores accounts: besides their mail also the account itself, with its passwords, filters and contacts."""
 
-    row: MailboxRow
-    present_name: str
-    messages: dict[int, MessageFingerprint] = attrs.Factory(dict)
-    """All its messages by UID."""
-    missing: list[int] = attrs.Factory(list)
-    """The UIDs of the messages that the account lacks."""
-
-
-class AccountRestore:
-    """Restores accounts from `source`, the database of a backup, into `target`."""
-
-    def __init__(
-        self,
-        source: MailStore,
-        bodies: BodyReader,
-        target: MailStore,
-        appender: Appender,
-        describe: Callable[[Sequence[bytes]], Awaitable[list[DescribedBody]]],
-        show: Callable[[str, int], None],
-        *,
-        skipped: int,
-    ) -> None:
-        """`bodies` reads bodies from the backup. `describe` parses messages in other processes.
-
-        `skipped`: further UIDs to skip in a lost mailbox, more in each later restore of a backup.
-        """
-        self._skipped = skipped
-        self._source = source
-        self._bodies = bodies
-        self._target = target
-        self._appender = appender
-        self._describe = describe
-        self._show = show
-        self.lost_body_count = 0
-        """How many of the problems so far are bodies that are missing or damaged."""
-
-    async def run_each(self, addresses: Sequence[str], *, into: str | None = None) -> list[AccountRestoreResult]:
+    async def run_each(
+        self, addresses: Sequence[str], *, into: str | None = None, wishes: AccountWishes = WHOLE_ACCOUNT
+    ) -> list[AccountRestoreResult]:
         """Restore accounts. Among several, a refused one is a problem in its result, so that all are reported."""
+        if wishes.approve is not None and not wishes.dry_run:
+            await wishes.approve(await self.run_each(addresses, into=into, wishes=attrs.evolve(wishes, dry_run=True)))
         results = []
         for address in addresses:
             try:
-                results.append(await self.run(address, into=into))
+                results.append(await self.run(address, into=into, wishes=wishes))
             except BackupFailed as error:
                 if len(addresses) == 1:
                     raise
-                results.append(AccountRestoreResult(address, problems=[str(error)]))
+                results.append(AccountRestoreResult(address, problems=[str(error)], dry_run=wishes.dry_run))
         # Only now are all restored members of lists here.
         for result in results:
-            if result.created:
+            if result.created and not wishes.dry_run:
                 account = await self._target.accounts.read_account(result.account)
                 result.problems += await list_missing_members(self._target, account.id)
         return results
 
-    async def run(self, address: str, *, into: str | None = None) -> AccountRestoreResult:
+    async def run(
+        self, address: str, *, into: str | None = None, wishes: AccountWishes = WHOLE_ACCOUNT
+    ) -> AccountRestoreResult:
         """Restore what an account lacks. Raises `BackupFailed`, and the errors of the stores.
 
-        `into`: an existing account that gets the mail, even if it is not the account of the backup.
+        `into`: an existing account that gets the mail, even if it is not the account of the saved state.
         """
         try:
             former = await self._source.accounts.read_account(address)
         except NoSuchAccount:
-            raise BackupFailed(f"the backup has no account {address}") from None
-        result = AccountRestoreResult(former.address)
-        if into is None:
-            account = await self._find_or_create_account(former, result)
-        else:
+            raise BackupFailed(f"the saved state has no account {address}") from None
+        result = AccountRestoreResult(former.address, dry_run=wishes.dry_run)
+        account: AccountRow | None
+        if into is not None:
             account = await read_receiving_account(self._target, into)
-        result.account = account.address
-        if not result.created:
-            await self._add_scripts_and_contacts(former, account)
-        await self.restore_mail(former, account, result)
-        return result
-
-    def _make_importer(self, account: AccountRow) -> MailboxImporter:
-        target = self._target
-        return MailboxImporter(
-            target.messages, target.mailboxes, self._appender, account=account.id, address=account.address
-        )
-
-    async def count_later_mail(self, former: AccountRow, account: AccountRow | None, past: SharedPast) -> int:
-        """Return how many messages `restore_mail` would add."""
+        elif wishes.dry_run or wishes.is_partial:
+            account = await self._find_revivable_account(former) or await self._find_usable_account(former)
+            if wishes.is_partial and (account is None or account.status is AccountStatus.DELETED):
+                raise BackupFailed(f"{address} is gone: restore the whole account, or name another one with --into")
+        else:
+            account = await self._find_or_create_account(former, result)
         if account is None:
-            return former.messages
-        mailboxes = await self._find_missing(former, account, AccountRestoreResult(former.address), past)
-        return sum(len(one.missing) for one in mailboxes)
-
-    async def restore_mail(
-        self, former: AccountRow, account: AccountRow, result: AccountRestoreResult, past: SharedPast | None = None
-    ) -> list[str]:
-        """Add the mailboxes and messages that an account lacks, and return remarks on mail that is in another place.
-
-        With a `past`, only later ones are added, and a mailbox with new readers has a private one beside it.
-        """
-        importer, remarks = self._make_importer(account), []
-        mailboxes = await self._find_missing(former, account, result, past)
-        deleted = await self._target.recoveries.list_former_mailboxes(account.id)
-        present = (await self._target.mailboxes.read_listing(account.id)).mailboxes
-        existing = {row.id for row in present}
-        skipped = self._skipped + _count_skipped_uids([one.row for one in mailboxes], present)
-        # A restore of everything gives all mailboxes one modseq, so the present ones show what a lost one had.
-        latest_modseq = max((row.highest_modseq for row in present), default=0)
-        originals = {(one.row.id, one.row.uid_validity) for one in mailboxes}
-        for one in mailboxes:
-            mailbox = one.row
-            if past is not None and not one.missing and past.find_highest_uid(mailbox) is not None:
-                continue
-            try:
-                # Not even the backup shows whether an inherited right was withdrawn before the loss.
-                row = await importer.find_or_create_mailbox(
-                    one.present_name, subscribed=mailbox.subscribed, private=True
-                )
-                is_original = (row.id, row.uid_validity) in originals
-                # An existing mailbox keeps its purpose: as a trash it would be emptied, with the user's own mail.
-                if row.id not in existing and mailbox.special_use is not None:
-                    await importer.assign_special_uses({mailbox.special_use: row.name})
-                if one.missing and (
-                    private := await self._avoid_new_readers(former, mailbox, account, row, is_merge=past is not None)
-                ):
-                    remarks.append(
-                        f"{row.name} has more readers than it had later, so its later mail is in {private.name}"
-                    )
-                    await self._restore_mailbox(importer, one, private, account, former, result, lost=None)
-                    continue
-                if row.uid_validity == mailbox.uid_validity:
-                    was_lost = row.uid_next < mailbox.uid_next
-                else:
-                    # A later mailbox of this name may come from an earlier restore, and have assigned any of the UIDs.
-                    was_lost = not is_original and not any(
-                        gone.name == mailbox.name and gone.id != mailbox.id for gone in deleted
-                    )
-                modseq = max(mailbox.highest_modseq, latest_modseq)
-                lost = describe_lost_mailbox(
-                    mailbox.uid_validity, mailbox.uid_next, modseq, one.messages, skipped=skipped
-                )
-                await self._restore_mailbox(
-                    importer, one, row, account, former, result, lost=lost if was_lost else None
-                )
-            except SoraError as error:
-                if error.temporary:
-                    raise
-                result.problems.append(f"{mailbox.name}: {error}")
-        return remarks
-
-    async def _avoid_new_readers(
-        self, former: AccountRow, mailbox: MailboxRow, account: AccountRow, row: MailboxRow, *, is_merge: bool
-    ) -> MailboxRow | None:
-        """Return None if `row` may get the messages of `mailbox`, else a private one. Raises `NotPermitted`."""
-        target = row
-        while True:
-            try:
-                await check_no_new_readers(
-                    MailboxInStore(self._source, former, mailbox), MailboxInStore(self._target, account, target)
-                )
-                return None if target is row else target
-            except NotPermitted:
-                if not is_merge:
-                    raise
-            name = f"{target.name} (later)"
-            target = await self._make_importer(account).find_or_create_mailbox(name, subscribed=True, private=True)
+            result.created, result.not_restored = True, list_lost_parts(by_rebuild=False)
+        elif account.status is not AccountStatus.DELETED:
+            result.account = account.address
+        if wishes.flags_only:
+            pairing = await pair_mailboxes(self._source, former, self._target, account)
+            await restore_flags(self._source, self._target, pairing, wishes.mailboxes, result)
+        elif wishes.dry_run or account is None:
+            await self.preview_mail(former, account, result, wishes.mailboxes)
+        else:
+            if not result.created and not wishes.is_partial:
+                await self._add_scripts_and_contacts(former, account)
+            await self.restore_mail(former, account, result, names=wishes.mailboxes)
+        return result
 
     # ------------------------------------------------------------ the account
 
-    async def _find_or_create_account(self, former: AccountRow, result: AccountRestoreResult) -> AccountRow:
-        """Return the live account. If it has to be created, it gets its former passwords, aliases and filter."""
+    async def _find_revivable_account(self, former: AccountRow) -> AccountRow | None:
+        """Return the account if its deletion has freed its address. Raises `BackupFailed` if it lost that otherwise."""
         live = await self._target.accounts.find_account(former.permanent_id)
-        if live is not None and former.address not in (live.address, *live.aliases):
-            is_restorable = live.status is AccountStatus.DELETED and not live.is_purged
-            if is_restorable and former.address in map(find_released_address, (live.address, *live.aliases)):
-                return await self._revive_account(former, live, result)
+        if live is None or former.address in (live.address, *live.aliases):
+            return None
+        is_restorable = live.status is AccountStatus.DELETED and not live.is_purged
+        if not is_restorable or former.address not in map(find_released_address, (live.address, *live.aliases)):
             _check_not_deleted(live)
             raise BackupFailed(f"{former.address} is called {live.address} now: name this address with --into")
+        with suppress(NoSuchAccount):
+            _check_same_account(former, await self._target.accounts.read_account(former.address))
+        return live
+
+    async def _find_usable_account(self, former: AccountRow) -> AccountRow | None:
+        """Return the account that has the address. Raises `BackupFailed` if it is another one, or deleted."""
+        try:
+            account = await self._target.accounts.read_account(former.address)
+        except NoSuchAccount:
+            return None
+        _check_same_account(former, account)
+        _check_not_deleted(account)
+        return account
+
+    async def _find_or_create_account(self, former: AccountRow, result: AccountRestoreResult) -> AccountRow:
+        """Return the live account. If it has to be created, it gets its former passwords, aliases and filter."""
+        if (live := await self._find_revivable_account(former)) is not None:
+            return await self._revive_account(former, live, result)
         try:
             account = await self.create_account(former, former.address)
         except AccountExists as error:
@@ -322,8 +200,6 @@ class AccountRestore:
     async def _revive_account(self, former: AccountRow, live: AccountRow, result: AccountRestoreResult) -> AccountRow:
         """Bring back an account whose deletion has freed its address. No second account can have its permanent id."""
         accounts = self._target.accounts
-        with suppress(NoSuchAccount):
-            _check_same_account(former, await accounts.read_account(former.address))
         # Activating the account of a user directory's person checks that the person is still there.
         is_in_directory = is_marker(await self._target.credentials.find_main_hash(live.id) or "")
         result.suspended = former.status is not AccountStatus.ACTIVE or is_in_directory
@@ -436,143 +312,6 @@ class AccountRestore:
                         raise
                     result.problems.append(f"rights in {row.name} of {owner.address} are no longer denied: {error}")
 
-    # ------------------------------------------------------------ messages
-
-    async def _find_missing(
-        self, former: AccountRow, account: AccountRow, result: AccountRestoreResult, past: SharedPast | None
-    ) -> list[_FormerMailbox]:
-        """Return the mailboxes of the backup, each with the messages that the account lacks."""
-        rows, present_by_mailbox = await self._read_present(account, self._make_importer(account))
-        names = {(row.id, row.uid_validity): row.name for row in rows}
-        counts = {row.name: Counter(present_by_mailbox[row.id].values()) for row in rows}
-        mailboxes, shared = [], set()
-        former_rows = (await self._source.mailboxes.read_listing(former.id)).mailboxes
-        if _is_same_account(former, account):
-            # A mailbox from an earlier restore has a new id, but its former UIDVALIDITY.
-            present_rows = _index_by_unique_validity(rows)
-            for validity, mailbox in _index_by_unique_validity(former_rows).items():
-                if validity in present_rows:
-                    names[mailbox.id, validity] = present_rows[validity].name
-        for mailbox in former_rows:
-            one = _FormerMailbox(mailbox, names.get((mailbox.id, mailbox.uid_validity), mailbox.name))
-            async for row in self._read_rows(former, mailbox):
-                if (fingerprint := _make_fingerprint(row)) is None:
-                    result.problems.append(f"{mailbox.name}, UID {row.uid}: the backup has no body for it")
-                else:
-                    one.messages[row.uid] = fingerprint
-                    if past is not None and past.has_message(mailbox, row, fingerprint):
-                        shared.add((mailbox.id, row.uid))
-            one.missing[:] = _subtract_present(one, one.messages, counts.get(one.present_name, Counter()))
-            mailboxes.append(one)
-        # The remaining messages were moved or copied to these mailboxes after the backup.
-        moved = Counter(fingerprint for count in counts.values() for fingerprint in count.elements())
-        for one in mailboxes:
-            one.missing[:] = _subtract_present(one, one.missing, moved)
-            result.present += len(one.messages) - len(one.missing)
-            one.missing[:] = [uid for uid in one.missing if (one.row.id, uid) not in shared]
-        return mailboxes
-
-    async def _read_present(
-        self, account: AccountRow, importer: MailboxImporter
-    ) -> tuple[Sequence[MailboxRow], dict[MailboxId, dict[int, MessageFingerprint]]]:
-        """Return the live mailboxes, and their messages by UID."""
-        present: dict[MailboxId, dict[int, MessageFingerprint]] = {}
-        read_up_to: dict[MailboxId, int] = {}
-        # A message can move from a mailbox that is not read yet into one that is.
-        for _ in range(_RECOUNTS_MAX):
-            rows = (await self._target.mailboxes.read_listing(account.id)).mailboxes
-            grown = [row for row in rows if read_up_to.get(row.id) != row.uid_next]
-            if not grown:
-                break
-            for row in grown:
-                found = await importer.find_present_messages(row, uid_from=read_up_to.get(row.id, 1), traced=True)
-                present.setdefault(row.id, {}).update((uid, mark) for mark, uids in found.items() for uid in uids)
-                read_up_to[row.id] = row.uid_next
-        return rows, present
-
-    async def _read_rows(self, former: AccountRow, mailbox: MailboxRow) -> AsyncIterator[FetchRow]:
-        """Yield the references and dates of a mailbox's messages in the backup, without their content."""
-        opened = await self._source.mailboxes.open(former.id, mailbox.name, claim_recent=False)
-        uids = opened.columns.uids
-        for start in range(0, len(uids), PAGE):
-            for row in await self._source.messages.fetch(
-                mailbox.id, uids[start : start + PAGE], _LOCATION | FetchWant.SAVE_DATE
-            ):
-                yield row
-
-    async def _restore_mailbox(
-        self,
-        importer: MailboxImporter,
-        source: _FormerMailbox,
-        row: MailboxRow,
-        account: AccountRow,
-        former: AccountRow,
-        result: AccountRestoreResult,
-        *,
-        lost: LostMailbox | None,
-    ) -> None:
-        """Restore the missing messages of a mailbox into `row`. With `lost` it may get the former UIDVALIDITY."""
-        mailbox, missing = source.row, source.missing
-        keeps_uids = lost is not None and await importer.begin_recovery(row, lost)
-        opened = await self._source.mailboxes.open(former.id, mailbox.name, claim_recent=False)
-        flags = dict(zip(opened.columns.uids, opened.columns.flags, strict=True))
-        unique_ids = (
-            await self._source.messages.read_foreign_unique_ids(mailbox.id) if mailbox.has_foreign_unique_ids else {}
-        )
-        for start in range(0, len(missing), BATCH_SIZE):
-            uids = missing[start : start + BATCH_SIZE]
-            for rows in split_rows(await self._source.messages.fetch(mailbox.id, uids, _LOCATION), BATCH_OCTETS):
-                messages = await self._read_messages(account, row, rows, result)
-                for message, backup_row in messages:
-                    # The next EXPUNGE would remove again what the last one has removed.
-                    message.flags = flags.get(backup_row.uid, 0) & ~(0 if keeps_uids else DELETED)
-                    message.keywords = opened.columns.keywords.get(backup_row.uid, ())
-                    message.uid = backup_row.uid if keeps_uids else None
-                await self._insert(importer, row, messages, unique_ids, result)
-                self._show("messages", result.messages)
-        if lost is not None and keeps_uids:
-            await importer.finish_recovery(row, lost)
-
-    async def _read_messages(
-        self, account: AccountRow, mailbox: MailboxRow, rows: Sequence[FetchRow], result: AccountRestoreResult
-    ) -> list[tuple[NewMessage, FetchRow]]:
-        """Return messages that are ready to be inserted. Messages that the backup lacks are added to the problems."""
-        bodies = await self._bodies.read_bodies([row.ref for row in rows if row.ref is not None])
-        readable: list[tuple[FetchRow, bytes]] = []
-        for row in rows:
-            body = bodies[row.ref.id] if row.ref is not None else None
-            if isinstance(body, bytes):
-                readable.append((row, body))
-            else:
-                result.problems.append(f"{mailbox.name}, UID {row.uid}: {body}")
-                self.lost_body_count += isinstance(body, BodyMissing | Corrupt)
-        described = await self._describe([body for _, body in readable]) if readable else []
-        scope = self._appender.find_dedup_scope(account.id, account.address)
-        messages = []
-        for (row, _), examined in zip(readable, described, strict=True):
-            new_body = await self._appender.place_body(examined, scope)
-            messages.append(
-                (NewMessage(mailbox.id, new_body, trace=row.trace or b"", internal_date=row.internal_date), row)
-            )
-        return messages
-
-    async def _insert(
-        self,
-        importer: MailboxImporter,
-        mailbox: MailboxRow,
-        messages: Sequence[tuple[NewMessage, FetchRow]],
-        unique_ids: Mapping[int, str],
-        result: AccountRestoreResult,
-    ) -> None:
-        outcomes = await importer.insert_messages([(message, unique_ids.get(row.uid)) for message, row in messages])
-        for (_, row), outcome in zip(messages, outcomes, strict=True):
-            if isinstance(outcome, InsertedMessage):
-                result.messages += 1
-            elif is_fatal(outcome):
-                raise outcome
-            else:
-                result.problems.append(f"{mailbox.name}, UID {row.uid}: {outcome}")
-
 
 async def read_receiving_account(store: MailStore, address: str) -> AccountRow:
     """Return the account that `--into` names. Raises `BackupFailed` if it is missing or deleted."""
@@ -589,14 +328,9 @@ def _make_marker(former: AccountRow) -> NewMailbox:
     return NewMailbox(f"Unfinished restore {digest[:12]}")
 
 
-def _is_same_account(former: AccountRow, account: AccountRow) -> bool:
-    """Compare the permanent ids, which unlike addresses and row numbers survive renaming and restoring."""
-    return account.permanent_id == former.permanent_id
-
-
 def _check_same_account(former: AccountRow, account: AccountRow) -> None:
     """Raise `BackupFailed` if an address has been given to another account, and so perhaps to another person."""
-    if _is_same_account(former, account):
+    if account.permanent_id == former.permanent_id:
         return
     state = "belongs to another account" if account.address == former.address else f"is an alias of {account.address}"
     raise BackupFailed(
@@ -623,41 +357,6 @@ def _make_restored_name(name: str) -> str:
     return name.encode()[: NAME_MAX - len(suffix)].decode(errors="ignore") + suffix
 
 
-def _count_skipped_uids(former: Sequence[MailboxRow], present: Sequence[MailboxRow]) -> int:
-    """Return how many UIDs a mailbox may have skipped since the backup, in crashes, fail-overs and restores.
-
-    All mailboxes skip alike, so INBOX shows it, unless that was lost too.
-    """
-    before = {(row.name, row.uid_validity): row.uid_next for row in former}
-    for row in present:
-        if row.name == INBOX and (INBOX, row.uid_validity) in before:
-            return max(row.uid_next - before[INBOX, row.uid_validity], 0)
-    return UNKNOWN_SKIPS
-
-
-def _index_by_unique_validity(rows: Sequence[MailboxRow]) -> dict[int, MailboxRow]:
-    """Return mailboxes by UIDVALIDITY, without those that share it, as imported ones may."""
-    counts = Counter(row.uid_validity for row in rows)
-    return {row.uid_validity: row for row in rows if counts[row.uid_validity] == 1}
-
-
-def _subtract_present(mailbox: _FormerMailbox, uids: Iterable[int], present: Counter[MessageFingerprint]) -> list[int]:
-    """Return the UIDs for which `present` has no message. Each of its messages is used up by one UID."""
-    missing = []
-    for uid in uids:
-        if present[mailbox.messages[uid]] > 0:
-            present[mailbox.messages[uid]] -= 1
-        else:
-            missing.append(uid)
-    return missing
-
-
 def _combine_denials(mailbox: VisibleMailbox) -> Rights:
     """Return all rights that are denied to the reader of a mailbox."""
     return NO_RIGHTS.union(*(grant.rights for grant in mailbox.grants if grant.negative))
-
-
-def _make_fingerprint(row: FetchRow) -> MessageFingerprint | None:
-    if row.ref is None or row.internal_date is None:
-        return None
-    return row.ref.hash, int(row.internal_date.timestamp())

@@ -16,7 +16,12 @@ from sora.recovery.backup.database_dump import find_messages
 from sora.recovery.backup.inventory import COPIES_AT_ONCE, ContentDamage, ObjectCopier, read_inventory
 from sora.recovery.backup.repository import BackupFailed, BackupRepository, list_all_objects
 from sora.recovery.import_report import RebuildSite
-from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult, read_receiving_account
+from sora.recovery.restore.account_restore import (
+    AccountRestore,
+    AccountRestoreResult,
+    AccountWishes,
+    read_receiving_account,
+)
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import ReadableBackup
 from sora.recovery.restore.temporary_database import open_scratch_store
@@ -161,7 +166,7 @@ class RestoreRun:
         return damages
 
     async def restore_accounts(
-        self, site: RebuildSite, addresses: Sequence[str], into: str | None
+        self, site: RebuildSite, addresses: Sequence[str], into: str | None, wishes: AccountWishes
     ) -> list[AccountRestoreResult]:
         """Restore what some accounts lack, while the server runs. Raises `BackupFailed`."""
         if into is not None:
@@ -179,7 +184,7 @@ class RestoreRun:
                 restore = AccountRestore(
                     source, bodies, site.store, site.appender, site.describe, self._show, skipped=skipped
                 )
-                results = await restore.run_each(addresses, into=into)
+                results = await restore.run_each(addresses, into=into, wishes=wishes)
         for result in results:
             result.problems += self._chosen.skipped
         return results
