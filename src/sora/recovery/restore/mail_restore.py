@@ -148,6 +148,8 @@ class MailRestore:
 
     async def count_later_mail(self, former: AccountRow, account: AccountRow | None, past: SharedPast) -> int:
         """Return how many messages `restore_mail` would add."""
+        if account is None:
+            return former.messages
         pairing = await pair_mailboxes(self._source, former, self._target, account)
         mailboxes = await self._find_missing(pairing, account, AccountRestoreResult(former.address), past, ())
         return sum(len(one.missing) for one in mailboxes)
