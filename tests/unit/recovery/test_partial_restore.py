@@ -164,3 +164,21 @@ class PartialRestoreTests(unittest.SynchronousTestCase):
         result = self.restore("Work", flags_only=True)
         self.assertEqual(result.mailboxes, [MailboxOutcome("Work", "Away", flags_changed=1)])
         self.assertEqual((self.read_flags("Away"), self.find("INBOX").unseen), ([(0, ())], 0))
+
+    def test_message_that_returned_from_trash_gets_its_flags_rather_than_the_copy_there(self) -> None:
+        self.move("Work", 1, "Away")
+        self.restore("Work")
+        for name in ("Away", "Work"):
+            self.mark(name, SEEN)
+        self.assertEqual(self.restore(flags_only=True).mailboxes, [MailboxOutcome("Work", "Work", flags_changed=2)])
+
+    def test_restore_of_a_renamed_trash_doubles_nothing(self) -> None:
+        for store in (self.saved, self.live):
+            self.wait(store.mailboxes.rename(self.account, "Work", "Away/Work"))
+        self.wait(self.live.mailboxes.rename(self.account, "Away", "Gone"))
+        self.assertEqual(self.restore("Away").mailboxes, [])
+
+    def test_restore_of_a_mailbox_adds_no_scripts(self) -> None:
+        self.wait(self.saved.scripts.store_script(self.account, "main", b"keep;", count_max=9))
+        self.restore("Work")
+        self.assertEqual(self.wait(self.live.scripts.list_script_rows(self.account)), [])

@@ -63,8 +63,7 @@ async def restore_flags(
     for row in sorted(pairing.present, key=lambda row: pairing.matcher.is_in_trash(row.name)) if moved else ():
         async for message in scan_messages(target, row, after=known.get(row.id, 0)):
             if origins := moved.get(message.fingerprint):
-                at = next((at for at, (name, _) in enumerate(origins) if name == row.name), 0)
-                name, flags = origins.pop(at)
+                name, flags = origins.pop(0)
                 result.present += 1
                 plans[name, row.id].add_message(flags, message)
     rows = {row.id: row for row in pairing.present}

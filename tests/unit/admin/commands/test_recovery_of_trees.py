@@ -124,3 +124,26 @@ class DeletedTreeTests(CliTestCase):
         self.successResultOf(self.store.quotas.update_limits(self.account, {"messages": 1}))
         self.assertIn("there are 2 messages", self.restore("Plans", code=1))
         self.assertEqual(self.count_messages(), {})
+
+    def test_whole_name_comes_before_the_name_without_trash_and_that_before_the_last_part(self) -> None:
+        self.lose("Plans", "Trash/Plans", "Work/Plans")
+        order = [json.loads(self.restore("Plans", "--json").splitlines()[0])["mailbox"] for _ in range(3)]
+        self.assertEqual(order, ["Plans", "Trash/Plans", "Work/Plans"])
+
+    def test_longer_path_finds_no_mailbox_outside_trash(self) -> None:
+        self.lose("Plans")
+        self.assertIn("similar names: Plans", self.restore("Work/Plans", code=1))
+
+    def test_later_one_of_two_subfolders_with_the_same_name_returns(self) -> None:
+        self.make("Plans/A")
+        self.successResultOf(self.store.mailboxes.delete(self.account, "Plans/A", BY))
+        self.lose("Plans", "Plans/A")
+        self.restore("Plans")
+        self.assertEqual(self.count_messages(), {"Plans": 1, "Plans/A": 1})
+
+    def test_mailbox_that_returns_for_its_messages_inherits_no_rights(self) -> None:
+        self.lose("Plans/A")
+        self.share("Plans")
+        self.admin("messages", "restore", USER, "--mailbox", "Plans/A", "-c", str(self.config))
+        row = self.make("Plans/A")
+        self.assertEqual((row.messages, self.successResultOf(self.store.grants.read_acl_entries(row.id))), (1, []))

@@ -167,6 +167,14 @@ class DeletedEmailTests(JmapTestCase):
         restored = self.method("DeletedMailbox/restore", ids=[ids["Work/May"], ids["Work"]])["restored"]
         self.assertEqual((restored.keys(), self.method("DeletedMailbox/get")["list"]), (set(ids.values()), []))
 
+    def test_earlier_one_of_two_deleted_mailboxes_with_the_same_name_returns_by_its_id(self) -> None:
+        for _ in range(2):
+            made = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
+            self.method("Mailbox/set", destroy=[made])
+        later, earlier = self.method("DeletedMailbox/get")["list"]
+        self.method("DeletedMailbox/restore", ids=[earlier["id"]])
+        self.assertEqual(self.method("DeletedMailbox/get")["list"], [later])
+
     def test_jmap_restores_a_deleted_mailbox_with_its_messages(self) -> None:
         made = self.method("Mailbox/set", create={"k": {"name": "Work"}})["created"]["k"]["id"]
         self.upload(RAW, "Work")
