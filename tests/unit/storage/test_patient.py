@@ -40,6 +40,11 @@ class PatientTests(unittest.SynchronousTestCase):
             self.bucket, self.clock, name="the bucket b", tell=self.lines.append, wait_max=600, first_wait_max=45
         )
 
+    def cancel_read(self, read: "Deferred[bytes | None]") -> None:
+        self.assertNoResult(read)
+        read.cancel()
+        self.failureResultOf(read, CancelledError)
+
     def pass_time(self, seconds: int) -> None:
         self.clock.pump([0.5] * seconds * 2)
 
@@ -57,7 +62,7 @@ class PatientTests(unittest.SynchronousTestCase):
 
     def test_next_attempt_comes_no_earlier_than_retry_after(self) -> None:
         self.bucket.errors["*"] = StoreInterrupted("429", retry_after=30)
-        self.store.get("a")
+        self.addCleanup(self.cancel_read, self.store.get("a"))
         self.pass_time(61)
         self.assertEqual(self.bucket.times, [0, 30, 60])
 
@@ -68,6 +73,8 @@ class PatientTests(unittest.SynchronousTestCase):
             self.store.get(str(number))
         sent[0].callback(b"")
         self.assertEqual(len(sent), 33)
+        for number in range(1, 100):
+            sent[number].callback(b"")
 
     def test_refusal_is_raised_at_once(self) -> None:
         self.bucket.errors["*"] = error = ObjectStoreUnavailable("403")
@@ -106,7 +113,7 @@ class PatientTests(unittest.SynchronousTestCase):
         self.bucket.errors["slow"] = StoreInterrupted("503", is_throttled=True)
         read = self.store.get("slow")
         self.pass_time(300)
-        self.assertNoResult(read)
+        self.cancel_read(read)
 
     def test_cancelled_requests_pass_their_turn_on(self) -> None:
         self.bucket.errors["*"] = StoreInterrupted("503")
