@@ -25,7 +25,7 @@ from sora.jobs.upload import Uploader
 from sora.recovery.backup import create
 from sora.recovery.backup.database_dump import read_facts
 from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
-from sora.recovery.restore.from_backup import ChosenBackup, choose_backup
+from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot
 from sora.storage.seal import CHUNK, TAG, compute_sealed_size

@@ -39,6 +39,8 @@ _SLICE: Final = re.compile(r"(accounts|mailboxes|bodies):([0-9]{1,18})-([0-9]{0,
 _LACKS_OBJECTS: Final = (DatabaseState.WAITING, DatabaseState.REHEARSAL)
 """In these states, objects without a body may be the mail of the real database."""
 _OBJECTS: Final = "objects"
+FIRST_OBJECTS: Final = f"{_OBJECTS}:"
+"""The position from which only the objects are checked."""
 _ALL_WITHIN: Final = "/~"
 """Added to a pack's key, this sorts after the keys of all bodies in the pack."""
 _REMAINING_BODIES: Final = "rest"
@@ -105,7 +107,7 @@ class StorageCheck:
         done = None if match is None else IdSlice(match[1], int(match[2]), int(match[3]) if match[3] else None)
         among = await self._audit.find_next_slice(done)
         if among is None:
-            return [], f"{_OBJECTS}:"
+            return [], FIRST_OBJECTS
         upto = "" if among.upto is None else str(among.upto)
         return await self._audit.find_contradictions(among), f"{among.table}:{among.after}-{upto}"
 

@@ -28,12 +28,14 @@ from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
 from sora.recovery.journal.fence import JournalFence
-from sora.recovery.journal.jobs import JournalKeeper, WriterWatch
+from sora.recovery.journal.keeper import JournalKeeper
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.journal.secret_keys import list_operator_keys
+from sora.recovery.journal.watch import WriterWatch
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore import temporary_database
-from sora.recovery.restore.from_backup import BackupRestoreResult, choose_backup
+from sora.recovery.restore.from_backup import BackupRestoreResult
+from sora.recovery.restore.state_choice import choose_backup
 from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 from sora.recovery.states import DatabaseState, find_state
 from sora.storage.disk.object_store import DirectoryObjectStore
@@ -284,14 +286,16 @@ class InstallationCase(unittest.TestCase):
 
     # ------------------------------------------------------------ commands
 
-    async def back_up(self) -> datetime:
+    async def back_up(self, *, keep: float | None = None, is_followed: bool = False) -> datetime:
         """Make a backup, and return a moment for `--at` that names it."""
         if self.repository is None:
             self.repository = BackupRepository(self.open_directory("backup"), reactor, key=None)
             await self.repository.open(create=True)
         keys = list(self.configuration.storage.sealing.decode_keys().values())
-        source = BackupSource(database=server().settings(self.name), objects=self.stored, sealing_keys=keys)
-        return (await BackupRun(source, self.repository, reactor, lambda *_: None).run()).backup.moment
+        source = BackupSource(
+            database=server().settings(self.name), objects=self.stored, sealing_keys=keys, is_followed=is_followed
+        )
+        return (await BackupRun(source, self.repository, reactor, lambda *_: None, keep=keep).run()).backup.moment
 
     async def restore(self, *, at: datetime | None = None, **wishes: Any) -> BackupRestoreResult:
         """Do what `sora-admin restore` does."""

@@ -32,13 +32,8 @@ from sora.recovery.backup.create import BackupRun, BackupSource
 from sora.recovery.backup.database_dump import DumpReader, connect_to_database
 from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.recovery.restore import temporary_database, whole_database
-from sora.recovery.restore.from_backup import (
-    BackupCheckResult,
-    BackupRestoreResult,
-    ChosenBackup,
-    RestoreRun,
-    choose_backup,
-)
+from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, RestoreRun
+from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
 from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.model import FetchWant, FlagChange, NewMailbox

@@ -13,7 +13,7 @@ from sora.core.errors import ConfigurationInvalid, Temporary
 from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.journal import fence, names
 from sora.recovery.journal.writer import NotTheWriter
-from sora.recovery.restore.whole_database import LATEST
+from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import Activity, DatabaseState
 from sora.servers.admin_api.health import _check_journal

@@ -21,7 +21,7 @@ from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.journal import fence, jobs, names
 from sora.recovery.journal.fence import JournalMissing
 from sora.recovery.journal.writer import NotTheWriter
-from sora.recovery.restore.whole_database import LATEST
+from sora.recovery.restore.state_choice import LATEST
 from sora.recovery.state_gate import OwnDatabaseGate
 from sora.recovery.states import PAUSE_MAX, Activity, DatabaseState
 from sora.storage.disk.object_store import DirectoryObjectStore

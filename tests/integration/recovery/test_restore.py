@@ -12,10 +12,10 @@ from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.journal import content, names
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.database_load import DumpLoader
-from sora.recovery.restore.from_backup import RestoreRun, choose_backup
+from sora.recovery.restore.from_backup import RestoreRun
 from sora.recovery.restore.merge import StateMerge
+from sora.recovery.restore.state_choice import LATEST, NoSuchPoint, choose_backup
 from sora.recovery.restore.take_over import TakeOver
-from sora.recovery.restore.whole_database import LATEST, NoSuchPoint
 from sora.recovery.states import DatabaseState
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.model import FlagChange, NewMailbox

@@ -78,7 +78,7 @@ class MemoryBackupCase(unittest.SynchronousTestCase):
         self.wait(self.objects.put(pack, data))
         return pack
 
-    def back_up(self, day: int, **options: Any) -> BackupOutcome:
+    def back_up(self, day: float, **options: Any) -> BackupOutcome:
         self.facts = attrs.evolve(self.facts, now=FIRST + timedelta(days=day))
         source = BackupSource(
             database=DatabaseSettings(),

@@ -11,8 +11,8 @@ from twisted.internet.task import Clock
 
 from sora import aio
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
+from sora.recovery.backup.copying import SEALED, UNAVAILABLE
 from sora.recovery.backup.create import BackupOutcome, run_alone
-from sora.recovery.backup.inventory import SEALED
 from sora.recovery.backup.repository import BackupFailed, BackupRepository
 from sora.storage.interfaces.leases import LeaseLost
 from sora.storage.seal import KeyRing, seal_object
@@ -134,6 +134,45 @@ class CreateTests(MemoryBackupCase):
             self.back_up(day, verify_days=3)
             repairs += self.place.objects[f"objects/{key}"] != damaged
         self.assertEqual(repairs, 1)
+
+    def list_read_files(self, day: float, days: int) -> list[str]:
+        """Make a backup, and return the objects that it reads in the place."""
+        read, get = [], self.place.get
+        patch = self.patch(self.place, "get", lambda name: (read.append(name), get(name))[1])
+        self.back_up(day, verify_days=days)
+        patch.restore()
+        return [name.removeprefix("objects/") for name in read if name.startswith("objects/")]
+
+    def test_each_object_is_read_once_in_the_period_however_irregular_the_backups_are(self) -> None:
+        keys = [self.add_body(b"mail %d" % number) for number in range(60)]
+        self.assertEqual(self.list_read_files(0, 30), [])
+        runs = [self.list_read_files(day, 30) for day in (1, 1.5, 2, 9, 10, 29, 30)]
+        self.assertEqual(sorted(key for run in runs for key in run), sorted(keys))
+        self.assertLess(len(runs[0]), 8)
+
+    def test_damaged_body_is_reported_by_each_backup_until_it_is_right_again(self) -> None:
+        key = self.add_body(b"mail")
+        flip_octet(self.objects, key, 0)
+        self.assertEqual([len(self.back_up(day / 100, verify_days=365).lost) for day in (0, 1)], [1, 1])
+        flip_octet(self.objects, key, 0)
+        self.assertEqual((self.list_read_files(0.02, 365), self.read_copy(key)), ([key], b"mail"))
+        self.assertEqual(self.list_read_files(0.03, 365), [])
+
+    def test_body_that_cannot_be_read_now_is_unavailable_and_does_not_stop_the_others(self) -> None:
+        key, other, get = self.add_body(b"one"), self.add_body(b"two"), self.objects.get
+        self.patch(self.objects, "get", lambda name: fail(ObjectStoreUnavailable()) if name == key else get(name))
+        self.assertEqual(([one.kind for one in self.back_up(0).lost], self.read_copy(other)), ([UNAVAILABLE], b"two"))
+
+    def test_outage_of_the_whole_store_ends_the_backup_without_a_verdict(self) -> None:
+        self.add_body(b"mail")
+
+        def begin_outage(_: str) -> Any:
+            self.patch(self.objects, "list_keys", lambda **_: fail(ObjectStoreUnavailable()))
+            return fail(ObjectStoreUnavailable())
+
+        self.patch(self.objects, "get", begin_outage)
+        self.assertRaises(ObjectStoreUnavailable, self.back_up, 0)
+        self.assertEqual(self.list_days(), [])
 
     def test_next_backup_repairs_a_damaged_backup_file_from_the_spare_copy(self) -> None:
         name = self.back_up(0).backup.name

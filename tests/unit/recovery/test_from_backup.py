@@ -11,7 +11,7 @@ from sora.recovery.backup import database_dump
 from sora.recovery.backup.database_dump import BackupHistory
 from sora.recovery.backup.repository import BackupFailed, parse_backup_name
 from sora.recovery.restore import whole_database
-from sora.recovery.restore.from_backup import ChosenBackup, choose_backup
+from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
 from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from tests.unit.recovery.memory_backups import FIRST, MemoryBackupCase
@@ -56,6 +56,8 @@ class ChooseBackupTests(MemoryBackupCase):
         self.assertIn(f"backup {new.name} cannot be restored", chosen.skipped[0])
         self.patch(database_dump, "read_facts", lambda _: attrs.evolve(self.facts, accounts=1))
         self.patch(database_dump, "read_cell_name", lambda _: "")
+        self.patch(database_dump, "read_history", lambda _: BackupHistory(self.database, []))
+        self.patch(database_dump, "read_salt_key", lambda _: None)
         with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
             self.wait(self.make_restore(chosen, replace=True).restore_everything())
 
@@ -90,7 +92,7 @@ class ChooseBackupTests(MemoryBackupCase):
         chosen = self.choose()
 
         def check(saved: str, present: str, selected: str = "", name: str = "another") -> list[str]:
-            chosen.source.inventory.cell = saved
+            chosen.source.facts.cell = saved
             self.patch(database_dump, "read_cell_name", lambda _: present)
             self.patch(database_dump, "read_history", lambda _: BackupHistory(name, []))
             run = self.make_restore(chosen, selected)
@@ -101,4 +103,4 @@ class ChooseBackupTests(MemoryBackupCase):
                 check(*names)
         self.assertEqual(check("", ""), [])
         self.assertIn("cells sync", check("one", "one")[0])
-        self.assertIn("directory anew", check("", "one", name=chosen.source.inventory.database)[0])
+        self.assertIn("directory anew", check("", "one", name=chosen.source.facts.database)[0])

@@ -1,52 +1,35 @@
 """Opens the directory or bucket of the backups, and refuses places that are not what the operator means."""
 
 import os
-import re
 from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-import attrs
-
+from sora.admin.terminal import print_note
+from sora.app.wiring.backups import BUCKET_SCHEME, make_repository, open_backup_bucket, split_bucket
 from sora.app.wiring.closers import Closers
 from sora.app.wiring.objects import OBJECTS_DIRECTORY, open_stored_objects
 from sora.config.model import Configuration
-from sora.config.secret import decode_key
 from sora.core.errors import ConfigurationInvalid
 from sora.recovery.backup.repository import BackupFailed, BackupRepository
 from sora.storage.disk.file_writing import inherit_owner
 from sora.storage.disk.object_store import DirectoryObjectStore, find_link_in_store, find_store_owner, hand_over_store
 from sora.storage.disk.root_access import open_folder_safely
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.s3.section_check import find_s3_complaints
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
 
 
-BUCKET_SCHEME: Final = "s3://"
 FILE_SYSTEM_TABLE: Final = Path("/etc/fstab")
 PLACE_MARK: Final = "objects/format"
 """The file by which backups are recognised in a directory with other data."""
-_REMOTE: Final = re.compile(r"[^/]*:|//|\\\\")
-"""The start of `host:path`, of a URL, or of the name of a network share."""
-
-
-def normalize_place(text: str) -> str:
-    """Return the one spelling of a place. Raises `ConfigurationInvalid` for a form that is not supported."""
-    if text.startswith(BUCKET_SCHEME):
-        return text.rstrip("/")
-    if not text or _REMOTE.match(text):
-        raise ConfigurationInvalid(
-            [f"{text!r} is neither a directory of this host nor s3://BUCKET/PREFIX: mount a directory of another host"]
-        )
-    return os.path.abspath(os.path.expanduser(text))
 
 
 def open_mail_objects(configuration: Configuration, reactor: "Reactor", closers: Closers) -> ObjectStore:
     """Open the server's object store without decoding. Raises `ConfigurationInvalid` if secrets are missing."""
     configuration.require_references("s3", "storage")
-    return open_stored_objects(configuration, reactor, closers)
+    return open_stored_objects(configuration, reactor, closers, on_outage=print_note)
 
 
 def check_mail_directory(configuration: Configuration, *, had_objects: bool) -> list[str]:
@@ -70,18 +53,9 @@ def _require_mounted(path: Path) -> None:
         raise BackupFailed(f"{path} is on {mount_point}, which {FILE_SYSTEM_TABLE} names and which is not mounted")
 
 
-def _split_bucket(place: str) -> tuple[str, str]:
-    bucket, _, prefix = place.removeprefix(BUCKET_SCHEME).partition("/")
-    return bucket, f"{prefix}/" if prefix else ""
-
-
 def open_place(configuration: Configuration, place: str, reactor: "Reactor", closers: Closers) -> BackupRepository:
-    """Return the repository in a normalized place, not yet opened. Raises `ConfigurationInvalid`.
-
-    A bucket uses the access data of [backup.s3], or else of [s3].
-    """
+    """Return the repository in a normalized place, not yet opened. Raises `ConfigurationInvalid`."""
     configuration.require_references("backup")
-    key = decode_key(configuration.backup.key) if configuration.backup.key is not None else None
     if not place.startswith(BUCKET_SCHEME):
         owner = find_store_owner(Path(place))
         try:
@@ -98,20 +72,10 @@ def open_place(configuration: Configuration, place: str, reactor: "Reactor", clo
                 hand_over_store(folder, owner)
         directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner)
         closers.append(directory.close)
-        return BackupRepository(directory, reactor, key=key)
-    # The S3 client takes as long to import as everything else.
-    from sora.storage.s3.client import S3ObjectStore
-
-    section = configuration.backup.s3 or configuration.s3
-    if section is None:
-        raise ConfigurationInvalid([f"{place}: set [backup.s3], which says how to reach the object store"])
-    bucket, prefix = _split_bucket(place)
-    section = attrs.evolve(section, bucket=bucket, prefix=prefix)
-    if complaints := find_s3_complaints(section):
-        raise ConfigurationInvalid([f"{place}: {complaint}" for complaint in complaints])
-    store = S3ObjectStore(section, reactor)
-    closers.append(store.close)
-    return BackupRepository(store, reactor, key=key)
+        return make_repository(configuration, directory, reactor)
+    return make_repository(
+        configuration, open_backup_bucket(configuration, place, reactor, closers, print_note), reactor
+    )
 
 
 def find_place_nearby(place: str) -> Path | None:
@@ -166,7 +130,7 @@ def _overlaps_mail(configuration: Configuration, place: str) -> bool:
         return mail is None and (ours.is_relative_to(theirs) or theirs.is_relative_to(ours / OBJECTS_DIRECTORY))
     if mail is None or (configuration.backup.s3 or mail).url != mail.url:
         return False
-    bucket, prefix = _split_bucket(place)
+    bucket, prefix = split_bucket(place)
     return bucket == mail.bucket and (prefix.startswith(mail.prefix) or mail.prefix.startswith(prefix))
 
 

@@ -23,7 +23,7 @@ PLACE: Final = "DIRECTORY|s3://BUCKET/PREFIX"
 
 def choose_place(configuration: "Configuration", given: str | None, option: str) -> str:
     """Return the place of an option, or else of `backup.place`, normalized. Raises `ConfigurationInvalid`."""
-    from sora.admin.backup.backup_location import BUCKET_SCHEME, normalize_place
+    from sora.app.wiring.backups import BUCKET_SCHEME, normalize_place
 
     location = given if given is not None else configuration.backup.place
     if location is None:
@@ -49,7 +49,8 @@ def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, 
 
     The first backup copies everything. Each further one in the same place stores only what is new, and is complete
     nevertheless. With backup.key, the configuration and its keys are included. The exit code is 1 if anything is
-    missing in the backup or on the server; no older backup expires then.
+    missing in the backup or on the server; no older backup expires then. Between the backups in backup.place, the
+    server copies its changes there.
     """
     progress = TerminalProgress("backup")
 
@@ -88,8 +89,9 @@ async def _make_backup(
     from sora import aio
     from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
     from sora.admin.backup.host_files import collect_host_files
+    from sora.app.wiring.backups import BUCKET_SCHEME, find_followed_place
     from sora.app.wiring.storage import open_for_administration
-    from sora.recovery.backup.create import BackupRun, BackupSource, run_alone
+    from sora.recovery.backup.create import VERIFY_DAYS, BackupRun, BackupSource, run_alone
     from sora.recovery.backup.database_dump import pin_primary, read_history
     from sora.recovery.backup.repository import BackupFailed
     from sora.recovery.restore.from_backup import report_damages
@@ -120,8 +122,10 @@ async def _make_backup(
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         files=files.encode() if files is not None else None,
         missing_files=tuple(files.problems) if files is not None else (),
+        is_followed=location == find_followed_place(configuration),
     )
-    run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=section.verify_days or 1)
+    verify_days = section.verify_days or (VERIFY_DAYS if location.startswith(BUCKET_SCHEME) else None)
+    run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=verify_days)
     async with run_alone(storage.store.leases, reactor) as confirm_lease:
         repository.confirm_lease = confirm_lease
         try:
@@ -132,7 +136,9 @@ async def _make_backup(
                 f"no space is left in {location}: enlarge it, or delete backups with a shorter --keep"
             ) from None
     new_backup = outcome.backup
-    missing = await report_damages(outcome.lost, database, reactor) + (files.problems if files else [])
+    lost, unavailable = await report_damages(outcome.lost, database, reactor)
+    missing = [*lost, *unavailable, *(files.problems if files else [])]
+    lost_on_server, unavailable_on_server = await report_damages(outcome.only_in_backup, database, reactor)
     if not missing and not outcome.only_in_backup:
         await storage.store.backups.record(BackupRecord(new_backup.moment, location, new_backup.size))
     return {
@@ -143,7 +149,7 @@ async def _make_backup(
         "octets_written": repository.written,
         "backups_deleted": outcome.deleted,
         "missing": missing,
-        "missing_on_server": await report_damages(outcome.only_in_backup, database, reactor),
+        "missing_on_server": lost_on_server + unavailable_on_server,
         "warnings": warnings + outcome.warnings + (files.warnings if files else []),
     }
 

@@ -37,10 +37,10 @@ if TYPE_CHECKING:
     from sora.config.model import Configuration
     from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository
     from sora.recovery.restore.account_restore import AccountRestoreResult
-    from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, ChosenBackup, RestoreRun
+    from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, RestoreRun
+    from sora.recovery.restore.state_choice import ChosenBackup
 
 T = TypeVar("T")
-_LATEST = datetime.max.replace(tzinfo=UTC)
 
 
 class _RestoreMode(TypedDict):
@@ -64,8 +64,9 @@ class _RestoreMode(TypedDict):
 
 def _parse_moment_or_name(text: str) -> datetime:
     from sora.recovery.backup.repository import parse_backup_name
+    from sora.recovery.restore.state_choice import LATEST
 
-    return _LATEST if text == "latest" else parse_backup_name(text) or parse_moment(text)
+    return LATEST if text == "latest" else parse_backup_name(text) or parse_moment(text)
 
 
 @click.command()
@@ -176,10 +177,17 @@ class _OpenBackups:
                 raise
             raise BackupFailed(f"{error}; there are backups in {nearby}: name that with --from") from None
 
-    async def choose(self) -> "ChosenBackup":
-        from sora.recovery.restore.from_backup import choose_backup
+    def is_followed(self, configuration: "Configuration") -> bool:
+        """Return whether a server with a configuration would copy its journal to this place."""
+        from sora.app.wiring.backups import find_followed_place, normalize_place
 
-        return await choose_backup(self.repository, None if self.at == _LATEST else self.at)
+        followed = find_followed_place(configuration)
+        return followed is not None and (self.place is None or normalize_place(self.place) == followed)
+
+    async def choose(self) -> "ChosenBackup":
+        from sora.recovery.restore.state_choice import LATEST, choose_backup
+
+        return await choose_backup(self.repository, None if self.at == LATEST else self.at)
 
     def make_host(self, configuration: "Configuration | None" = None) -> "CommandHost":
         from sora.admin.backup.command_host import CommandHost
@@ -189,7 +197,7 @@ class _OpenBackups:
     def make_run(self, chosen: "ChosenBackup") -> "RestoreRun":
         from sora.recovery.restore.from_backup import RestoreRun
 
-        return RestoreRun(self.make_host(), chosen)
+        return RestoreRun(self.make_host(), chosen, self.at)
 
     async def read_host_files(self, chosen: "ChosenBackup") -> "HostFiles":
         from sora.admin.backup.host_files import HostFiles
@@ -267,10 +275,12 @@ class _RestoreRequest:
 
 
 def _list_backups(request: _RestoreRequest) -> None:
-    async def work(backups: _OpenBackups) -> "BackupListing":
-        return await backups.repository.list_backups()
+    async def work(backups: _OpenBackups) -> "tuple[BackupListing, str | None]":
+        from sora.recovery.restore.state_choice import describe_copied_journal
 
-    listing = request.run(work)
+        return await backups.repository.list_backups(), await describe_copied_journal(backups.repository)
+
+    listing, extent = request.run(work)
     for unreadable in listing.unreadable:
         print_note(f"warning: backup {unreadable.name} cannot be restored: {unreadable.reason}")
     if not listing.backups:
@@ -284,6 +294,8 @@ def _list_backups(request: _RestoreRequest) -> None:
         (backup.name, f"{backup.moment.astimezone(UTC):%Y-%m-%d %H:%M:%S}", format_octets(backup.size))
         for backup in listing.backups
     )
+    if extent is not None:
+        print_text(extent)
     for backup in listing.backups:
         if backup.lost:
             print_note(f"warning: backup {backup.name} lacks {backup.lost:,} bodies")
@@ -319,7 +331,7 @@ def _restore_accounts(request: _RestoreRequest, command: AccountCommand) -> None
         storage = await open_for_administration(backups.configuration, backups.reactor)
         backups.closers.append(storage.close)
         await record_command(storage.store)
-        site = backups.make_host().make_site(storage.store, storage.objects)
+        site = backups.make_host().make_storage_site(storage)
         wishes = command.make_wishes(backups.reactor, backups.progress)
         return await backups.make_run(choice).restore_accounts(site, command.emails, command.into, wishes)
 
@@ -336,8 +348,6 @@ def _restore_bodies(request: _RestoreRequest) -> None:
 
 
 def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal: bool) -> None:
-    from sora.recovery.restore.saved_states import format_moment
-
     uses_defaults = request.invocation.find_config() is None and request.invocation.state is None
     configuration = request.invocation.load_configuration()
     state = configuration.embedded.state
@@ -346,7 +356,8 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
 
     async def work(backups: _OpenBackups) -> "tuple[Backup | None, BackupRestoreResult]":
         from sora.recovery.backup.repository import BackupFailed
-        from sora.recovery.restore.whole_database import DatabaseRestore, NoSuchPoint, RestoreWishes
+        from sora.recovery.restore.state_choice import NoSuchPoint
+        from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 
         choice, failure = None, None
         # The journal can serve a moment by itself, and a rehearsal too.
@@ -367,7 +378,11 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
                 "and --state DIRECTORY restores only its mail"
             )
         wishes = RestoreWishes(
-            at=request.at, replace=replace, with_later_mail=request.with_later_mail, is_rehearsal=is_rehearsal
+            at=request.at,
+            replace=replace,
+            with_later_mail=request.with_later_mail,
+            is_rehearsal=is_rehearsal,
+            is_place_followed=backups.is_followed(configuration),
         )
         try:
             result = await DatabaseRestore(backups.make_host(), choice, wishes).restore_everything()
@@ -377,9 +392,7 @@ def _restore_everything(request: _RestoreRequest, *, replace: bool, is_rehearsal
         return None if choice is None else choice.source.backup, result
 
     backup, result = request.run(work, needs_place=False)
-    what = f"backup {backup.name}" if backup else ""
-    if result.point is not None:
-        what = f"the database of {format_moment(result.point.timestamp())} UTC"
+    what = _name_state("the database", result) or f"backup {backup.name if backup else ''}"
     text = f"{what} is restored" + f" into {state}" * uses_defaults + " as a rehearsal" * is_rehearsal
     _report_restore(request, backup, result, text, "" if configuration.cells else ": start the server")
 
@@ -433,7 +446,11 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
             raise BackupFailed("nothing was changed")
         configuration = planned.install_files()
         wishes = RestoreWishes(
-            at=request.at, replace=replace, may_survive=True, with_later_mail=request.with_later_mail
+            at=request.at,
+            replace=replace,
+            may_survive=True,
+            with_later_mail=request.with_later_mail,
+            is_place_followed=backups.is_followed(configuration),
         )
         result = await DatabaseRestore(backups.make_host(configuration), choice, wishes).restore_everything()
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)
@@ -459,7 +476,15 @@ def _restore_host(request: _RestoreRequest, *, replace: bool, asks: bool) -> Non
     except OSError as error:
         exit_refused(f"{error.filename}: {error.strerror}")
     step = ": let the DNS lead to this host, and run `sora-admin doctor`"
-    _report_restore(request, backup, result, f"the host of backup {backup.name} is restored", step)
+    what = _name_state("the host", result) or f"the host of backup {backup.name}"
+    _report_restore(request, backup, result, f"{what} is restored", step)
+
+
+def _name_state(subject: str, result: "BackupRestoreResult") -> str | None:
+    """Return the words for a restored point of the journal; None if a backup was restored."""
+    from sora.recovery.restore.saved_states import format_moment
+
+    return None if result.point is None else f"{subject} of {format_moment(result.point.timestamp())} UTC"
 
 
 def _print_warnings(warnings: list[str]) -> None:
@@ -470,6 +495,8 @@ def _print_warnings(warnings: list[str]) -> None:
 def _print_losses(result: "BackupRestoreResult") -> None:
     for loss in result.losses:
         print_note(f"lost: {loss}")
+    for body in result.unavailable:
+        print_note(f"not read: {body}")
 
 
 def _report_restore(
@@ -477,7 +504,11 @@ def _report_restore(
 ) -> None:
     _print_warnings(result.warnings)
     if request.as_json:
-        later = {"later_messages": result.later_messages, "not_restored": result.not_restored}
+        later = {
+            "later_messages": result.later_messages,
+            "not_restored": result.not_restored,
+            "unavailable": result.unavailable,
+        }
         name, moment = ("", None) if backup is None else (backup.name, backup.moment)
         print_json({"backup": name, "moment": result.point or moment, "losses": result.losses} | later)
     else:
@@ -487,8 +518,25 @@ def _report_restore(
             if result.later_messages
             else ""
         )
-        print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
-        if result.not_restored:
-            print_note(f"not restored: {'; '.join(result.not_restored)}")
-    if result.losses:
+        _print_outcome(result, text, next_step)
+    if result.losses or result.unavailable:
         sys.exit(REFUSED)
+
+
+def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> None:
+    for part in result.not_restored:
+        print_note(f"not restored: {part}")
+    print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
+    if result.unavailable:
+        print_text(
+            "the bodies that were not read are not lost: correct the above, and run `sora-admin restore --bodies`"
+        )
+    elif result.contents.accounts and not result.losses:
+        accounts, messages = result.contents.accounts, result.contents.messages
+        print_text(
+            f"it has {format_count(accounts, 'account')} and {format_count(messages, 'message')}; no body is missing"
+        )
+    if result.is_verifying:
+        print_text(
+            "the server will read all bodies once while it runs, and `sora-admin health` would show damaged ones"
+        )

@@ -7,6 +7,7 @@ from typing import Final
 from twisted.internet.defer import Deferred
 
 from sora.aio import Reactor, run_in_own_thread
+from sora.app.wiring.backups import make_backup_follower
 from sora.app.wiring.issued_certificates import make_certificate_jobs
 from sora.app.wiring.objects import remove_labels
 from sora.app.wiring.relaying import make_relay_jobs
@@ -35,9 +36,11 @@ from sora.mail.description_renewal import DescriptionRenewer
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.text_reader import TextReader
 from sora.recovery.journal.fence import JournalFence
-from sora.recovery.journal.jobs import KEEP_MIN, JournalKeeper, WriterWatch
+from sora.recovery.journal.keeper import JournalKeeper
 from sora.recovery.journal.secret_keys import list_operator_keys
+from sora.recovery.journal.watch import KEEP_MIN, WriterWatch
 from sora.recovery.journal.writer import JournalWriter
+from sora.recovery.restore.verification import BodyVerifier
 from sora.recovery.states import Activity
 from sora.storage.postgres.mail.retention import MessageAgeLimits
 
@@ -100,6 +103,7 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         *_make_search_jobs(services, bodies, texts),
         *_make_description_jobs(services),
         *_make_event_jobs(services),
+        _add_pacer(BodyVerifier(services.store, services.storage.objects, reactor=services.reactor), services.reactor),
     )
     yield from _pause_unless(Activity.RUN_JOBS, own_work, services)
     yield _make_health_watcher(services)
@@ -107,7 +111,7 @@ def make_mail_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
         Activity.CONTACT_OTHERS, (make_web_push_job(services), *make_relay_jobs(services)), services
     )
     # These stop last, so that the last segment has the work of the others.
-    yield from filter(None, (keeper, watch))
+    yield from filter(None, (keeper, *_make_backup_jobs(services, keeper), watch))
 
 
 def _pause_unless(
@@ -269,6 +273,18 @@ def _make_journal_jobs(services: ServerServices) -> tuple[JournalKeeper | None, 
         keep=keep,
         remove_labels=partial(run_in_own_thread, reactor, remove_labels, configuration),
     )
+
+
+def _make_backup_jobs(services: ServerServices, keeper: JournalKeeper | None) -> Iterator[BackgroundWorker]:
+    if keeper is None:
+        return
+    closers = services.storage.closers
+    follower = make_backup_follower(
+        services.configuration, services.store, services.reactor, closers, node=services.hostname
+    )
+    if follower is not None:
+        keeper.on_segment = follower.wake
+        yield follower
 
 
 def _make_event_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:

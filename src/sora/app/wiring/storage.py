@@ -77,7 +77,7 @@ class OpenStorage:
     database: DatabaseSettings
     """How to reach the database."""
     _reactor: Reactor
-    _closers: Closers
+    closers: Closers
     examined: ServerProperties | None = None
     """The properties of the database before it was opened. A server does not keep them."""
     cells: "CellStores | None" = None
@@ -119,7 +119,7 @@ class OpenStorage:
             if configuration.s3 is None and configuration.storage.objects is None:
                 require_state(configuration.embedded.state)
         return open_objects(
-            configuration, self._reactor, self._closers, serving=serving, store=self.store, on_outage=self.on_outage
+            configuration, self._reactor, self.closers, serving=serving, store=self.store, on_outage=self.on_outage
         )
 
     @cached_property
@@ -134,7 +134,7 @@ class OpenStorage:
             capacity=section.capacity,
             max_object_size=section.max_object_size,
         )
-        self._closers.append(cache.close)
+        self.closers.append(cache.close)
         # Clients do not wait for the cache: after a reboot, reading a full one can take minutes.
         cache.open()
         return cache
@@ -146,7 +146,7 @@ class OpenStorage:
         reader = CachedBodyReader(
             self.store.bodies, self.objects, self.cache, clock=self._reactor, memory_max=memory_max
         )
-        self._closers.append(partial(maybeDeferred, reader.close))
+        self.closers.append(partial(maybeDeferred, reader.close))
         return reader
 
     def make_bulk_reader(self, *, concurrency: int = READS_AT_ONCE, deadline: float = READ_TIME) -> CachedBodyReader:
@@ -162,7 +162,7 @@ class OpenStorage:
         directory = find_text_cache_directory(self.configuration) if self.is_serving else None
         cache = None if directory is None else TextCache(directory, self.configuration.local_cache.text_pack_capacity)
         bodies, threads = self.bodies, FileThreads(self._reactor, 2, "texts")
-        self._closers.append(partial(maybeDeferred, threads.stop))
+        self.closers.append(partial(maybeDeferred, threads.stop))
         return TextReader(self.store.texts, self.objects, bodies, cache, run_in_thread=threads.run)
 
     def map_texts(
@@ -205,7 +205,7 @@ class OpenStorage:
     async def try_abort(self, key: str) -> None:
         """Begin a multipart upload and abort it, if the object store has such uploads."""
         if self.configuration.s3 is not None:
-            await try_multipart_abort(self.configuration.s3, key, self._reactor, self._closers)
+            await try_multipart_abort(self.configuration.s3, key, self._reactor, self.closers)
 
     async def list_remarks(self) -> list[str]:
         """Return advice about the database, and what a start of the server would find missing in it."""
@@ -218,7 +218,7 @@ class OpenStorage:
 
     async def close(self) -> None:
         """Close all parts in reverse order, even if closing one of them fails."""
-        await close_all(self._closers)
+        await close_all(self.closers)
 
 
 async def open_storage(

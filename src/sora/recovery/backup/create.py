@@ -2,12 +2,15 @@
 
 The server deletes an object at the earliest `cleanup.generation` after the last reference to it. If the copying takes
 longer and objects are gone, the database is dumped again; only what the next dump still needs is really missing.
+
+The cost follows the change. The listings of both stores show which objects are new. Of the others, a run reads only
+those whose turn has come since the last backup.
 """
 
-import io
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
+from itertools import count, islice
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -15,25 +18,42 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.errors import StorageFull
-from sora.recovery.backup.database_dump import DumpReader, read_facts, read_history
-from sora.recovery.backup.expiry import expire_backups
-from sora.recovery.backup.inventory import (
+from sora.core.errors import Corrupt, ObjectStoreUnavailable, StorageFull, StoreStaysAway
+from sora.recovery.backup.copying import (
     COPIES_AT_ONCE,
     MISSING,
     ContentDamage,
-    DumpInventory,
+    ListedObject,
     ObjectCopier,
-    read_inventory,
+    compare_listings,
 )
-from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository, list_all_objects, read_chunk
+from sora.recovery.backup.database_dump import DumpReader, read_facts, read_history
+from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
+from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
+from sora.recovery.backup.repository import (
+    CHUNKS_AT_ONCE,
+    Backup,
+    BackupFailed,
+    BackupListing,
+    BackupRepository,
+    ListingCursor,
+    read_chunk,
+)
+from sora.recovery.journal.content import decode_blocks
+from sora.recovery.journal.names import JOURNAL_PREFIX, parse_number
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.seal import open_sealed_object
 
 T = TypeVar("T")
 
+VERIFY_DAYS: Final = 30
+"""The default for a bucket, and the highest one for a directory."""
+_VERIFIED_OCTETS: Final = 2**30
+"""So much of a directory is read each day by default, unless that would take more than `VERIFY_DAYS`."""
+_DAY: Final = 86_400.0
 _ATTEMPTS: Final = 3
 _LEASE_SECONDS: Final = 60.0
 
@@ -50,6 +70,8 @@ class BackupSource:
     """The configuration and the keys of the host, encoded."""
     missing_files: tuple[str, ...] = ()
     """Why some of these could not be read."""
+    is_followed: bool = False
+    """Whether the server copies its journal to the place."""
 
 
 @attrs.define
@@ -66,6 +88,21 @@ class BackupOutcome:
     warnings: list[str] = attrs.Factory(list)
 
 
+@attrs.frozen
+class _VerifiedShare:
+    """The files that one run reads. Each has a fixed turn in the period, so none is left out if runs are irregular."""
+
+    since: float
+    until: float
+    days: int
+    doubts: set[str]
+
+    def is_due(self, file: str) -> bool:
+        period = self.days * _DAY
+        turn = zlib.crc32(file.encode()) / 2**32 * period
+        return self.days == 1 or file in self.doubts or (turn - self.since) % period < self.until - self.since
+
+
 class BackupRun:
     """Makes one backup. `show` is called with the name of the step and the number of copied objects or octets."""
 
@@ -77,44 +114,52 @@ class BackupRun:
         show: Callable[[str, int], None],
         *,
         keep: float | None = None,
-        verify_days: int = 1,
+        verify_days: int | None = None,
     ) -> None:
-        """`keep` is in seconds; None keeps all backups. Each reused object is read on one of `verify_days` days."""
+        """`keep` is in seconds; None keeps all backups. Without `verify_days`, the size of the last backup decides."""
         self._source = source
         self._repository = repository
         self._reactor = reactor
         self._show = show
         self._keep = keep
         self._verify_days = verify_days
-        self._verified: dict[str, int] = {}
-        """The sizes of the objects that are right in the repository."""
+        self._share: _VerifiedShare
+        self._chunk_sizes: dict[str, int] = {}
+        self._uncopied: set[str] = set()
+        """The objects that the place does not have, or that it has damaged."""
 
     async def run(self) -> BackupOutcome:
         """Make the backup, and delete old ones if nothing is wrong. Raises `BackupFailed` and the stores' errors."""
-        await self._check_database()
+        listing = await self._repository.list_backups()
+        await self._check_database(listing)
         deleted = 0
         try:
-            outcome = await self._make_backup()
+            outcome = await self._make_backup(listing)
         except StorageFull:
             if self._keep is None:
                 raise
-            now = (await self._run(read_facts, self._source.database)).now
-            deleted = (await expire_backups(self._repository, now, self._keep)).backups
-            self._verified.clear()
-            outcome = await self._make_backup()
+            deleted = (await self._expire_backups(self._keep, None, [])).backups
+            outcome = await self._make_backup(listing := await self._repository.list_backups())
         outcome.deleted = deleted
         if self._keep is not None and not (outcome.lost or outcome.only_in_backup or self._source.missing_files):
-            expired = await expire_backups(self._repository, outcome.backup.moment, self._keep)
+            expired = await self._expire_backups(self._keep, outcome.backup, listing.backups)
             outcome.deleted += expired.backups
             outcome.warnings += expired.warnings
         return outcome
 
-    async def _check_database(self) -> None:
+    async def _expire_backups(self, keep: float, made: Backup | None, known: list[Backup]) -> BackupExpiry:
+        now = made.moment if made else (await self._run(read_facts, self._source.database)).now
+        run = ExpiryRun(
+            self._repository, self._source.sealing_keys, self._reactor, is_followed=self._source.is_followed
+        )
+        return await run.expire_backups(now, keep, made=made, known=known)
+
+    async def _check_database(self, listing: BackupListing) -> None:
         """Raise `BackupFailed` if the latest backup in the place is of another database."""
         own = (await self._run(read_history, self._source.database)).database
-        for backup in reversed((await self._repository.list_backups()).backups):
+        for backup in reversed(listing.backups):
             try:
-                database = backup.database or (await read_inventory(self._repository, backup)).database
+                database = backup.database or (await read_dump(self._repository, backup)).database
             except BackupFailed:
                 continue
             if database != own:
@@ -124,32 +169,33 @@ class BackupRun:
                 )
             return
 
-    async def _make_backup(self) -> BackupOutcome:
-        listing = await self._repository.list_backups()
-        await self._repository.repair_descriptions(listing.backups)
-        names = {backup.name for backup in listing.backups} | {backup.name for backup in listing.unreadable}
+    async def _make_backup(self, listing: BackupListing) -> BackupOutcome:
+        repository = self._repository
+        await repository.repair_descriptions(listing.backups)
+        doubts = await repository.list_doubts()
         known_missing_keys: set[str] = set()
         for _ in range(_ATTEMPTS):
-            backup, inventory = await self._dump_database(names)
-            losses, only_in_backup = await self._copy_objects(inventory, backup.moment.toordinal())
+            backup, inventory = await self._begin_backup(listing, doubts), ObjectInventory()
+            backup, facts = await self._dump_database(backup, inventory)
+            copier = ObjectCopier(facts.salt_key, self._source.sealing_keys, self._reactor)
+            losses, only_in_backup = await self._copy_objects(inventory, copier)
             missing_keys = {damage.content.key for damage in (*losses, *only_in_backup) if damage.kind == MISSING}
             if missing_keys <= known_missing_keys:
                 break
             known_missing_keys |= missing_keys
-        files = self._source.files
+        warnings = await self._verify_journal(copier)
+        lines, files = (f"{key}\n".encode() for key in inventory.iterate_keys()), self._source.files
         backup = attrs.evolve(
             backup,
-            object_list=await self._write_object_list(inventory),
-            objects=len(inventory.objects),
-            size=backup.size + sum(self._verified.get(key, 0) for key in inventory.objects),
-            files=None if files is None else await self._repository.write_chunk(files),
+            object_list=await self._write_chunks(lambda: read_chunk(lambda: next(lines, b""))),
+            files=None if files is None else await repository.write_chunk(files),
             lost=len(losses),
             missing_files=self._source.missing_files,
         )
-        copied = [key for key in inventory.objects if self._verified.get(key)]
-        await self._check_present(backup, copied)
-        await self._repository.add_backup(backup)
-        warnings = [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
+        backup = await self._count_objects(backup, inventory)
+        await repository.add_backup(backup)
+        await repository.remove_doubts(doubts - set(map(repository.objects.find_file, self._uncopied)))
+        warnings += [f"backup {one.name} cannot be used: {one.reason}" for one in listing.unreadable]
         warnings += [
             f"backup {one.name} is dated after this one: check the clock of the database's host"
             for one in listing.backups
@@ -157,83 +203,134 @@ class BackupRun:
         ]
         return BackupOutcome(backup, losses, only_in_backup, warnings=warnings)
 
-    async def _check_present(self, backup: Backup, objects: list[str]) -> None:
-        if absent := await self._repository.count_absent(backup.chunks, objects):
-            raise BackupFailed(
-                f"{absent:,} files of this backup were deleted while it ran: does another host use the place?"
-            )
-
-    def _run(self, function: Callable[..., T], *arguments: Any) -> "Deferred[T]":
-        return aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *arguments)
-
-    # ------------------------------------------------------------ the database
-
-    async def _dump_database(self, used_names: set[str]) -> tuple[Backup, DumpInventory]:
-        """Store a dump of the database; returns a backup without objects, and what the dump refers to."""
+    async def _begin_backup(self, listing: BackupListing, doubts: set[str]) -> Backup:
+        """Return a backup of this moment without contents, and choose the files that are verified."""
+        names = {backup.name for backup in listing.backups} | {backup.name for backup in listing.unreadable}
         while True:
             facts = await self._run(read_facts, self._source.database)
             backup = Backup(
                 moment=facts.now, schema=facts.schema, needs_version=0, dump=(), object_list=(), objects=0, size=0
             )
             # Backups are named by their second, and none may replace another.
-            if backup.name not in used_names:
+            if backup.name not in names:
                 break
             await aio.sleep(self._reactor, 1 - facts.now.microsecond / 1e6)
-        reader = await self._run(DumpReader, self._source.database)
-        chunks, size = [], 0
+        last = next((one for one in reversed(listing.backups) if one.moment < backup.moment), backup)
+        days = self._verify_days or min(last.size // _VERIFIED_OCTETS + 1, VERIFY_DAYS)
+        self._share = _VerifiedShare(last.moment.timestamp(), backup.moment.timestamp(), days, doubts)
+        self._chunk_sizes = await self._repository.list_chunk_files()
+        return backup
+
+    async def _count_objects(self, backup: Backup, inventory: ObjectInventory) -> Backup:
+        """Return a backup with the number and size of its objects. Raises `BackupFailed` if the place has lost some."""
+        present, total, size = ListingCursor(self._repository.objects), 0, backup.size
+        absent = await self._repository.count_absent_chunks(backup.chunks)
+        for key in inventory.iterate_keys():
+            total += 1
+            if key not in self._uncopied:
+                object_size = await present.find_size(key)
+                absent += object_size is None
+                size += object_size or 0
+        if absent:
+            raise BackupFailed(
+                f"{absent:,} files of this backup were deleted while it ran: does another host use the place?"
+            )
+        return attrs.evolve(backup, objects=total, size=size)
+
+    def _run(self, function: Callable[..., T], *arguments: Any) -> "Deferred[T]":
+        return aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *arguments)
+
+    # ------------------------------------------------------------ the database
+
+    async def _dump_database(self, backup: Backup, inventory: ObjectInventory) -> tuple[Backup, DumpFacts]:
+        """Store a dump of the database, and add its objects to an inventory."""
+        reader, size = await self._run(DumpReader, self._source.database), 0
+        # Parsing the dump as a restore does shows that it is usable.
+        facts = DumpFacts(inventory, is_strict=True)
+
+        def read() -> bytes:
+            nonlocal size
+            facts.add_chunk(chunk := reader.read())
+            size += len(chunk)
+            return chunk
+
         try:
-            while chunk := await self._run(reader.read):
-                chunks.append(await self._repository.write_chunk(chunk))
-                size += len(chunk)
-                self._show("octets of the database", size)
+            dump = await self._write_chunks(read, lambda: self._show("octets of the database", size))
         finally:
             reader.stop()
-        backup = attrs.evolve(backup, dump=tuple(chunks), size=size)
-        try:
-            # Reading the stored dump as a restore does shows that it is usable.
-            inventory = await read_inventory(self._repository, backup, is_strict=True)
-        except BackupFailed:
-            await self._check_present(backup, [])
-            raise
-        return attrs.evolve(backup, needs_version=inventory.needs_version, database=inventory.database), inventory
+        backup = attrs.evolve(backup, dump=dump, size=size, needs_version=facts.needs_version, database=facts.database)
+        return backup, facts
+
+    async def _write_chunks(
+        self, read: Callable[[], bytes], show: Callable[[], None] = lambda: None
+    ) -> tuple[str, ...]:
+        """Store the chunks that a blocking function returns until an empty one, and return their names."""
+        names: list[str] = []
+        chunks = iter(read, b"")
+        while some := await self._run(lambda: list(islice(chunks, CHUNKS_AT_ONCE))):
+            writings = [self._repository.write_chunk(one, self._chunk_sizes, self._share.is_due) for one in some]
+            names += await aio.gather(map(aio.start, writings))
+            show()
+        return tuple(names)
 
     # ------------------------------------------------------------ objects
 
     async def _copy_objects(
-        self, inventory: DumpInventory, day: int
+        self, inventory: ObjectInventory, copier: ObjectCopier
     ) -> tuple[list[ContentDamage], list[ContentDamage]]:
         """Bring the objects of a dump into the repository; returns what it lacks, and what only the server lacks."""
-        copier = ObjectCopier(inventory, self._source.sealing_keys, self._reactor)
         source, target = self._source.objects, self._repository.objects
-        listed = {key: size async for key, size in list_all_objects(source) if key in inventory.objects}
-        if self._verify_days > 1:
-            async for key, size in list_all_objects(target):
-                if listed.get(key) == size and (zlib.crc32(key.encode()) + day) % self._verify_days:
-                    self._verified[key] = size
         losses: list[ContentDamage] = []
         only_in_backup: list[ContentDamage] = []
+        self._uncopied.clear()
+        done = count(1)
 
-        async def copy(key: str) -> None:
-            damages: list[ContentDamage] = []
-            if key not in self._verified:
-                copied = await copier.copy_object(key, source, target)
-                damages = [damage for damage in copied.damages if damage.content.is_required]
-                losses.extend(damages)
-                if not damages:
-                    self._verified[key] = len(copied.data or b"")
-                self._show("objects", len(self._verified))
-            if not damages and listed.get(key) != self._verified[key]:
-                on_server = await copier.read_object(source, key)
-                only_in_backup.extend(damage for damage in on_server.damages if damage.content.is_required)
+        async def copy(listed: ListedObject) -> None:
+            needed, size, file = listed.needed, listed.target_size, target.find_file(listed.needed.key)
+            if size is not None and size == listed.source_size and not self._share.is_due(file):
+                return
+            copied = await copier.copy_object(needed, source, target, is_new=size is None)
+            self._show("objects", next(done))
+            losses.extend(copied.losses)
+            if not copied.is_right:
+                self._uncopied.add(needed.key)
+                if size is not None or copied.data is not None:
+                    self._share.doubts.add(file)
+                    await self._repository.add_doubts([file])
+            if not copied.losses and listed.source_size != len(copied.data or b""):
+                only_in_backup.extend((await copier.read_object(source, needed)).losses)
 
-        await aio.run_for_each(list(inventory.objects), copy, concurrency=COPIES_AT_ONCE)
+        await compare_listings(inventory, source, target, self._reactor, copy)
         return losses, only_in_backup
 
-    async def _write_object_list(self, inventory: DumpInventory) -> tuple[str, ...]:
-        lines = io.BytesIO("".join(f"{key}\n" for key in sorted(inventory.objects)).encode())
-        return tuple(
-            [await self._repository.write_chunk(chunk) for chunk in iter(lambda: read_chunk(lines.readline), b"")]
-        )
+    async def _verify_journal(self, copier: ObjectCopier) -> list[str]:
+        """Read this run's share of the journal in the place, and replace damaged objects. Returns warnings."""
+        source, target, warnings = self._source.objects, self._repository.objects, []
+
+        async def read_undamaged(store: ObjectStore, key: str) -> bytes | None:
+            with suppress(Corrupt):
+                data = await store.get(key) or b""
+                await self._run(lambda: decode_blocks(open_sealed_object(copier.ring, key, data) or data))
+                return data
+            return None
+
+        async def verify(key: str) -> None:
+            try:
+                if await read_undamaged(target, key) is None:
+                    if (data := await read_undamaged(source, key)) is None:
+                        raise Corrupt("is damaged")
+                    await target.put(key, data)
+            except StoreStaysAway:
+                raise
+            except (Corrupt, ObjectStoreUnavailable) as error:
+                warnings.append(
+                    f"the moments after {key} in the place may not be restorable until its next base: {error}"
+                )
+
+        async for page in iterate_object_pages(target, JOURNAL_PREFIX):
+            due = [key for key, _, _ in page if parse_number(key) and self._share.is_due(target.find_file(key))]
+            await aio.run_for_each(due, verify, concurrency=COPIES_AT_ONCE // 2)
+        return warnings
 
 
 @asynccontextmanager

@@ -92,6 +92,15 @@ class DatabaseFacts:
 
 
 @attrs.frozen
+class DatabaseContents:
+    """The numbers of accounts, messages and bodies in a database."""
+
+    accounts: int = 0
+    messages: int = 0
+    bodies: int = 0
+
+
+@attrs.frozen
 class BackupHistory:
     """A database's facts about itself and its backups."""
 
@@ -208,9 +217,9 @@ def collect_warnings(settings: DatabaseSettings) -> list[str]:
     return warnings
 
 
-def count_contents(settings: DatabaseSettings) -> tuple[int, ...]:
-    """Return the numbers of accounts, messages and bodies. Raises `BackupFailed`."""
-    return tuple(map(int, _query(settings, _COUNT_CONTENTS)[0]))
+def count_contents(settings: DatabaseSettings) -> DatabaseContents:
+    """Return how much a database has. Raises `BackupFailed`."""
+    return DatabaseContents(*map(int, _query(settings, _COUNT_CONTENTS)[0]))
 
 
 def count_saved_since(settings: DatabaseSettings, moment: datetime) -> int:

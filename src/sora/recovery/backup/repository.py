@@ -4,7 +4,8 @@
     backups/MOMENT         JSON: one backup (`Backup`); written last, so that an interrupted backup does not exist
     chunks/hh/HASH         a part of a dump, a list of objects or the host's files; compressed, named by its content
     spare-backups/…, spare-chunks/…    second copies, because one lost file of these would cost a whole backup
-    objects/KEY            an object of the object store, as it is stored there
+    objects/KEY            an object of the object store, as it is stored there: a body, a pack, or one of the journal
+    doubts/FILE            empty: FILE was found damaged, so the next backup reads it whether its turn has come or not
 
 The content of a dump determines where it is split (`read_chunk`). So after a small change of the database, nearly all
 chunks are the same as before, and are not stored again.
@@ -14,7 +15,7 @@ import hashlib
 import json
 import re
 import zlib
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from typing import Any, Final, TypeVar
@@ -47,12 +48,14 @@ _FORMAT: Final = "format"
 _BACKUPS: Final = "backups/"
 _CHUNKS: Final = "chunks/"
 _OBJECTS: Final = "objects/"
+_DOUBTS: Final = "doubts/"
 _SPARE: Final = "spare-"
 _CHUNK_NAME: Final = re.compile(r"[0-9a-f]{64}")
 _INFLATED_MAX: Final = 1_073_741_824
 """Octets of a chunk. PostgreSQL writes no longer line."""
 _NAME: Final = "%Y%m%dT%H%M%SZ"
 _PAGE: Final = 1000
+CHUNKS_AT_ONCE: Final = 4
 _COMPRESSION: Final = 3
 _SEALED_HEADER: Final = compute_sealed_size(0) - TAG
 
@@ -242,8 +245,9 @@ class BackupRepository:
 
     # ------------------------------------------------------------ backups
 
-    async def list_backups(self) -> BackupListing:
-        """Return all backups that were finished."""
+    async def list_backups(self, known: Iterable[Backup] = ()) -> BackupListing:
+        """Return all backups that were finished. The `known` ones are not read again."""
+        known_by_name = {backup.name: backup for backup in known}
         keys = {
             key.removeprefix(_SPARE)
             for prefix in (_BACKUPS, _SPARE + _BACKUPS)
@@ -253,7 +257,9 @@ class BackupRepository:
         for key in sorted(keys):
             name = key.removeprefix(_BACKUPS)
             try:
-                if parse_backup_name(name) is not None:
+                if name in known_by_name:
+                    listing.backups.append(known_by_name[name])
+                elif parse_backup_name(name) is not None:
                     listing.backups.append(await self._read_either(key, self._read_backup))
             except Corrupt as error:
                 listing.unreadable.append(UnreadableBackup(name, f"{key} {error}", isinstance(error, _OtherKey)))
@@ -306,37 +312,30 @@ class BackupRepository:
         """Delete backups, but not their data."""
         await self._delete_files([prefix + _BACKUPS + name for name in names for prefix in (_SPARE, "")])
 
-    async def remove_unused(self, chunks: Iterable[str], objects: Collection[str], *, only_own: bool) -> int:
-        """Delete all chunks and objects except the given ones; returns the number of deleted files.
+    async def remove_unused(
+        self, chunks: Iterable[str], is_needed: Callable[[str, float], Awaitable[bool]], *, only_own: bool
+    ) -> None:
+        """Delete all chunks except the given ones, and the objects that are not needed.
 
-        `only_own`: keep files that were encrypted with another key.
+        `is_needed` gets their keys in ascending order, each with the time at which it was stored. `only_own`: keep
+        files that were encrypted with another key.
         """
         needed = {_make_chunk_key(name) for name in chunks}
-        deleted = 0
-        for prefix in (_CHUNKS, _SPARE + _CHUNKS, _OBJECTS):
-            unused = [
-                key
-                async for key, _ in list_all_objects(self._plain, prefix)
-                if key.removeprefix(_SPARE) not in needed
-                and not (prefix == _OBJECTS and key.removeprefix(_OBJECTS) in objects)
-                and not (only_own and await self._has_other_key(key))
-            ]
-            await self._delete_files(unused)
-            deleted += len(unused)
-        return deleted
+        for prefix in (_OBJECTS, _CHUNKS, _SPARE + _CHUNKS):
+            async for page in iterate_object_pages(self._plain, prefix):
+                unused = [
+                    key
+                    for key, _, stored_at in page
+                    if key.removeprefix(_SPARE) not in needed
+                    and not (prefix == _OBJECTS and await is_needed(key.removeprefix(_OBJECTS), stored_at))
+                    and not (only_own and await self._has_other_key(key))
+                ]
+                await self._delete_files(unused)
 
     async def _delete_files(self, keys: list[str]) -> None:
         for start in range(0, len(keys), _PAGE):
             await self.confirm_lease()
             await self._plain.delete(keys[start : start + _PAGE])
-
-    async def count_absent(self, chunks: Iterable[str], objects: Iterable[str]) -> int:
-        """Return how many of some chunks and objects the place does not list."""
-        absent = {*map(_make_chunk_key, chunks), *(_OBJECTS + key for key in objects)}
-        for prefix in (_CHUNKS, _OBJECTS):
-            async for key, _ in list_all_objects(self._plain, prefix):
-                absent.discard(key)
-        return len(absent)
 
     async def _has_other_key(self, key: str) -> bool:
         try:
@@ -345,19 +344,62 @@ class BackupRepository:
             return isinstance(error, _OtherKey)
         return False
 
+    # ------------------------------------------------------------ doubts
+
+    async def list_doubts(self) -> set[str]:
+        """Return the keys of the files that were found damaged."""
+        return {key.removeprefix(_DOUBTS) async for key, _ in list_all_objects(self._plain, _DOUBTS)}
+
+    async def add_doubts(self, files: Iterable[str]) -> None:
+        """Let the next backup read some files."""
+        await aio.run_for_each(files, lambda key: self._plain.put(_DOUBTS + key, b""), concurrency=CHUNKS_AT_ONCE)
+
+    async def remove_doubts(self, files: Iterable[str]) -> None:
+        """Record that files are right again, or no longer needed."""
+        await self._delete_files([_DOUBTS + key for key in files])
+
     # ------------------------------------------------------------ chunks
 
-    async def write_chunk(self, data: bytes) -> str:
-        """Store a chunk and return its name. Copies that exist already are read, and replaced if they are damaged."""
-        name, packed = self._name_chunk(data), b""
-        for key in (_make_chunk_key(name), _SPARE + _make_chunk_key(name)):
-            try:
-                await self._read_chunk_file(key)
-            except Corrupt:
-                packed = packed or await self._run(zlib.compress, data, _COMPRESSION)
-                await self._store.put(key, packed)
-                self._written += len(packed)
+    async def list_chunk_files(self) -> dict[str, int]:
+        """Return the sizes of the chunks and of their second copies, by their keys."""
+        prefixes = (_CHUNKS, _SPARE + _CHUNKS)
+        return {key: size for prefix in prefixes async for key, size in list_all_objects(self._plain, prefix)}
+
+    async def count_absent_chunks(self, chunks: Iterable[str]) -> int:
+        """Return how many of some chunks the place does not list."""
+        absent = set(map(_make_chunk_key, chunks))
+        async for key, _ in list_all_objects(self._plain, _CHUNKS):
+            absent.discard(key)
+        return len(absent)
+
+    async def write_chunk(
+        self, data: bytes, sizes: Mapping[str, int] | None = None, is_due: Callable[[str], bool] = lambda _: True
+    ) -> str:
+        """Store a chunk and return its name. A copy that exists already is read, and replaced if it is damaged.
+
+        With the `sizes` of `list_chunk_files`, it is read only if it `is_due`, or if the other copy has another size.
+        """
+        name, packed = await self._run(self._name_chunk, data), b""
+        keys = (_make_chunk_key(name), _SPARE + _make_chunk_key(name))
+        are_alike = sizes is not None and sizes.get(keys[0], 0) == sizes.get(keys[1]) != 0
+        for key in keys:
+            if are_alike and not is_due(key):
+                continue
+            with suppress(Corrupt):
+                if sizes is None or key in sizes:
+                    await self._read_chunk_file(key)
+                    continue
+            packed = packed or await self._run(zlib.compress, data, _COMPRESSION)
+            await self._store.put(key, packed)
+            self._written += len(packed)
         return name
+
+    async def iterate_chunks(self, names: Sequence[str]) -> AsyncIterator[bytes]:
+        """Yield chunks in their order, of which several are read at the same time. Raises as `read_chunk`."""
+        for start in range(0, len(names), CHUNKS_AT_ONCE):
+            some = names[start : start + CHUNKS_AT_ONCE]
+            for chunk in await aio.gather([aio.start(self.read_chunk(name)) for name in some]):
+                yield chunk
 
     async def read_chunk(self, name: str) -> bytes:
         """Return a chunk. Raises `BackupFailed` if both copies are missing or damaged."""
@@ -437,8 +479,31 @@ class BackedUpObjects:
         self.written += len(data)
 
     def delete(self, keys: Iterable[str]) -> "Deferred[None]":
-        """Raise `TypeError`, because only the repository knows which objects other backups need."""
-        raise TypeError("single objects of a backup are not deleted")
+        """Delete objects of the journal. Bodies are deleted by the repository, which has the lease for that."""
+        return self._plain.delete([_OBJECTS + key for key in keys])
+
+    def find_file(self, key: str) -> str:
+        """Return the key that an object has in the place."""
+        return _OBJECTS + key
+
+
+class ListingCursor:
+    """Looks up ascending keys in the listing of a store, and asks only for the pages on which they would be."""
+
+    def __init__(self, store: ObjectStore) -> None:
+        self._store = store
+        self._sizes: dict[str, int] = {}
+        self._end: str | None = ""
+        """The last key of the page; None after the last page."""
+
+    async def find_size(self, key: str) -> int | None:
+        """Return the size of an object; None if it is not listed."""
+        while self._end is not None and self._end < key:
+            after = max(self._end, key[:-1])
+            page = await self._store.list_keys(after=after, limit=_PAGE)
+            self._sizes = {listed: size for listed, size, _ in page}
+            self._end = page[-1][0] if page and page[-1][0] > after else None
+        return self._sizes.get(key)
 
 
 async def list_all_objects(store: ObjectStore, prefix: str = "") -> AsyncIterator[tuple[str, int]]:

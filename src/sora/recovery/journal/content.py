@@ -71,7 +71,9 @@ class JournalHeader:
     """The id of the key of its secret rows."""
     sequences: dict[str, int]
     columns: dict[str, list[str]] = attrs.Factory(dict)
-    """In a base: the columns of each table. All segments of its timeline have the same."""
+    """The columns of each table that it has. A timeline has the same throughout. Segments of schema 92 lack this."""
+    timeline: str = ""
+    """In a base since schema 93: the position of the first segment of its timeline."""
     expired: dict[str, str] = attrs.Factory(dict)
     """The daily tables whose old rows were dropped, each with the time of its oldest remaining row."""
     access_changes: list[str] | None = None
@@ -125,6 +127,13 @@ def decode_blocks(packed: bytes) -> list[JournalBlock]:
     return blocks
 
 
+def decode_part(packed: bytes, digest: str) -> list[JournalBlock]:
+    """Return the blocks of a part, whose hash its base or segment names. Raises `Corrupt`."""
+    if blake3(packed).hexdigest() != digest:
+        raise Corrupt("is damaged")
+    return decode_blocks(packed)
+
+
 def decode_entry(key: str, packed: bytes, secret_key: bytes | None = None) -> tuple[JournalHeader, list[JournalBlock]]:
     """Return the header and the rows of a base or segment. `secret_key` checks its signature. Raises `Corrupt`."""
     try:
@@ -132,7 +141,7 @@ def decode_entry(key: str, packed: bytes, secret_key: bytes | None = None) -> tu
         values: dict[str, Any] = json.loads(first.data)
         if values["format"] != FORMAT:
             raise Corrupt("was written by a newer version of sora")
-        header = JournalHeader(**{name: values[name] for name in attrs.fields_dict(JournalHeader)})
+        header = JournalHeader(**{name: values[name] for name in attrs.fields_dict(JournalHeader).keys() & values})
     except (KeyError, RecursionError, TypeError, ValueError):
         raise Corrupt("is damaged") from None
     if secret_key is not None and not hmac.compare_digest(signature.data, _sign_blocks([first, *blocks], secret_key)):

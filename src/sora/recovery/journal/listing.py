@@ -1,7 +1,7 @@
 """Finds, from the keys in the object store alone, which objects restore which point, and which ones have expired."""
 
 from collections.abc import Callable, Collection, Iterator
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import attrs
 
@@ -10,7 +10,6 @@ from sora.recovery.journal.names import BaseName, JournalPosition, SegmentName
 from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 
 T = TypeVar("T")
-_DELETIONS_AT_ONCE: Final = 1_000
 
 
 @attrs.frozen
@@ -87,22 +86,35 @@ class JournalListing:
         return [position for position in self.bases if position not in self.segments and position.number >= newest]
 
 
-async def _list_names(objects: ObjectStore, prefix: str, parse: Callable[[str], T | None]) -> dict[str, T]:
-    return {
-        key: name
-        async for page in iterate_object_pages(objects, prefix)
-        for key, _, _ in page
-        if (name := parse(key)) is not None
-    }
+async def _list_names(objects: ObjectStore, prefix: str, parse: Callable[[str], T | None], first: int = 0) -> list[T]:
+    pages = iterate_object_pages(objects, prefix, after=names.make_number_prefix(prefix, first) if first else "")
+    return [name async for page in pages for key, _, _ in page if (name := parse(key)) is not None]
 
 
-async def list_journal(objects: ObjectStore) -> JournalListing:
-    """List all segments and bases. Raises `ObjectStoreUnavailable`."""
-    bases = await _list_names(objects, names.BASES_PREFIX, names.parse_base_key)
-    segments = await _list_names(objects, names.LOG_PREFIX, names.parse_segment_key)
-    return JournalListing(
-        {one.position: one for one in segments.values()}, {one.position: one for one in bases.values()}
-    )
+async def list_bases(objects: ObjectStore, *, first: int = 0) -> dict[JournalPosition, BaseName]:
+    """List the bases from a number on. Raises `ObjectStoreUnavailable`."""
+    return {one.position: one for one in await _list_names(objects, names.BASES_PREFIX, names.parse_base_key, first)}
+
+
+async def list_journal(objects: ObjectStore, *, first: int = 0, with_bases: bool = True) -> JournalListing:
+    """List the segments and bases from a number on. Raises `ObjectStoreUnavailable`."""
+    bases = await list_bases(objects, first=first) if with_bases else {}
+    segments = await _list_names(objects, names.LOG_PREFIX, names.parse_segment_key, first)
+    return JournalListing({one.position: one for one in segments}, bases)
+
+
+async def delete_entries(
+    objects: ObjectStore, *, below: float, is_kept: Callable[[str, int], bool] | None = None
+) -> None:
+    """Delete the bases, segments and parts below a number, unless `is_kept` is true of their key and number."""
+    # Bases go first, so that an interruption leaves no point without its parts.
+    for prefix in (names.BASES_PREFIX, names.LOG_PREFIX, names.PARTS_PREFIX):
+        async for page in iterate_object_pages(objects, prefix):
+            numbers = {key: number for key, _, _ in page if (number := names.parse_number(key)) is not None}
+            if keys := [key for key, n in numbers.items() if n < below and not (is_kept and is_kept(key, n))]:
+                await objects.delete(keys)
+            if max(numbers.values(), default=0) >= below:
+                break
 
 
 async def expire_journal(
@@ -112,14 +124,14 @@ async def expire_journal(
     before: float,
     kept: Collection[JournalPosition],
     is_abandoned: bool = False,
-) -> int:
-    """Delete what only points before a moment need, except for the `kept` ones. Returns the number of objects.
+) -> None:
+    """Delete what only points before a moment need, except for the `kept` ones.
 
     `is_abandoned`: no node writes the journal, so its last point expires too. The newest segment stays for the fence.
     """
     old_bases = [one for one in listing.bases.values() if one.moment <= before and one.position in listing.segments]
     if not old_bases or (head := listing.head) is None:
-        return 0
+        return
     first = max(base.position for base in old_bases).number
     if is_abandoned and head.moment <= before:
         first = head.position.number + 1
@@ -128,15 +140,6 @@ async def expire_journal(
         for position in kept
         if (point := listing.find_point(position) or listing.find_last_point(up_to=position)) is not None
     ]
-    positions = {one.key: one.position for one in listing.bases.values()}
-    positions |= {one.key: one.position for one in listing.segments.values()}
-    positions |= await _list_names(objects, names.PARTS_PREFIX, names.parse_part_key)
-    # Bases go first, so that an interruption leaves no point without its parts.
-    keys = [
-        key
-        for key, position in positions.items()
-        if position.number < first and key != head.key and not any(position.number in span for span in spans)
-    ]
-    for start in range(0, len(keys), _DELETIONS_AT_ONCE):
-        await objects.delete(keys[start : start + _DELETIONS_AT_ONCE])
-    return len(keys)
+    await delete_entries(
+        objects, below=first, is_kept=lambda key, number: key == head.key or any(number in span for span in spans)
+    )

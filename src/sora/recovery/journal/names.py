@@ -28,7 +28,7 @@ _POSITION: Final = r"[0-9]{1,12}-[0-9a-f]{12}"
 _NUMBERED: Final = r"([0-9]{9})/([0-9]{3})-([0-9a-f]{12})"
 _SEGMENT_KEY: Final = re.compile(rf"{LOG_PREFIX}{_NUMBERED}_({_START}|{_POSITION})_([0-9]{{1,15}})")
 _BASE_KEY: Final = re.compile(rf"{BASES_PREFIX}{_NUMBERED}_([0-9]{{1,15}})")
-_PART_KEY: Final = re.compile(rf"{PARTS_PREFIX}{_NUMBERED}")
+_ANY_KEY: Final = re.compile(rf"(?:{LOG_PREFIX}|{BASES_PREFIX}|{PARTS_PREFIX}){_NUMBERED}")
 
 
 @attrs.frozen(order=True)
@@ -106,7 +106,7 @@ def parse_base_key(key: str) -> BaseName | None:
     return None if match is None else BaseName(_read_position(match), int(match[4]) / 1000)
 
 
-def parse_part_key(key: str) -> JournalPosition | None:
-    """Return the number of a part's segment or base, with the part's own token; None for other keys."""
-    match = _PART_KEY.fullmatch(key)
-    return None if match is None else _read_position(match)
+def parse_number(key: str) -> int | None:
+    """Return the number of a base or segment, or of the one that a part belongs to; None for other keys."""
+    match = _ANY_KEY.match(key)
+    return None if match is None else _read_position(match).number

@@ -3,12 +3,11 @@
 # ruff: noqa: S608  the pieces are constants, and names from PostgreSQL's catalog
 
 import io
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable
 from itertools import islice
 from typing import Any, Final
 
 import attrs
-from blake3 import blake3
 
 from sora import aio
 from sora.aio import Reactor
@@ -64,10 +63,10 @@ class JournalReader:
         except Corrupt as error:
             raise JournalDamaged(key, error) from None
 
-    async def iterate_blocks(self, point: JournalPoint) -> AsyncIterator[tuple[JournalHeader, list[JournalBlock]]]:
-        """Yield the blocks of each object of a point in their order, with the header of their base or segment."""
-        keys = iter([point.base.key, *(segment.key for segment in point.segments)])
-        while some := list(islice(keys, _SEGMENTS_AT_ONCE)):
+    async def iterate_entries(self, keys: Iterable[str]) -> AsyncIterator[tuple[JournalHeader, list[JournalBlock]]]:
+        """Yield the blocks of each object of some bases or segments in their order, with the entry's header."""
+        waiting = iter(keys)
+        while some := list(islice(waiting, _SEGMENTS_AT_ONCE)):
             for header, blocks in await aio.gather([aio.start(self.read_entry(key)) for key in some]):
                 for part, digest in header.parts:
                     yield header, await self._read_part(header.key, part, digest)
@@ -75,10 +74,7 @@ class JournalReader:
 
     async def _read_part(self, key: str, part: str, digest: str) -> list[JournalBlock]:
         try:
-            data = await self._read_object(part)
-            if blake3(data).hexdigest() != digest:
-                raise Corrupt("is damaged")
-            return await self._run(content.decode_blocks, data)  # type: ignore[no-any-return]
+            return await self._run(content.decode_part, await self._read_object(part), digest)  # type: ignore[no-any-return]
         except Corrupt as error:
             raise JournalDamaged(key, f"needs {part}, which {error}") from None
 

@@ -289,7 +289,8 @@ class SnapshotReader:
         """Add the noted keys and their rows, and return the fields of the header that describe them."""
         noted, expired = self._snapshot.noted, {}
         access_tables = list(_ACCESS_TABLES)
-        for table in (table for table in self._snapshot.tables if table.name in noted):
+        tables = [table for table in self._snapshot.tables if table.name in noted]
+        for table in tables:
             keys = table.select_noted_keys()
             key_count = sink.copy_rows(cursor, BlockKind.KEYS, table.name, keys)
             # `OFFSET 0` makes the planner look up each key, however small it believes the table to be.
@@ -305,7 +306,8 @@ class SnapshotReader:
             (expired[name],) = cursor.fetchone()
         cursor.execute(_NAME_NOTES, (access_tables, _ACCESS_CHANGES_MAX + 1))
         changes = [name for (name,) in cursor.fetchall()]
-        return {"expired": expired, "access_changes": changes if len(changes) <= _ACCESS_CHANGES_MAX else None}
+        access_changes = changes if len(changes) <= _ACCESS_CHANGES_MAX else None
+        return {"columns": _list_columns(tables), "expired": expired, "access_changes": access_changes}
 
     # ------------------------------------------------------------ bases
 
@@ -336,5 +338,9 @@ class SnapshotReader:
             sink = self._sink = _BlockSink(name.position.number, self._snapshot.secret_key, self._store_part)
             for table in tables:
                 self._copy_table(cursor, sink, table, table.name)
-            columns = {table.name: [column for column, _ in table.columns] for table in tables}
-            return self._finish_entry(cursor, sink, name.key, columns=columns, known=known)
+            fields = {"columns": _list_columns(tables), "timeline": self._snapshot.timeline or "", "known": known}
+            return self._finish_entry(cursor, sink, name.key, **fields)
+
+
+def _list_columns(tables: list[RecordedTable]) -> dict[str, list[str]]:
+    return {table.name: [column for column, _ in table.columns] for table in tables}

@@ -10,7 +10,7 @@ import attrs
 
 from sora import aio
 from sora.aio import Reactor
-from sora.recovery.backup.inventory import DumpInventory
+from sora.recovery.backup.inventory import DumpFacts
 from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
 from sora.recovery.journal.content import JournalHeader
 from sora.recovery.journal.listing import JournalListing, JournalPoint
@@ -30,6 +30,9 @@ Show = Callable[[str, int], None]
 class JournalIncomplete(BackupFailed):
     """The object store lacks an object that a point of the journal needs."""
 
+    gap = ""
+    """The object that is missing or damaged, without advice."""
+
 
 @attrs.frozen
 class ReadableBackup:
@@ -37,7 +40,7 @@ class ReadableBackup:
 
     repository: BackupRepository
     backup: Backup
-    inventory: DumpInventory
+    facts: DumpFacts
 
     @property
     def moment(self) -> datetime:
@@ -47,22 +50,21 @@ class ReadableBackup:
     @property
     def version(self) -> int:
         """The version of its schema."""
-        return self.inventory.version
+        return self.facts.version
 
     @property
     def cell(self) -> str:
         """The name of the cell that the database is; empty if it is none."""
-        return self.inventory.cell
+        return self.facts.cell
 
     @property
     def database(self) -> str:
         """The random name of the database."""
-        return self.inventory.database
+        return self.facts.database
 
     async def iterate_steps(self, loader: DumpLoader) -> AsyncIterator[tuple[Callable[[], None], int]]:
         """Yield the blocking calls that load the rows, each with its octets."""
-        for name in self.backup.dump:
-            chunk = await self.repository.read_chunk(name)
+        async for chunk in self.repository.iterate_chunks(self.backup.dump):
             yield partial(loader.write_chunk, chunk), len(chunk)
 
 
@@ -74,13 +76,16 @@ class JournalState:
     _listing: JournalListing
     _wanted: JournalPosition
     _until: float
-    _accepts_earlier: bool
+    _earliest: float
+    """An earlier point may take its place only if it is after this moment."""
     _salt_keys: Sequence[bytes] = attrs.field(repr=False)
     _operator_keys: Sequence[bytes] = attrs.field(repr=False)
     point: JournalPoint = attrs.field(init=False)
     header: JournalHeader = attrs.field(init=False)
     _secret_key: bytes | None = attrs.field(init=False, repr=False)
     damages: list[str] = attrs.Factory(list)
+    is_copy: bool = attrs.field(default=False, init=False)
+    """Whether it is in the place of the backups, and not in the object store."""
 
     @classmethod
     async def open(
@@ -93,16 +98,19 @@ class JournalState:
         salt_keys: Sequence[bytes],
         until: float = float("inf"),
         accepts_earlier: bool = False,
+        earliest: float = 0.0,
     ) -> Self:
         """Return the point at a position. Raises `BackupFailed`, `SealingKeyMissing` and `ObjectStoreUnavailable`.
 
         `salt_keys` are secrets of databases that may have written it. `accepts_earlier`: take the last whole point
-        before it, instead of raising `JournalIncomplete`.
+        before it, instead of raising `JournalIncomplete`, if that is after the moment `earliest`.
         """
         reader, operator_keys = JournalReader(objects, host.reactor), list_operator_keys(host.configuration)
         # Damaged objects leave only this copy of the listing. The next timeline must still begin after them.
         listing = JournalListing(dict(listing.segments), dict(listing.bases))
-        state = cls(reader, listing, position, until, accepts_earlier, salt_keys, operator_keys)
+        state = cls(
+            reader, listing, position, until, earliest if accepts_earlier else math.inf, salt_keys, operator_keys
+        )
         await state.choose_point()
         if host.configuration.storage.sealing.enabled and not (state.has_secrets or accepts_earlier):
             raise JournalIncomplete(
@@ -166,12 +174,14 @@ class JournalState:
         if (point := self._listing.find_point(self._wanted, until=self._until)) is not None:
             return point
         earlier = self._listing.find_last_point(until=self._until, up_to=self._wanted)
-        if earlier is not None and self._accepts_earlier:
+        if earlier is not None and earlier.moment > self._earliest:
             return earlier
         rest = (
             "it has no whole point" if earlier is None else f"its last whole point is {format_moment(earlier.moment)}"
         )
-        raise JournalIncomplete(f"{self._describe_gap()}; {rest}. If the object store is being copied, wait for that")
+        error = JournalIncomplete(f"{self._describe_gap()}; {rest}. If the object store is being copied, wait for that")
+        error.gap = self._describe_gap()
+        raise error
 
     def _describe_gap(self) -> str:
         if self.damages:
@@ -184,7 +194,10 @@ class JournalState:
     async def iterate_steps(self, loader: DumpLoader) -> AsyncIterator[tuple[Callable[[], None], int]]:
         """Yield the blocking calls that load the rows, each with its octets. Raises `JournalDamaged`."""
         yield partial(loader.begin_replay, self.header, self._secret_key), 0
-        async for header, blocks in attrs.evolve(self._reader, secret_key=self._secret_key).iterate_blocks(self.point):
+        reader = attrs.evolve(self._reader, secret_key=self._secret_key)
+        async for header, blocks in reader.iterate_entries(
+            [self.point.base.key, *(one.key for one in self.point.segments)]
+        ):
             yield partial(loader.write_blocks, header, blocks), sum(len(block.data) for block in blocks)
         yield partial(loader.finish_replay, self.point), 0
 

@@ -36,7 +36,7 @@ from sora.recovery.restore.saved_states import JournalIncomplete, JournalState
 from sora.recovery.restore.temporary_database import NoTemporaryServer, open_scratch_store
 from sora.storage.disk.object_store import DirectoryObjectStore
 from sora.storage.interfaces.journal import JournalRecord
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import ObjectStore, PackStore
 from sora.storage.overlay import OverlayObjectStore
 from sora.storage.postgres.maintenance.journal import KnownUids, UnmergedState
 from sora.storage.seal import SealingKeyMissing
@@ -117,6 +117,8 @@ class TakeOver:
         self._listing: JournalListing
         self._is_new = False
         self.total = RebuildTotals(not_restored=[])
+        self.bodies: PackStore = site.objects
+        """Has the bodies of the later mail."""
 
     async def run(self, record: JournalRecord, *, is_waiting: bool) -> RebuildTotals:
         """Merge all unmerged states. `is_waiting`: the database is not the writer yet, and no other one is in use."""
@@ -274,12 +276,12 @@ class TakeOver:
         """Load a state into a temporary server."""
         host, site, is_from_catalogue = self._host, self._site, state.source in (CATALOGUE, REBUILD)
         async with AsyncExitStack() as stack:
-            saved, known, objects = None, state.known, site.objects
+            saved, known, objects = None, state.known, self.bodies
             if not is_from_catalogue:
                 salt_key = await site.store.accounts.read_salt_key()
                 saved = await JournalState.open(
                     host,
-                    objects,
+                    site.objects,
                     self._listing,
                     JournalPosition.parse(state.source),
                     salt_keys=[salt_key],

@@ -6,8 +6,10 @@ transaction, which also makes the database wait. `take_over.py` then ends the wa
 
 from collections.abc import Callable
 from contextlib import closing, suppress
-from datetime import UTC, datetime, timedelta
-from typing import Any, Final, TypeVar, cast
+from datetime import datetime
+from functools import partial
+from itertools import count
+from typing import Any, Final, TypeVar
 
 import attrs
 import psycopg2
@@ -15,34 +17,38 @@ import psycopg2
 from sora import aio
 from sora.core.errors import SoraError
 from sora.recovery.backup import database_dump
+from sora.recovery.backup.copying import MISSING, ContentDamage, ListedObject, compare_listings
 from sora.recovery.backup.database_dump import DatabaseFacts, pin_primary
-from sora.recovery.backup.inventory import COPIES_AT_ONCE, MISSING, ContentDamage, ObjectCopier, read_present_inventory
-from sora.recovery.backup.repository import BackupFailed, list_all_objects
-from sora.recovery.catalogue.remains import list_catalogue_names
+from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
+from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
-from sora.recovery.journal.fence import JournalFence, JournalMissing
-from sora.recovery.journal.listing import JournalListing, list_journal
+from sora.recovery.journal.fence import JournalFence, JournalMissing, is_writer_alive
+from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
 from sora.recovery.restore.database_load import LoadPurpose
-from sora.recovery.restore.from_backup import BackupRestoreResult, ChosenBackup, RestoreRun, report_damages
+from sora.recovery.restore.from_backup import (
+    BackupRestoreResult,
+    RestoreRun,
+    list_reported_damages,
+    make_copier,
+    report_damages,
+)
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import (
-    JournalIncomplete,
     JournalState,
-    ReadableBackup,
     SavedState,
     format_moment,
     load_state,
 )
-from sora.recovery.restore.take_over import GIVING_UP_ADVICE, LaterMail, TakeOver, open_writer, require_no_writer
+from sora.recovery.restore.state_choice import LATEST, ChosenBackup, StateChoice, load_chosen_state
+from sora.recovery.restore.take_over import LaterMail, TakeOver, open_writer, require_no_writer
 from sora.recovery.states import Activity, find_state, is_allowed, list_rehearsal_complaints
+from sora.recovery.storage_check import FIRST_OBJECTS
 from sora.storage.interfaces.account_parts import SECRETS
 from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.overlay import OverlayObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 
 T = TypeVar("T")
-LATEST: Final = datetime.max.replace(tzinfo=UTC)
-"""The moment that `--at latest` names."""
-_CLOCK_DIFFERENCE_MAX: Final = timedelta(minutes=1)
 _UNUSED_CHECKS: Final = 20
 _UNUSED_INTERVAL: Final = 0.1
 _NO_SECRETS: Final = (
@@ -50,10 +56,6 @@ _NO_SECRETS: Final = (
     " so does the object store, if this host has the former `backup.key` or sealing key"
 )
 _CELL_STEPS: Final = "run `sora-admin cells sync` and `sora-admin import-s3` before you start its nodes"
-
-
-class NoSuchPoint(BackupFailed):
-    """No saved state is as early as the wanted moment."""
 
 
 @attrs.frozen(kw_only=True)
@@ -68,6 +70,8 @@ class RestoreWishes:
     """Whether such a database otherwise stays, if it is the one that was backed up."""
     with_later_mail: bool = True
     is_rehearsal: bool = False
+    is_place_followed: bool = False
+    """Whether the restored server will copy its journal to the place of the backup."""
 
 
 class DatabaseRestore:
@@ -97,7 +101,7 @@ class DatabaseRestore:
         A restore that was interrupted after the loading is continued.
         """
         host, chosen, wishes = self._host, self._chosen, self._wishes
-        emptiness = host.check_mail_directory(had_objects=bool(chosen and chosen.source.inventory.objects))
+        emptiness = host.check_mail_directory(had_objects=bool(chosen and chosen.source.backup.objects))
         await self._open_stores(await host.start_database())
         facts = await self._wait_until_unused()
         loaded = None if wishes.replace or not facts.is_sora else await self._ask(database_dump.read_loaded_moment)
@@ -109,14 +113,17 @@ class DatabaseRestore:
             and await self._is_original(chosen.source)
         ):
             notice = "the database of the backup still exists, and stays as it is; --replace sets it back to the backup"
-            return BackupRestoreResult((await RestoreRun(host, chosen).restore_bodies()).losses, [notice, *emptiness])
+            return attrs.evolve(await RestoreRun(host, chosen).restore_bodies(), warnings=[notice, *emptiness])
         await self._check_target(facts, is_loaded=loaded is not None)
         objects = host.read_bodies_in(self._stored)
+        is_original = bool(chosen and facts.accounts and await self._is_original(chosen.source))
         if not wishes.is_rehearsal:
             await require_no_writer(host, objects)
+            await self._require_no_follower(objects)
             if facts.is_sora and loaded is None and (wishes.at == LATEST or not facts.accounts):
                 await self._complete_journal()
-        source = await self._choose_source(objects, is_replacing=bool(facts.accounts) and loaded is None)
+        is_replacing = bool(facts.accounts) and loaded is None
+        source = await self._choose_source(objects, is_replacing=is_replacing, is_original=is_original)
         if loaded is not None and loaded != source.moment and chosen is not None and loaded == chosen.source.moment:
             source = chosen.source
         if loaded not in (None, source.moment):
@@ -124,22 +131,41 @@ class DatabaseRestore:
                 "another restore of this database is not finished: repeat that command, or add --replace"
             )
         advice = await self._check_cell(source)
-        if facts.accounts and chosen and chosen.skipped and source is chosen.source and loaded is None:
+        if is_replacing and chosen and chosen.skipped and source is chosen.source:
             step = f"--at {chosen.source.backup.name} replaces the accounts by that earlier backup"
             raise BackupFailed("; ".join([*chosen.skipped, step]))
         # On a new host, an empty directory is no surprise.
         warnings = emptiness if facts.accounts else []
-        damages = (
-            await RestoreRun(host, chosen).copy_objects(self._stored) if chosen and source is chosen.source else []
-        )
         if loaded is None:
-            if facts.accounts and not wishes.is_rehearsal:
-                warnings += await self._save_replaced_database(source)
-            purpose = LoadPurpose.REHEARSAL if wishes.is_rehearsal else LoadPurpose.SERVICE
-            await self._load_state(source, purpose)
+            latest = None if is_original else await self._find_later_copy(source, objects)
+            if latest is not None:
+                # The later mail can be merged only from the object store, so the latest state goes there first.
+                first, saving = await self._replace_database(latest, has_accounts=bool(facts.accounts))
+                warnings += [*saving, *(await self._finish(first, LaterMail.POSTPONED)).warnings]
+            source, saving = await self._replace_database(source, has_accounts=bool(facts.accounts or latest))
+            warnings += saving
         later_mail = LaterMail.POSTPONED if advice else LaterMail.EXPECTED
-        result = await self._finish(source, damages, later_mail if wishes.with_later_mail else LaterMail.DECLINED)
+        result = await self._finish(source, later_mail if wishes.with_later_mail else LaterMail.DECLINED)
         return attrs.evolve(result, warnings=[*warnings, *result.warnings, *advice])
+
+    async def _find_later_copy(self, source: SavedState, objects: ObjectStore) -> JournalState | None:
+        """Return the last point in the place, if only that has the mail after an earlier moment."""
+        wishes = self._wishes
+        if wishes.at in (None, LATEST) or wishes.is_rehearsal or not wishes.with_later_mail:
+            return None
+        if await self._has_copied_journal(objects):
+            return None
+        return await (await self._make_choice(None, gives_up_damage=False)).open_copied_point(after=source)
+
+    async def _replace_database(self, source: SavedState, *, has_accounts: bool) -> tuple[SavedState, list[str]]:
+        """Load a state. Returns the one that was loaded, and a warning if the former database could not be saved."""
+        is_rehearsal = self._wishes.is_rehearsal
+        warnings = await self._save_replaced_database(source) if has_accounts and not is_rehearsal else []
+        purpose = LoadPurpose.REHEARSAL if is_rehearsal else LoadPurpose.SERVICE
+        load = partial(
+            load_state, database=self._database, reactor=self._host.reactor, show=self._host.show, purpose=purpose
+        )
+        return (await load_chosen_state(source, self._chosen, load))[0], warnings
 
     async def import_journal(
         self, settings: DatabaseSettings, listing: JournalListing, options: RebuildOptions
@@ -148,30 +174,23 @@ class DatabaseRestore:
         host = self._host
         await self._open_stores(settings)
         objects = host.read_bodies_in(self._stored)
-        source = await self._open_last_point(objects, listing, accepts_earlier=options.accepts_missing_parts)
+        choice = await self._make_choice(None, gives_up_damage=options.accepts_missing_parts)
+        source = await choice.open_last_point(objects, listing)
         advice = await self._check_cell(source)
         await require_no_writer(host, objects)
-        await self._load_state(source, LoadPurpose.SERVICE)
-        result = await self._finish(source, [], LaterMail.POSTPONED if advice else LaterMail.EXPECTED, options)
-        accounts, messages, bodies = await self._ask(database_dump.count_contents)
+        await self._replace_database(source, has_accounts=False)
+        result = await self._finish(source, LaterMail.POSTPONED if advice else LaterMail.EXPECTED, options)
         for loss in result.losses:
             options.on_problem(loss)
         return RebuildTotals(
-            objects=bodies,
-            accounts=accounts,
-            messages=messages,
+            objects=result.contents.bodies,
+            accounts=result.contents.accounts,
+            messages=result.contents.messages,
             lost=sum(loss.startswith(MISSING) for loss in result.losses),
             problems=result.losses,
             notices=[*result.warnings, *advice],
             not_restored=result.not_restored,
         )
-
-    async def _load_state(self, source: SavedState, purpose: LoadPurpose) -> None:
-        try:
-            await load_state(source, self._database, self._host.reactor, self._host.show, purpose)
-        except JournalIncomplete as error:
-            # Only the loading reads the segments, and finds damaged ones.
-            raise JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
 
     # ------------------------------------------------------------ before the loading
 
@@ -203,80 +222,39 @@ class DatabaseRestore:
         if wishes.is_rehearsal and (complaints := list_rehearsal_complaints(configuration)):
             raise BackupFailed("; ".join(complaints))
 
-    async def _choose_source(self, objects: ObjectStore, *, is_replacing: bool) -> SavedState:
-        """Return the later one of the backup and the journal's point, as far as the wishes allow the journal."""
-        backup, at = None if self._chosen is None else self._chosen.source, self._wishes.at
-        if backup is not None and at is None and is_replacing and not self._wishes.is_rehearsal:
-            return backup
-        now = datetime.fromtimestamp(self._host.reactor.seconds(), UTC)
-        if at is not None and now + _CLOCK_DIFFERENCE_MAX < at < LATEST and not (backup and backup.moment > now):
+    async def _require_no_follower(self, objects: ObjectStore) -> None:
+        """Raise `BackupFailed` if the server of the backups still runs with another object store, as before a move."""
+        host, chosen = self._host, self._chosen
+        if chosen is None or not self._wishes.is_place_followed or await self._has_copied_journal(objects):
+            return
+
+        def tell(seconds: float) -> None:
+            host.tell(f"the server of these backups runs, or has not stopped cleanly: watching for {seconds:.0f} s")
+
+        if await is_writer_alive(chosen.source.repository.objects, host.reactor, tell):
             raise BackupFailed(
-                f"--at names a moment in the future: it is now {now:%Y-%m-%dT%H:%M} in UTC. Or use --at latest"
+                "another server still copies its mail to this place, and what it takes from now on would be missing"
+                " here. Stop it first. For a test, use `--rehearse`, or a configuration with another backup.place"
             )
-        listing = await list_journal(objects)
-        if at is None or at == LATEST:
-            state = await self._open_point_after(backup, objects, listing)
-        elif (point := listing.find_last_point(until=at.timestamp())) is None:
-            state = None
-        else:
-            keys, until = await self._list_salt_keys(), at.timestamp()
-            state = await JournalState.open(self._host, objects, listing, point.position, salt_keys=keys, until=until)
-            if any(one.position > point.position and one.moment <= until for one in listing.segments.values()):
-                self._host.tell(f"warning: the journal has a gap after {format_moment(point.moment)}")
-        if backup is None and state is None:
-            first = min((base.moment for base in listing.bases.values()), default=None)
-            extent = "has no point" if first is None else f"begins at {format_moment(first)}"
-            raise NoSuchPoint(f"the journal in the object store {extent}")
-        if backup is None or state is None:
-            return cast(SavedState, backup or state)
-        if state.database != backup.database:
-            # The journal of another database takes the place of a backup only on request. Otherwise its mail is merged.
-            return state if at == LATEST and state.moment > backup.moment else backup
-        # A database that was replaced may have made a backup since.
-        is_later = state.point.position.number > backup.inventory.journal_number or state.moment > backup.moment
-        return state if is_later else backup
 
-    async def _open_point_after(
-        self, backup: ReadableBackup | None, objects: ObjectStore, listing: JournalListing
-    ) -> JournalState | None:
-        """Return the last point of the journal; None if the backup has all that the journal has."""
-        if listing.head is None and backup is not None and backup.inventory.journal_number:
-            self._host.tell(
-                "warning: the object store has no journal, so all changes after the backup are missing. Unless it was"
-                " lost, correct `[s3]` or `storage.objects`, and run `restore --replace --at latest` before the start"
-            )
-        if listing.head is None or (
-            backup is not None and listing.head.position.number <= backup.inventory.journal_number
-        ):
-            return None
-        try:
-            return await self._open_last_point(objects, listing, accepts_earlier=not self._wishes.with_later_mail)
-        except JournalIncomplete:
-            if backup is None or not await self._may_do_without(objects, listing):
-                raise
-            return None
+    async def _has_copied_journal(self, objects: ObjectStore) -> bool:
+        """Return whether the object store has all of the journal that the place has."""
+        if self._chosen is None or not (bases := await list_bases(copies := self._chosen.source.repository.objects)):
+            return True
+        head = (await list_journal(copies, first=max(bases).number, with_bases=False)).head
+        return head is None or await objects.read_size(head.key) is not None
 
-    async def _may_do_without(self, objects: ObjectStore, listing: JournalListing) -> bool:
-        """Return whether a backup may take the place of a journal without a whole point."""
-        return not self._wishes.with_later_mail or (
-            listing.find_last_point() is None and bool(await list_catalogue_names(objects))
-        )
+    async def _make_choice(self, at: datetime | None, *, gives_up_damage: bool) -> StateChoice:
+        present = await self._ask(database_dump.read_salt_key)
+        return StateChoice(self._host, self._chosen, at, [] if present is None else [present], gives_up_damage)
 
-    async def _open_last_point(
-        self, objects: ObjectStore, listing: JournalListing, *, accepts_earlier: bool
-    ) -> JournalState:
-        position, keys = max(listing.segments), await self._list_salt_keys()
-        try:
-            return await JournalState.open(
-                self._host, objects, listing, position, salt_keys=keys, accepts_earlier=accepts_earlier
-            )
-        except JournalIncomplete as error:
-            raise error if accepts_earlier else JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
-
-    async def _list_salt_keys(self) -> list[bytes]:
-        """Return the secrets of the backup and of the present database, from which the journal's key may be derived."""
-        saved = None if self._chosen is None else self._chosen.source.inventory.keys.get("scram salts")
-        return [key for key in (saved, await self._ask(database_dump.read_salt_key)) if key is not None]
+    async def _choose_source(self, objects: ObjectStore, *, is_replacing: bool, is_original: bool) -> SavedState:
+        chosen, wishes = self._chosen, self._wishes
+        choice = await self._make_choice(wishes.at, gives_up_damage=not wishes.with_later_mail)
+        if chosen is None or wishes.at is not None or not is_replacing or wishes.is_rehearsal:
+            return await choice.choose_state(objects)
+        # Replacing a database by its own backup is meant to undo a mistake.
+        return chosen.source if is_original else await choice.choose_state(None)
 
     async def _check_cell(self, source: SavedState) -> list[str]:
         """Raise `BackupFailed` if the source would turn a cell into another one. Returns what a restored cell needs."""
@@ -336,22 +314,22 @@ class DatabaseRestore:
     # ------------------------------------------------------------ after the loading
 
     async def _finish(
-        self,
-        source: SavedState,
-        damages: list[ContentDamage],
-        later_mail: LaterMail,
-        options: RebuildOptions | None = None,
+        self, source: SavedState, later_mail: LaterMail, options: RebuildOptions | None = None
     ) -> BackupRestoreResult:
         """Update the schema of the loaded database, bring in what it lacks, and make it the writer."""
         host, chosen = self._host, self._chosen
-        losses, not_restored = list(chosen.skipped if chosen and source is chosen.source else ()), []
-        warnings = list(chosen.warnings) if chosen else []
-        later_changes = f"changes after {format_moment(source.moment.timestamp())} UTC"
+        is_of_place = not isinstance(source, JournalState) or source.is_copy
+        # A later backup that cannot be read loses nothing if the journal in the place reaches further.
+        losses = list(chosen.skipped if chosen and source is chosen.source else ())
+        warnings = (
+            [*chosen.warnings, *(one for one in chosen.skipped if is_of_place and one not in losses)] if chosen else []
+        )
+        later_changes, not_restored = f"changes after {format_moment(source.moment.timestamp())} UTC", []
         async with host.open_store(self._settings) as store:
             # Their prepared statements and their caches are those of the replaced tables.
             await self._ask(database_dump.disconnect_servers)
+            damages, unread_count = await self._copy_missing_objects()
             if isinstance(source, JournalState):
-                damages = await self._copy_missing_objects()
                 losses += source.list_losses()
                 warnings += [f"{damage}; an older base has replaced it" for damage in source.damages if not losses]
                 warnings += [] if source.has_secrets else [_NO_SECRETS]
@@ -362,9 +340,12 @@ class DatabaseRestore:
             else:
                 site = host.make_site(store, host.read_bodies_in(self._stored))
                 run = TakeOver(host, site, options or RebuildOptions(folder="Recovered"), later_mail)
+                run.bodies = host.read_bodies_in(self._offer_all_objects())
                 total = await run.run(await store.journal.read_record(), is_waiting=True)
+            is_verifying = bool(unread_count and options is None and not self._wishes.is_rehearsal)
+            await store.journal.record_unverified(FIRST_OBJECTS if is_verifying else None)
             is_left = bool(await store.journal.list_unmerged_sources()) and not self._wishes.is_rehearsal
-        losses += await report_damages(damages, self._database, host.reactor)
+        lost, unavailable = await report_damages(damages, self._database, host.reactor)
         if chosen is not None:
             damaged = chosen.source.repository.damaged_files
             warnings += [f"{key} {reason}; nothing was lost by that" for key, reason in damaged.items()]
@@ -383,23 +364,44 @@ class DatabaseRestore:
             if is_point and chosen
             else total.messages
         )
-        point = source.moment if is_point else None
-        return BackupRestoreResult(losses, list(dict.fromkeys(warnings)), since, not_restored, point)
-
-    async def _copy_missing_objects(self) -> list[ContentDamage]:
-        """Copy from the backup the objects that the loaded database needs and the object store does not list."""
-        host, inventory = self._host, await self._ask(read_present_inventory)
-        missing = set(inventory.objects)
-        async for key, _ in list_all_objects(self._stored):
-            missing.discard(key)
-        host.configuration.require_references("storage")
-        copier = ObjectCopier(inventory, list(host.configuration.storage.sealing.decode_keys().values()), host.reactor)
-        offered = self._stored if self._chosen is None else self._chosen.source.repository.objects
-        readings = await aio.run_for_each(
-            sorted(missing), lambda key: _copy_object(copier, key, offered, self._stored), concurrency=COPIES_AT_ONCE
+        return BackupRestoreResult(
+            losses + lost,
+            list(dict.fromkeys(warnings)),
+            since,
+            not_restored,
+            point=source.moment if is_point else None,
+            unavailable=unavailable,
+            contents=await self._ask(database_dump.count_contents),
+            is_verifying=is_verifying,
         )
-        return [damage for damages in readings for damage in damages if damage.content.is_required]
 
+    def _offer_all_objects(self) -> ObjectStore:
+        """Return the object store, with the place of the backups behind it for what it lacks."""
+        return (
+            self._stored
+            if self._chosen is None
+            else OverlayObjectStore(self._stored, self._chosen.source.repository.objects)
+        )
 
-async def _copy_object(copier: ObjectCopier, key: str, source: ObjectStore, target: ObjectStore) -> list[ContentDamage]:
-    return (await copier.copy_object(key, source, target)).damages
+    async def _copy_missing_objects(self) -> tuple[list[ContentDamage], int]:
+        """Copy the needed objects that the object store does not list with the size that they have in the place.
+
+        Returns what stays damaged, and the number of objects that were not read.
+        """
+        host, inventory, unread_count = self._host, ObjectInventory(), 0
+        copier = make_copier(host, (await self._ask(read_present_objects, inventory)).salt_key)
+        offered = self._stored if self._chosen is None else self._chosen.source.repository.objects
+        damages: list[ContentDamage] = []
+        done = count(1)
+
+        async def copy(listed: ListedObject) -> None:
+            nonlocal unread_count
+            if listed.target_size is not None and listed.source_size in (None, listed.target_size):
+                unread_count += 1
+                return
+            reading = await copier.copy_object(listed.needed, offered, self._stored, is_new=listed.target_size is None)
+            damages.extend(list_reported_damages(reading))
+            host.show("objects", next(done))
+
+        await compare_listings(inventory, offered, self._stored, host.reactor, copy)
+        return damages, unread_count

@@ -51,6 +51,12 @@ _SEGMENT_MAX: Final = 240
 _FULL: Final = (errno.ENOSPC, errno.EDQUOT)
 
 
+class DirectoryMissing(ObjectStoreUnavailable):
+    """A directory that should have objects is empty or absent."""
+
+    code = ObjectStoreUnavailable.code
+
+
 @attrs.define(eq=False)
 class _Put:
     """An object that is being stored."""
@@ -201,7 +207,7 @@ class DirectoryObjectStore:
 
     def _require_folder(self) -> None:
         if self._needs_folder and not self._objects.is_dir():
-            raise ObjectStoreUnavailable(
+            raise DirectoryMissing(
                 "the body directory has no folder `objects`: mount its disk, or create it if all bodies are lost"
             )
 

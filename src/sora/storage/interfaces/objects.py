@@ -38,9 +38,10 @@ class ObjectStore(Protocol):
         """Return (key, stored octets, modification time in seconds since 1970) ascending by key."""
 
 
-async def iterate_object_pages(store: ObjectStore, prefix: str = "") -> AsyncIterator[list[tuple[str, int, float]]]:
+async def iterate_object_pages(
+    store: ObjectStore, prefix: str = "", *, after: str = ""
+) -> AsyncIterator[list[tuple[str, int, float]]]:
     """Yield all that `list_keys` has below a prefix, page by page."""
-    after = ""
     while page := await store.list_keys(prefix=prefix, after=after, limit=_PAGE_SIZE):
         yield page
         # The folder of a web console has the empty key.

@@ -5,7 +5,8 @@ from pathlib import Path
 from twisted.trial import unittest
 
 from sora.admin.backup import backup_location
-from sora.admin.backup.backup_location import normalize_place, prepare_place
+from sora.admin.backup.backup_location import prepare_place
+from sora.app.wiring.backups import normalize_place
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.recovery.backup.repository import BackupFailed

@@ -16,7 +16,12 @@ from twisted.trial import unittest
 
 from sora.app.processes import child_starter, fork_server, process_channel
 
-DIGESTS: Final = {"handover-1": "fcde4a89d1ff930f", "handover-2": "8183321aa438ba82", "handover-3": "303f9d3d0da4541b"}
+DIGESTS: Final = {
+    "handover-1": "fcde4a89d1ff930f",
+    "handover-2": "8183321aa438ba82",
+    "handover-3": "303f9d3d0da4541b",
+    "handover-4": "fe4dcee7a4afe29a",
+}
 """The digest of `describe_handover` for each version. That of a released version must not change."""
 
 

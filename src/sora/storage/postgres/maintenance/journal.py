@@ -110,6 +110,9 @@ _RECORD_BASE: Final = """
 UPDATE journal_watch SET base_timeline = %(timeline)s, base_at = now(), base_size = %(size)s, base_weight = %(weight)s
  WHERE (SELECT timeline FROM journal_position) = %(timeline)s
 """
+_SKIP_NUMBERS: Final = """
+UPDATE journal_position SET number = greatest(number, %(number)s); INSERT INTO journal_notes (relation) VALUES ('*')
+"""
 _ADD_BARRIER: Final = "INSERT INTO journal_notes (relation) SELECT %(name)s WHERE EXISTS (SELECT FROM journal_notes)"
 _HAS_BARRIER: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes WHERE relation IN (%(name)s, '*'))")
 _COUNT_NOTES: Final = (
@@ -292,6 +295,10 @@ class PostgresJournal(SqlStore):
         """Make a base due at once, and a segment before it, because no position has two bases."""
         await self._change("UPDATE journal_watch SET base_timeline = NULL; INSERT INTO journal_notes VALUES ('base')")
 
+    async def skip_numbers(self, number: int) -> None:
+        """Let the next segment begin a timeline with a higher number than `number`."""
+        await self._change(_SKIP_NUMBERS, number=number)
+
     async def add_barrier(self, name: str) -> None:
         """Add a note without rows, if there are any notes. It goes when all earlier changes are in the journal."""
         await self._change(_ADD_BARRIER, name=name)
@@ -325,6 +332,15 @@ class PostgresJournal(SqlStore):
     async def take_over(self, number: int, *, moment: float | None = None) -> None:
         """End a restore to a `moment`, and let the next segment begin a timeline after the segment `number`."""
         await self._change(_TAKE_OVER, number=number, moment=moment)
+
+    async def read_unverified(self) -> str | None:
+        """Return where the reading of all bodies after a restore continues; None if it has ended."""
+        position: str | None = await self._read_value(f"SELECT unverified_from FROM {_ROWS}")
+        return position
+
+    async def record_unverified(self, position: str | None) -> None:
+        """Set the result of `read_unverified`."""
+        await self._change(f"{_ADD_WATCH}; UPDATE journal_watch SET unverified_from = %(position)s", position=position)
 
     async def set_permanent_id(self, account: AccountId, id: PermanentId) -> None:
         """Let an account stand for the one that has a permanent id in another database."""

@@ -16,7 +16,6 @@ COMMENT ON TABLE backup_progress IS
     'The last segment that the place of the backups can restore, and the moment before which it has all changes. The '
     'node that has last tried to copy, why that failed, and the bodies that could not be copied since the last backup.';
 
-ALTER TABLE journal_watch ADD unverified_from text, ADD damaged_bodies bigint NOT NULL DEFAULT 0;
+ALTER TABLE journal_watch ADD unverified_from text;
 COMMENT ON COLUMN journal_watch.unverified_from IS
     'Where the reading of all bodies after a restore continues; NULL if it has ended.';
-COMMENT ON COLUMN journal_watch.damaged_bodies IS 'The bodies that this reading has found missing or damaged.';

@@ -1,0 +1,271 @@
+"""Chooses the saved state that a restore loads. There is one rule: the latest state until the wanted moment wins.
+
+| source                          | counts                                                                   |
+|---------------------------------|--------------------------------------------------------------------------|
+| the last backup until then      | always                                                                   |
+| the journal in the object store | if it is of that backup's database, or with `--at latest`                |
+| its copy in the place           | if it is of that backup's database, and is later than the two other ones |
+
+A damaged journal in the object store stops the choice, unless the place has a whole copy, or the operator gives it up.
+"""
+
+import math
+from collections.abc import Awaitable, Callable, Sequence
+from datetime import UTC, datetime, timedelta
+from typing import Final, TypeVar
+
+import attrs
+
+from sora.recovery.backup.inventory import read_dump
+from sora.recovery.backup.repository import BackupFailed, BackupRepository
+from sora.recovery.catalogue.remains import list_catalogue_names
+from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
+from sora.recovery.restore.host import RestoreHost
+from sora.recovery.restore.saved_states import (
+    JournalIncomplete,
+    JournalState,
+    ReadableBackup,
+    SavedState,
+    format_moment,
+)
+from sora.recovery.restore.take_over import GIVING_UP_ADVICE
+from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.postgres.schema.migrate import load_deltas
+
+T = TypeVar("T")
+LATEST: Final = datetime.max.replace(tzinfo=UTC)
+"""The moment that `--at latest` names."""
+_ROUNDING: Final = 0.0005
+"""The journal has its moments in milliseconds."""
+_CLOCK_DIFFERENCE_MAX: Final = timedelta(minutes=1)
+_CLOCK_ERROR_MAX: Final = timedelta(days=1)
+"""A backup that is dated further ahead was made by a host with a wrong clock."""
+
+
+class NoSuchPoint(BackupFailed):
+    """No saved state is as early as the wanted moment."""
+
+
+@attrs.frozen
+class ChosenBackup:
+    """The latest backup that can be restored."""
+
+    source: ReadableBackup
+    skipped: list[str]
+    """Why later backups cannot be restored."""
+    warnings: list[str]
+
+
+async def choose_backup(repository: BackupRepository, at: datetime | None, now: datetime | None = None) -> ChosenBackup:
+    """Return the latest backup whose database can be read, until a second. Raises `BackupFailed` if there is none.
+
+    Without `at`, backups that are dated after `now` are passed over if there are others. If only the journal in the
+    place reaches back to `at`, the first backup is returned for its keys and files.
+    """
+    listing = await repository.list_backups()
+    limit = (now or datetime.now(UTC)) + _CLOCK_ERROR_MAX
+    misdated = []
+    if at is None and listing.backups and listing.backups[0].moment <= limit < listing.backups[-1].moment:
+        at = limit
+        misdated = [
+            f"backup {backup.name} is dated in the future, and was passed over: check the clock, or name it with --at"
+            for backup in listing.backups
+            if backup.moment > limit
+        ]
+    # Lists show whole seconds.
+    candidates = [backup for backup in listing.backups if at is None or backup.moment.replace(microsecond=0) <= at]
+    failures = {
+        backup.name: backup.reason
+        for backup in listing.unreadable
+        if not backup.has_other_key and (at is None or (backup.moment or at) <= at)
+    }
+    if at is not None and not candidates:
+        bases = (await list_bases(repository.objects)).values()
+        candidates = listing.backups[:1] if any(base.moment <= at.timestamp() for base in bases) else []
+    for backup in reversed(candidates):
+        try:
+            facts = await read_dump(repository, backup)
+        except BackupFailed as error:
+            failures[backup.name] = str(error)
+            continue
+        if facts.version > load_deltas()[-1].version:
+            raise BackupFailed("the backup was made by a newer version of sora: install that version first")
+        later = {name: reason for name, reason in sorted(failures.items()) if name > backup.name}
+        others = {one.name: one.reason for one in listing.unreadable if one.name not in later}
+        return ChosenBackup(ReadableBackup(repository, backup, facts), _explain(later), _explain(others) + misdated)
+    if listing.backups and not candidates and not failures:
+        first = listing.backups[0].moment
+        raise BackupFailed(f"there is no backup of that time: the first one is of {first:%Y-%m-%d %H:%M:%S %Z}")
+    failures |= {backup.name: backup.reason for backup in listing.unreadable}
+    raise BackupFailed("; ".join(["no backup is complete", *_explain(failures)]))
+
+
+def _explain(failures: dict[str, str]) -> list[str]:
+    return [f"backup {name} cannot be restored: {reason}" for name, reason in failures.items()]
+
+
+async def describe_copied_journal(repository: BackupRepository) -> str | None:
+    """Return which moments the journal in a place can restore; None if it has none."""
+    bases = await list_bases(repository.objects)
+    if (
+        not bases
+        or (last := (await list_journal(repository.objects, first=max(bases).number)).find_last_point()) is None
+    ):
+        return None
+    first = min(base.moment for base in bases.values())
+    return f"the journal there has the moments from {format_moment(first)} to {format_moment(last.moment)} UTC"
+
+
+@attrs.define
+class StateChoice:
+    """One choice. Methods raise `BackupFailed`, and the errors of the stores."""
+
+    _host: RestoreHost
+    _chosen: ChosenBackup | None
+    _at: datetime | None
+    """None: the latest state of the backup's database."""
+    _salt_keys: Sequence[bytes] = attrs.field(default=(), repr=False)
+    """The secrets of other databases than the backup's, from which the key of a journal may be derived."""
+    _gives_up_damage: bool = False
+
+    @property
+    def _until(self) -> float:
+        return math.inf if self._at is None or self._at == LATEST else self._at.timestamp()
+
+    async def choose_state(self, objects: ObjectStore | None) -> SavedState:
+        """Return the state to load. Without `objects`, only the place counts. Raises `NoSuchPoint`."""
+        backup = None if self._chosen is None else self._chosen.source
+        now = datetime.fromtimestamp(self._host.reactor.seconds(), UTC)
+        if now + _CLOCK_DIFFERENCE_MAX < (self._at or now) < LATEST and not (backup and backup.moment > now):
+            raise BackupFailed(
+                f"--at names a moment in the future: it is now {now:%Y-%m-%dT%H:%M} in UTC. Or use --at latest"
+            )
+        listing = JournalListing({}, {}) if objects is None else await list_journal(objects)
+        # Lists show whole seconds.
+        best: SavedState | None = backup if backup and int(backup.moment.timestamp()) <= self._until else None
+        try:
+            point = None if objects is None else await self._open_stored_point(objects, listing)
+        except JournalIncomplete:
+            copy = await self.open_copied_point(after=best)
+            if copy is None or (self._until == math.inf and copy.point.position < max(listing.segments)):
+                raise
+            return copy
+        best = point if point is not None and self._replaces_backup(point, is_too_late=best is None) else best
+        if (best := await self.open_copied_point(after=best) or best) is None:
+            first = min((base.moment for base in listing.bases.values()), default=None)
+            extent = "has no point" if first is None else f"begins at {format_moment(first)}"
+            raise NoSuchPoint(f"the journal in the object store {extent}")
+        if (
+            best is backup
+            and objects
+            and not listing.segments
+            and backup.facts.journal_number
+            and self._until == math.inf
+        ):
+            self._host.tell(
+                "warning: the object store has no journal, so all changes after the backup are missing. Unless it was"
+                " lost, correct `[s3]` or `storage.objects`, and run `restore --replace --at latest` before the start"
+            )
+        return best
+
+    def _replaces_backup(self, point: JournalState, *, is_too_late: bool) -> bool:
+        if self._chosen is None:
+            return True
+        backup = self._chosen.source
+        if point.database != backup.database:
+            # The journal of another database takes the place of a backup only on request. Otherwise its mail is merged.
+            return self._at == LATEST and point.moment > backup.moment
+        # A database that was replaced may have made a backup since.
+        return is_too_late or point.point.position.number > backup.facts.journal_number or point.moment > backup.moment
+
+    async def open_copied_point(self, *, after: SavedState | None) -> JournalState | None:
+        """Return the last point in the place of the backups, if it is later than a state."""
+        if self._chosen is None:
+            return None
+        backup, earliest = self._chosen.source, 0.0 if after is None else after.moment.timestamp()
+        objects = self._host.read_bodies_in(backup.repository.objects)
+        bases = sorted(key for key, base in (await list_bases(objects)).items() if base.moment <= self._until)
+        # The base before the newest one takes its place if that is damaged.
+        listing = await list_journal(objects, first=bases[-2:][0].number) if bases else JournalListing({}, {})
+        point = listing.find_last_point(until=self._until)
+        reached = max(earliest, 0.0 if point is None else point.moment)
+        if any(reached + _ROUNDING < one.moment <= self._until for one in listing.segments.values()):
+            self._host.tell(f"warning: the journal in the place has a gap after {format_moment(reached)}")
+        if point is None or point.moment <= earliest + _ROUNDING:
+            return None
+        try:
+            state = await JournalState.open(
+                self._host,
+                objects,
+                listing,
+                point.position,
+                salt_keys=[backup.facts.salt_key],
+                until=self._until,
+                accepts_earlier=True,
+                earliest=earliest,
+            )
+        except JournalIncomplete as error:
+            self._chosen.skipped.append(_describe_damaged_copy(error, point.moment))
+            return None
+        state.is_copy = True
+        # Only a point whose signatures can be checked may take the place of a backup.
+        return state if state.database == backup.database and state.has_secrets else None
+
+    async def _open_stored_point(self, objects: ObjectStore, listing: JournalListing) -> JournalState | None:
+        """Return the last point in the object store; None if it has none, or if the backup has all that it has."""
+        backup = None if self._chosen is None else self._chosen.source
+        if self._until < math.inf:
+            if (point := listing.find_last_point(until=self._until)) is None:
+                return None
+            if any(one.position > point.position and one.moment <= self._until for one in listing.segments.values()):
+                self._host.tell(f"warning: the journal has a gap after {format_moment(point.moment)}")
+            keys = self._list_salt_keys()
+            return await JournalState.open(
+                self._host, objects, listing, point.position, salt_keys=keys, until=self._until
+            )
+        if listing.head is None or (backup and listing.head.position.number <= backup.facts.journal_number):
+            return None
+        try:
+            return await self.open_last_point(objects, listing)
+        except JournalIncomplete:
+            # The first journal after an upgrade replaces the catalogue only when it has a base.
+            is_first = listing.find_last_point() is None and bool(await list_catalogue_names(objects))
+            if backup is None or not (self._gives_up_damage or is_first):
+                raise
+            return None
+
+    async def open_last_point(self, objects: ObjectStore, listing: JournalListing) -> JournalState:
+        """Return the newest point of a journal that has segments. Raises `JournalIncomplete`."""
+        position, keys, gives_up = max(listing.segments), self._list_salt_keys(), self._gives_up_damage
+        try:
+            return await JournalState.open(
+                self._host, objects, listing, position, salt_keys=keys, accepts_earlier=gives_up
+            )
+        except JournalIncomplete as error:
+            raise error if gives_up else JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
+
+    def _list_salt_keys(self) -> list[bytes]:
+        return [*([] if self._chosen is None else [self._chosen.source.facts.salt_key]), *self._salt_keys]
+
+
+async def load_chosen_state(
+    source: SavedState, chosen: ChosenBackup | None, load: Callable[[SavedState], Awaitable[T]]
+) -> tuple[SavedState, T]:
+    """Load a state, or the backup if the journal in its place turns out to be damaged; returns what was loaded."""
+    try:
+        return source, await load(source)
+    except JournalIncomplete as error:
+        if chosen is None or not (isinstance(source, JournalState) and source.is_copy):
+            # Only the loading reads the segments, and finds damaged ones.
+            raise JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
+        if chosen.source.moment > source.moment:
+            raise
+        chosen.skipped.append(_describe_damaged_copy(error, source.point.moment))
+        return chosen.source, await load(chosen.source)
+
+
+def _describe_damaged_copy(error: JournalIncomplete, moment: float) -> str:
+    """Return the loss that a damaged journal in the place causes, which had reached a moment."""
+    return (
+        f"the changes until {format_moment(moment)} are lost, because the journal in the place is damaged: {error.gap}"
+    )

@@ -1,0 +1,333 @@
+"""Tests of the backup that follows the server: what reaches the place, and what comes back from it."""
+
+import shutil
+from datetime import UTC, datetime, timedelta
+from typing import Any
+
+from twisted.internet import reactor
+from twisted.internet.defer import fail
+
+from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
+from sora.recovery.backup import expiry, follower
+from sora.recovery.backup.follower import BackupFollower, FollowedPlace
+from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.journal import content
+from sora.recovery.journal.listing import JournalListing, list_journal
+from sora.recovery.restore import whole_database
+from sora.recovery.restore.from_backup import RestoreRun
+from sora.recovery.restore.state_choice import choose_backup
+from sora.recovery.restore.verification import BodyVerifier
+from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
+from tests.integration.recovery.installation import BACKUP_KEY, HASH, SEALING_KEY, InstallationCase, run_in_host
+
+PLACE = "/place"
+
+
+class FollowingCase(InstallationCase):
+    """The place has a backup with the message `old`."""
+
+    async def fill_installation(self) -> None:
+        await super().fill_installation()
+        await self.back_up()
+
+    async def back_up(self, **chosen: Any) -> datetime:
+        moment = await super().back_up(**chosen)
+        await self.store.backups.record(BackupRecord(moment, PLACE, 0))
+        return moment
+
+    @property
+    def copies(self) -> Any:
+        return self.repository.objects
+
+    def make_follower(self, node: str = "one") -> BackupFollower:
+        keys = list(self.configuration.storage.sealing.decode_keys().values())
+        place = FollowedPlace(
+            name=PLACE, get_repository=lambda: self.repository, source=self.stored, sealing_keys=keys, node=node
+        )
+        return BackupFollower(self.store, place, reactor=reactor, interval=0.01)
+
+    async def follow(self, job: BackupFollower | None = None) -> datetime:
+        """Store all changes in the journal, copy them, and return a moment that has them."""
+        moment, job = await self.write_journal(), job or self.make_follower()
+        for _ in range(3):
+            await job.step()
+        return moment
+
+    async def read_progress(self) -> FollowingProgress:
+        return await self.store.backups.read_progress()
+
+    async def list_copies(self) -> JournalListing:
+        return await list_journal(self.copies)
+
+    async def lose_host(self) -> None:
+        await self.lose_database()
+        shutil.rmtree(self.directory / "objects")
+        (self.directory / "objects").mkdir()
+
+    def find_key(self, subject: str) -> str:
+        return self.sql("SELECT object_key FROM bodies WHERE subject ILIKE %s", (subject,))[0][0]
+
+    async def check_place(self) -> list[str]:
+        chosen = await choose_backup(self.repository, None)
+        return (await run_in_host(self.configuration, lambda host, _: RestoreRun(host, chosen).check())).findings
+
+
+class LostHostTests(FollowingCase):
+    async def test_lost_host_comes_back_with_the_changes_after_the_backup(self) -> None:
+        await self.follow()
+        await self.deliver("staged")
+        await self.deliver("uploaded", is_uploaded=True)
+        await self.expunge("old")
+        await self.follow()
+        await self.lose_host()
+        result = await self.restore()
+        self.assertEqual((result.losses, result.contents.messages), ([], 2))
+        self.assert_mail("ann inbox staged", "ann inbox uploaded")
+        self.assertIn(b"uploaded", await self.objects.get(self.find_key("uploaded")))
+        self.assertEqual(await self.read_password(), HASH)
+        await self.follow()
+        self.assertTrue((await self.read_progress()).is_current)
+
+
+class SealedLostHostTests(LostHostTests):
+    settings = BACKUP_KEY + SEALING_KEY
+
+    def setUp(self) -> Any:
+        self.patch(content, "PART_SIZE", 200)
+        return super().setUp()
+
+
+class RestoreFromPlaceTests(FollowingCase):
+    async def test_earlier_moment_on_a_new_host_keeps_the_later_mail_that_only_the_place_has(self) -> None:
+        await self.deliver("first", is_uploaded=True)
+        moment = await self.follow()
+        await self.expunge("first")
+        await self.deliver("second", is_uploaded=True)
+        await self.follow()
+        await self.lose_host()
+        self.assertEqual((await self.restore(at=moment)).losses, [])
+        self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second")
+
+    async def test_backup_takes_the_place_of_a_damaged_copy_of_the_journal_and_the_loss_is_named(self) -> None:
+        await self.follow()
+        await self.deliver("later")
+        await self.follow()
+        for segment in (await self.list_copies()).segments.values():
+            await self.copies.put(segment.key, b"damaged")
+        self.assertIn("damaged", (await self.check_place())[0])
+        await self.lose_host()
+        [loss] = (await self.restore()).losses
+        self.assertIn("the journal in the place is damaged", loss)
+        self.assert_mail("ann inbox old")
+
+    async def test_whole_copy_takes_the_place_of_a_journal_that_lacks_a_segment(self) -> None:
+        await self.deliver("first")
+        await self.write_journal()
+        middle = (await self.list_journal()).head
+        await self.deliver("second")
+        await self.follow()
+        await self.stored.delete([middle.key])
+        await self.lose_database()
+        self.assertEqual((await self.restore()).losses, [])
+        self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second")
+
+    async def test_restore_on_another_host_is_refused_while_the_server_still_follows(self) -> None:
+        await self.follow()
+        await self.lose_host()
+
+        async def is_alive(objects: Any, *_: Any) -> bool:
+            return await objects.get("journal/alive") is not None
+
+        self.patch(whole_database, "is_writer_alive", is_alive)
+        with self.assertRaisesRegex(BackupFailed, "another server still copies"):
+            await self.restore(is_place_followed=True)
+
+    async def test_bodies_from_after_the_backup_are_copied_back(self) -> None:
+        await self.deliver("later", is_uploaded=True)
+        await self.follow()
+        await self.stored.delete([key := self.find_key("later")])
+        chosen = await choose_backup(self.repository, None)
+        await run_in_host(self.configuration, lambda host, _: RestoreRun(host, chosen).restore_bodies())
+        self.assertIn(b"later", await self.stored.get(key))
+
+    async def test_server_finds_the_damaged_body_that_a_restore_has_not_read(self) -> None:
+        await self.deliver("later", is_uploaded=True)
+        await self.follow()
+        whole = await self.stored.get(key := self.find_key("later"))
+        await self.stored.put(key, whole[::-1])
+        await self.lose_database()
+        result = await self.restore()
+        self.assertEqual((result.losses, result.is_verifying), ([], True))
+        job = BodyVerifier(self.store, self.objects, reactor=reactor)
+        job.guard.connect(self.store.stuck_items, self.objects)
+        while await job.step():
+            pass
+        [stuck] = await self.store.stuck_items.summarize()
+        self.assertIn("restore --bodies", stuck.error)
+        await self.stored.put(key, whole)
+        self.sql("UPDATE stuck_items SET due_at = now()")
+        await job.step()
+        self.assertEqual(await self.store.stuck_items.summarize(), [])
+
+
+class FollowerTests(FollowingCase):
+    async def test_segment_reaches_the_place_only_after_its_bodies(self) -> None:
+        await self.follow()
+        head = (await self.list_copies()).head
+        await self.deliver("later", is_uploaded=True)
+        get, key = self.stored.get, self.find_key("later")
+        patch = self.patch(self.stored, "get", lambda one: fail(ObjectStoreUnavailable()) if one == key else get(one))
+        with self.assertRaisesRegex(Temporary, "object-unavailable"):
+            await self.follow()
+        self.assertEqual((await self.list_copies()).head, head)
+        patch.restore()
+        await self.follow()
+        self.assertEqual((await self.list_copies()).head, (await self.list_journal()).head)
+        self.assertIn(b"later", await self.copies.get(key))
+
+    async def test_full_place_is_recorded_until_copying_works_again(self) -> None:
+        job = self.make_follower()
+        await self.follow(job)
+        complete_at = (await self.read_progress()).complete_at
+        await self.deliver("later")
+        patch = self.patch(self.copies, "put", lambda *_: fail(StorageFull()))
+        with self.assertRaisesRegex(Temporary, "nothing can be copied to /place: no space is left"):
+            await self.follow(job)
+        progress = await self.read_progress()
+        self.assertEqual((progress.problem, progress.complete_at), ("no space is left", complete_at))
+        self.assertFalse(progress.is_current)
+        patch.restore()
+        await self.follow(job)
+        self.assertEqual(((progress := await self.read_progress()).problem, progress.is_current), (None, True))
+
+    async def test_node_without_the_place_stays_silent_while_another_one_copies(self) -> None:
+        await self.follow()
+        self.patch(self.repository, "open", lambda: fail(BackupFailed("absent")))
+        await self.make_follower("other").step()
+        self.assertIsNone((await self.read_progress()).problem)
+        self.sql("UPDATE backup_progress SET visited_at = now() - interval '2 minutes'")
+        with self.assertRaisesRegex(Temporary, "absent"):
+            await self.make_follower("other").step()
+
+    async def test_nothing_is_copied_to_a_place_without_a_backup_of_this_database(self) -> None:
+        self.sql("DELETE FROM backups; UPDATE keys SET value = 'other' WHERE name = 'catalogue'")
+        await self.follow()
+        self.assertEqual((await self.list_copies(), await self.read_progress()), (JournalListing({}, {}), None))
+
+    async def test_missing_body_is_counted_only_if_the_database_still_needs_it(self) -> None:
+        await self.follow()
+        for subject in ("lost", "collected"):
+            await self.deliver(subject, is_uploaded=True)
+            await self.stored.delete([self.find_key(subject)])
+        await self.write_journal()
+        self.sql("UPDATE bodies SET object_key = 'all/elsewhere', stored = false WHERE subject ILIKE 'collected'")
+        await self.follow()
+        self.assertEqual(((progress := await self.read_progress()).lacking, progress.is_current), (1, True))
+
+    async def test_damaged_segment_of_the_server_is_replaced_by_a_new_base(self) -> None:
+        job = self.make_follower()
+        await self.follow(job)
+        await self.deliver("later")
+        await self.write_journal()
+        await self.stored.put((await self.list_journal()).head.key, b"damaged")
+        await job.step()
+        self.assertFalse((await self.store.journal.read_record()).has_base)
+        await self.follow(job)
+        await self.lose_host()
+        await self.restore()
+        self.assert_mail("ann inbox old", "ann inbox later")
+
+    async def test_place_that_has_lost_its_journal_gets_it_again(self) -> None:
+        job = self.make_follower()
+        await self.follow(job)
+        await self.copies.delete([key for key, _, _ in await self.copies.list_keys(prefix="journal/")])
+        await self.deliver("later")
+        await self.follow(job)
+        self.assertEqual((await self.list_copies()).find_last_point(), (await self.list_journal()).find_last_point())
+
+    async def test_whole_place_gets_a_further_base_only_after_a_day(self) -> None:
+        await self.follow()
+        await self.deliver("later")
+        await self.write_base()
+        await self.follow()
+        self.assertEqual(len((await self.list_copies()).bases), 1)
+        self.patch(follower, "_BASE_AGE_MIN", 0.0)
+        await (job := self.make_follower()).step()
+        await job._base
+        self.assertEqual(len((await self.list_copies()).bases), 2)
+
+    async def test_database_from_an_old_backup_numbers_its_journal_after_that_in_the_place(self) -> None:
+        backup = (await choose_backup(self.repository, None)).source.moment
+        for subject in ("one", "two", "three"):
+            await self.deliver(subject)
+            await self.follow()
+        await self.lose_host()
+        await self.restore(at=backup + timedelta(microseconds=1), with_later_mail=False)
+        await self.deliver("new")
+        await self.follow()
+        await self.follow()
+        await self.lose_host()
+        await self.restore()
+        self.assert_mail("ann inbox old", "ann inbox new")
+
+    async def test_server_stops_copying_after_another_one_has_written_there_until_its_next_backup(self) -> None:
+        await self.follow()
+        moment = round(datetime.now(UTC).timestamp() * 1000)
+        await self.copies.put(f"journal/log/000000000/500-{'a' * 12}_start_{moment}", b"")
+        await self.deliver("later")
+        with self.assertRaisesRegex(Temporary, "another server has copied"):
+            await self.follow()
+        await self.back_up()
+        await self.follow()
+        await self.follow()
+        self.assertEqual((await self.list_copies()).head, (await self.list_journal()).head)
+        self.assertTrue((await self.read_progress()).is_current)
+
+
+class FollowedExpiryTests(FollowingCase):
+    def setUp(self) -> Any:
+        self.patch(expiry, "_CLOCK_DIFFERENCE_MAX", 0.0)
+        self.patch(follower, "_BASE_AGE_MIN", 0.0)
+        return super().setUp()
+
+    async def collect(self, subject: str) -> str:
+        """Remove a message and its body from the database, and return the key of its object."""
+        key = self.find_key(subject)
+        self.sql("DELETE FROM messages USING bodies AS b WHERE b.id = body_id AND object_key = %s", (key,))
+        self.sql("DELETE FROM bodies WHERE object_key = %s", (key,))
+        return key
+
+    async def copy_new_base(self) -> None:
+        await self.deliver("filler")
+        await self.write_base()
+        await (job := self.make_follower()).step()
+        await job._base
+
+    async def test_bodies_stay_exactly_while_a_point_of_the_journal_needs_them(self) -> None:
+        await self.follow()
+        await self.deliver("in base", is_uploaded=True)
+        await self.follow()
+        await self.copy_new_base()
+        await self.deliver("in segment", is_uploaded=True)
+        await self.follow()
+        keys = [await self.collect("in base"), await self.collect("in segment")]
+        await self.back_up(keep=0.001, is_followed=True)
+        self.assertEqual(len((await self.list_copies()).bases), 1)
+        self.assertNotIn(None, [await self.copies.get(key) for key in keys])
+        await self.copy_new_base()
+        await self.back_up(keep=0.001, is_followed=True)
+        self.assertEqual([await self.copies.get(key) for key in keys], [None, None])
+
+    async def test_journal_that_no_server_continues_expires_as_a_whole(self) -> None:
+        await self.follow()
+        await self.back_up(keep=3600.0)
+        self.assertIsNotNone((await self.list_copies()).find_last_point())
+        await self.back_up(keep=0.001)
+        self.assertEqual(await self.list_copies(), JournalListing({}, {}))
+
+    async def test_backup_replaces_a_damaged_segment_in_the_place(self) -> None:
+        await self.follow()
+        key = (await self.list_copies()).head.key
+        await self.copies.put(key, b"damaged")
+        await self.back_up()
+        self.assertEqual(await self.copies.get(key), await self.stored.get(key))
