@@ -22,8 +22,8 @@ from sora.directory.sync import DirectorySyncReport
 from sora.mail.account_report import AccountReport
 from sora.mail.recovery import RestoredPart
 from sora.recovery.import_report import RebuildTotals
-from sora.recovery.restore.account_restore import AccountRestoreResult
 from sora.recovery.restore.from_backup import BackupCheckResult
+from sora.recovery.restore.mail_restore import AccountRestoreResult
 from sora.servers.admin_api.accounts import Account
 from sora.servers.admin_api.attachments import AttachmentBacklog
 from sora.servers.admin_api.cache import CacheMetric, CachePurged, CacheStats

@@ -65,6 +65,8 @@ class DeletedTree:
     """Parents come first. The top is absent if it was not deleted."""
     others: tuple[FormerMailbox, ...]
     """Other deleted mailboxes below it, or with the same last part of their name."""
+    is_into_chosen: bool = False
+    """Whether a person has named `into`. Such a mailbox gets the mail even if it is shared."""
 
 
 class MailRecovery:
@@ -170,7 +172,9 @@ class MailRecovery:
         await self._check_room(account, tree.mailboxes)
         parts = []
         for former, name in zip(tree.mailboxes, names, strict=True):
-            target, is_created = await self._find_or_create_private(account, name, former.special_use)
+            target, is_created = await self._find_or_create_private(
+                account, name, former.special_use, may_be_shared=tree.is_into_chosen and name == tree.into
+            )
             lost = LostMessages(mailbox=former.id, name=former.name, messages=former.messages, size=former.size)
             back, size = await self._restore_messages(lost, ExpungedChoice(deleted_mailbox=former.id), target.id)
             parts.append(RestoredPart(mailbox=former.name, into=target.name, made=is_created, messages=back, size=size))
@@ -179,12 +183,14 @@ class MailRecovery:
             await self._recoveries.record_mailbox_restored(former.id)
         return parts
 
-    async def _find_or_create_private(self, account: AccountId, name: str, use: str | None) -> tuple[MailboxRow, bool]:
+    async def _find_or_create_private(
+        self, account: AccountId, name: str, use: str | None, *, may_be_shared: bool
+    ) -> tuple[MailboxRow, bool]:
         """Return a mailbox that is not shared, and whether it was created. Nothing records who read a deleted one."""
         while True:
             new = NewMailbox(name, use, subscribed=True, private=True)
             row, is_created = await find_or_create_mailbox(self._mailboxes, account, new)
-            if all(entry.grant.negative for entry in await self._grants.read_acl_entries(row.id)):
+            if may_be_shared or all(entry.grant.negative for entry in await self._grants.read_acl_entries(row.id)):
                 return row, is_created
             name = validate_mailbox_name(f"{name} (restored)")
 

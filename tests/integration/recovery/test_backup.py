@@ -397,7 +397,7 @@ class HostileDumpTests(BackupCase):
         self.patch(create, "DumpReader", lambda settings: readers.append(DumpReader(settings)) or readers[-1])
         self.patch(repository_module, "CHUNK_MAX", 1)
         repository = await self.open_repository()
-        self.patch(repository, "write_chunk", lambda _: fail(ObjectStoreUnavailable("away")))
+        self.patch(repository, "write_chunk", lambda *_: fail(ObjectStoreUnavailable("away")))
         with self.assertRaises(ObjectStoreUnavailable):
             await self.back_up(repository)
         self.assertFalse(readers[0]._thread.is_alive())

@@ -18,7 +18,8 @@ from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.collect import Collector
 from sora.mail.address_directory import provide_account
 from sora.recovery.backup.repository import BackupFailed
-from sora.recovery.journal import fence, jobs, names
+from sora.recovery.journal import fail_over, fence, names
+from sora.recovery.journal import watch as watch_module
 from sora.recovery.journal.fence import JournalMissing
 from sora.recovery.journal.writer import NotTheWriter
 from sora.recovery.restore.state_choice import LATEST
@@ -51,7 +52,7 @@ class FenceCase(InstallationCase):
 
     async def collect(self) -> None:
         """Run the collector beside a keeper that stores nothing."""
-        self.patch(jobs, "_BARRIER_LOOKS", 1)
+        self.patch(watch_module, "_BARRIER_LOOKS", 1)
         settings, watch = CleanupSection(grace_period=-1, generation=-1), self.make_watch(self.make_keeper())
         collector = Collector(
             self.store.bodies, self.objects, clock=reactor, settings=settings, permit_deletion=watch.permit_deletion
@@ -284,7 +285,7 @@ class FirstSegmentTests(FenceCase):
         await self.assert_state(DatabaseState.WRITER)
 
     async def test_without_a_journal_the_collector_waits_for_nothing_and_notes_are_dropped(self) -> None:
-        self.patch(jobs, "LAG_MAX", -1.0)
+        self.patch(watch_module, "LAG_MAX", -1.0)
         watch = self.make_watch(needs_journal=False)
         await watch.step()
         self.assertTrue(await watch.permit_deletion())
@@ -302,8 +303,8 @@ class CollectorTests(FenceCase):
         await self.delete_uploaded_message()
         await self.collect()
         self.assertEqual(len(await self.list_keys("domain/")), 1)
-        self.patch(jobs.aio, "sleep", lambda *_: aio.start(self.write_journal()))
-        self.patch(jobs, "_BARRIER_LOOKS", 2)
+        self.patch(watch_module.aio, "sleep", lambda *_: aio.start(self.write_journal()))
+        self.patch(watch_module, "_BARRIER_LOOKS", 2)
         self.assertTrue(await self.make_watch(self.make_keeper()).permit_deletion())
         await self.collect()
         self.assertEqual(await self.list_keys("domain/"), [])
@@ -320,7 +321,7 @@ class CollectorTests(FenceCase):
     async def test_node_that_writes_no_journal_waits_for_the_node_that_does(self) -> None:
         await self.run_watch()
         await self.delete_uploaded_message()
-        self.patch(jobs, "_BARRIER_LOOKS", 1)
+        self.patch(watch_module, "_BARRIER_LOOKS", 1)
         self.assertFalse(await self.make_watch(needs_journal=False).permit_deletion())
 
 
@@ -356,7 +357,7 @@ class FailOverTests(FenceCase):
         await self.assert_keeps_waiting()
 
     async def test_standby_that_lacks_too_many_segments_waits(self) -> None:
-        self.patch(jobs, "_LOST_SEGMENTS_MAX", 1)
+        self.patch(fail_over, "_LOST_SEGMENTS_MAX", 1)
         await self.fail_over(partial(self.deliver, "also lost"))
         await self.assert_keeps_waiting()
 

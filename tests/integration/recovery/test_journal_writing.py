@@ -14,7 +14,9 @@ from sora import aio
 from sora.core.errors import Busy, DatabaseUnavailable, ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
 from sora.core.rights import RightsEdit, parse_rights
-from sora.recovery.journal import content, jobs, names, snapshots
+from sora.recovery.journal import content, names, snapshots
+from sora.recovery.journal import keeper as keeper_module
+from sora.recovery.journal import watch as watch_module
 from sora.recovery.journal import writer as writer_module
 from sora.recovery.journal.listing import expire_journal
 from sora.recovery.journal.names import JournalPosition
@@ -270,10 +272,10 @@ class TimelineTests(JournalCase):
 
     async def test_too_many_notes_are_dropped_and_begin_a_timeline(self) -> None:
         await self.deliver("later")
-        self.patch(jobs, "LAG_MAX", -1.0)
+        self.patch(watch_module, "LAG_MAX", -1.0)
         await self.run_watch()
         self.assertFalse(await self.store.journal.has_barrier("none"))
-        self.patch(jobs, "_NOTES_MAX", 1)
+        self.patch(watch_module, "_NOTES_MAX", 1)
         await self.run_watch()
         self.assertEqual(self.sql("SELECT count(*) FROM journal_notes"), [(1,)])
         await self.assert_begins_timeline()
@@ -296,9 +298,9 @@ class JobTests(JournalCase):
 
     async def test_segment_waits_for_an_upload_only_until_its_oldest_change_is_an_interval_old(self) -> None:
         pauses: list[float] = []
-        keeper = jobs.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=5, keep=86_400)
+        keeper = keeper_module.JournalKeeper(self.store, self.open_writer(), reactor=reactor, interval=5, keep=86_400)
         await keeper.step()
-        self.patch(jobs, "aio", mock.Mock(wraps=aio, sleep=lambda _, seconds: succeed(pauses.append(seconds))))
+        self.patch(keeper_module, "aio", mock.Mock(wraps=aio, sleep=lambda _, seconds: succeed(pauses.append(seconds))))
         await self.deliver("staged")
         self.sql("UPDATE journal_notes SET noted_at = now() - interval '3 s'")
         await keeper.step()

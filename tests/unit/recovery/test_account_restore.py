@@ -17,7 +17,8 @@ from sora.mail.append import Appender, DescribedBody, describe_body
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.mail.mailbox_rules import find_or_create_mailbox
 from sora.recovery.backup.repository import BackupFailed
-from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult
+from sora.recovery.restore.account_restore import AccountRestore
+from sora.recovery.restore.mail_restore import AccountRestoreResult
 from sora.storage.interfaces.accounts import AccountStatus
 from sora.storage.interfaces.contacts import FIRST_BOOK, AddressBookSettings, CardContent
 from sora.storage.interfaces.credentials import NewCredential

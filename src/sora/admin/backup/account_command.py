@@ -8,6 +8,9 @@ from typing import TYPE_CHECKING, Any, Final, Self
 import attrs
 import click
 
+from sora.admin.backup.restore_report import print_warnings
+from sora.admin.backup.restore_request import OpenBackups, RestoreRequest
+from sora.admin.command_audit import record_command
 from sora.admin.invocation import REFUSED
 from sora.admin.terminal import TerminalProgress, format_count, make_visible, print_json, print_note, print_text
 
@@ -44,6 +47,31 @@ class AccountCommand:
     @property
     def _is_partial(self) -> bool:
         return bool(self.mailboxes) or self.flags_only
+
+    def restore_accounts(self, request: RestoreRequest) -> None:
+        """Run the command."""
+
+        async def work(backups: OpenBackups) -> "list[AccountRestoreResult]":
+            from sora.app.wiring.storage import open_for_administration
+            from sora.recovery.restore.account_restore import read_receiving_account
+            from sora.recovery.restore.account_source import open_account_restore
+
+            choice, failure = await backups.choose_if_any(is_needed=request.at is None)
+            print_warnings(choice.warnings if choice else [f"only the journal is used: {failure}"] * bool(failure))
+            storage = await open_for_administration(backups.configuration, backups.reactor)
+            backups.closers.append(storage.close)
+            await record_command(storage.store)
+            host = backups.make_host()
+            site = host.make_storage_site(storage)
+            if self.into is not None:
+                # Loading the saved state takes long, so a mistyped address is refused first.
+                await read_receiving_account(site.store, self.into)
+            async with open_account_restore(host, site, choice, request.at) as (restore, problems):
+                wishes = self.make_wishes(backups.reactor, backups.progress)
+                results = await restore.run_each(self.emails, into=self.into, wishes=wishes)
+            return [attrs.evolve(result, problems=[*result.problems, *problems]) for result in results]
+
+        self.report_results(request.run(work, needs_place=False))
 
     def make_wishes(self, reactor: "Reactor", progress: TerminalProgress) -> "AccountWishes":
         """Return what the restore shall do. Unless it restores whole accounts, it shows its changes first."""

@@ -55,8 +55,10 @@ def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, 
     progress = TerminalProgress("backup")
 
     async def work(reactor: "Reactor") -> dict[str, Any]:
+        from sora.app.processes.memory_tuning import return_large_blocks
         from sora.app.wiring.closers import Closers, close_all
 
+        return_large_blocks()
         closers: Closers = []
         try:
             return await _make_backup(invocation, place, keep, reactor, closers, progress, new_place=new_place)

@@ -1,4 +1,4 @@
-"""Tunes the memory of a server process: fewer garbage collections, and free memory goes back to the system."""
+"""Tunes the memory of a process: fewer garbage collections, and free memory goes back to the system."""
 
 import ctypes
 import gc
@@ -17,6 +17,7 @@ one, which costs 5 % of a sign-in.
 """
 TRIM_INTERVAL: Final = 20.0
 """Seconds between two returns of free memory, which take about a millisecond."""
+_M_MMAP_THRESHOLD: Final = -3
 _M_ARENA_MAX: Final = -8
 _USUAL_THRESHOLD: Final = gc.get_threshold()
 
@@ -50,6 +51,16 @@ def unfreeze_objects() -> None:
     """Include all objects in collections again, before they are dropped."""
     gc.unfreeze()
     gc.set_threshold(*_USUAL_THRESHOLD)
+
+
+def return_large_blocks() -> None:
+    """Let glibc return each large block at once, for a command that passes a whole database through its threads.
+
+    By default it raises that threshold with each such block, and the heap of each thread then keeps them (mallopt(3)).
+    """
+    if (set_option := getattr(ctypes.CDLL(None), "mallopt", None)) is not None:
+        set_option(_M_ARENA_MAX, 1)
+        set_option(_M_MMAP_THRESHOLD, 131_072)
 
 
 class MemoryTrimmer(Service):

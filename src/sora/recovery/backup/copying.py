@@ -84,11 +84,15 @@ async def compare_listings(
     work: Callable[[ListedObject], Awaitable[None]],
 ) -> None:
     """Do some work for each object of an inventory, for several at the same time."""
-    offered, present = ListingCursor(source), ListingCursor(target)
+    cursors = ListingCursor(source), ListingCursor(target)
+
+    async def find_sizes(cursor: ListingCursor, page: list[NeededObject]) -> list[int | None]:
+        return [await cursor.find_size(one.key) for one in page]
+
     async for page in inventory.iterate_pages(reactor):
-        listed = [ListedObject(one, await offered.find_size(one.key), await present.find_size(one.key)) for one in page]
+        sizes = await aio.gather([aio.start(find_sizes(cursor, page)) for cursor in cursors])
         by_width: dict[int, list[ListedObject]] = {}
-        for one in listed:
+        for one in map(ListedObject, page, *sizes):
             fitting = _OCTETS_AT_ONCE // (one.source_size or one.target_size or 1)
             by_width.setdefault(min(2 ** max(fitting.bit_length() - 1, 1), COPIES_AT_ONCE), []).append(one)
         for width, objects in by_width.items():

@@ -10,7 +10,7 @@ those whose turn has come since the last backup.
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager, suppress
-from itertools import count, islice
+from itertools import count
 from typing import Any, Final, TypeVar
 
 import attrs
@@ -31,7 +31,6 @@ from sora.recovery.backup.database_dump import DumpReader, read_facts, read_hist
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
 from sora.recovery.backup.repository import (
-    CHUNKS_AT_ONCE,
     Backup,
     BackupFailed,
     BackupListing,
@@ -54,6 +53,7 @@ VERIFY_DAYS: Final = 30
 _VERIFIED_OCTETS: Final = 2**30
 """So much of a directory is read each day by default, unless that would take more than `VERIFY_DAYS`."""
 _DAY: Final = 86_400.0
+_CHUNK_OCTETS_AT_ONCE: Final = 2_097_152
 _ATTEMPTS: Final = 3
 _LEASE_SECONDS: Final = 60.0
 
@@ -266,10 +266,18 @@ class BackupRun:
     ) -> tuple[str, ...]:
         """Store the chunks that a blocking function returns until an empty one, and return their names."""
         names: list[str] = []
-        chunks = iter(read, b"")
-        while some := await self._run(lambda: list(islice(chunks, CHUNKS_AT_ONCE))):
-            writings = [self._repository.write_chunk(one, self._chunk_sizes, self._share.is_due) for one in some]
-            names += await aio.gather(map(aio.start, writings))
+
+        def read_some() -> list[bytes]:
+            some: list[bytes] = []
+            while sum(map(len, some)) < _CHUNK_OCTETS_AT_ONCE and (chunk := read()):
+                some.append(chunk)
+            return some
+
+        while some := await self._run(read_some):
+            names += await aio.gather(
+                [aio.start(self._repository.write_chunk(one, self._chunk_sizes, self._share.is_due)) for one in some]
+            )
+            some.clear()
             show()
         return tuple(names)
 

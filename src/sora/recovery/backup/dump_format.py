@@ -4,6 +4,7 @@ The text has the form in which pg_dump writes these two, and the first backups a
 line is ignored, so nothing in a dump is ever executed.
 """
 
+import io
 import re
 from collections.abc import Iterator, Sequence
 from typing import Final
@@ -32,8 +33,10 @@ class DumpedRows:
         """Yield some columns of each row. Raises `ValueError` if a column is missing."""
         positions = [self.columns.index(name) for name in names]
         last = max(positions)
-        for line in self.text.split(b"\n")[:-1]:
-            fields = line.split(b"\t", last + 1)
+        for line in io.BytesIO(self.text):
+            if not line.endswith(b"\n"):
+                return
+            fields = line[:-1].split(b"\t", last + 1)
             if len(fields) <= last:
                 raise ValueError(f"a row of {self.table} is too short")
             yield [_decode_field(fields[position]) for position in positions]

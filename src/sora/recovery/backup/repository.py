@@ -12,6 +12,7 @@ chunks are the same as before, and are not stored again.
 """
 
 import hashlib
+import io
 import json
 import re
 import zlib
@@ -55,7 +56,7 @@ _INFLATED_MAX: Final = 1_073_741_824
 """Octets of a chunk. PostgreSQL writes no longer line."""
 _NAME: Final = "%Y%m%dT%H%M%SZ"
 _PAGE: Final = 1000
-CHUNKS_AT_ONCE: Final = 4
+_CHUNKS_AT_ONCE: Final = 4
 _COMPRESSION: Final = 3
 _SEALED_HEADER: Final = compute_sealed_size(0) - TAG
 
@@ -141,13 +142,12 @@ def read_chunk(read_line: Callable[[], bytes]) -> bytes:
     Whether a line ends a chunk depends only on its content. So two texts that are equal from some line on soon have
     equal chunks.
     """
-    lines, size = [], 0
+    lines, size = io.BytesIO(), 0
     while line := read_line():
-        lines.append(line)
-        size += len(line)
+        size += lines.write(line)
         if size >= CHUNK_MAX or (size >= CHUNK_MIN and zlib.crc32(line) * CHUNK_MEAN < len(line) << 32):
             break
-    return b"".join(lines)
+    return lines.getvalue()
 
 
 class BackupRepository:
@@ -352,7 +352,7 @@ class BackupRepository:
 
     async def add_doubts(self, files: Iterable[str]) -> None:
         """Let the next backup read some files."""
-        await aio.run_for_each(files, lambda key: self._plain.put(_DOUBTS + key, b""), concurrency=CHUNKS_AT_ONCE)
+        await aio.run_for_each(files, lambda key: self._plain.put(_DOUBTS + key, b""), concurrency=_CHUNKS_AT_ONCE)
 
     async def remove_doubts(self, files: Iterable[str]) -> None:
         """Record that files are right again, or no longer needed."""
@@ -396,8 +396,8 @@ class BackupRepository:
 
     async def iterate_chunks(self, names: Sequence[str]) -> AsyncIterator[bytes]:
         """Yield chunks in their order, of which several are read at the same time. Raises as `read_chunk`."""
-        for start in range(0, len(names), CHUNKS_AT_ONCE):
-            some = names[start : start + CHUNKS_AT_ONCE]
+        for start in range(0, len(names), _CHUNKS_AT_ONCE):
+            some = names[start : start + _CHUNKS_AT_ONCE]
             for chunk in await aio.gather([aio.start(self.read_chunk(name)) for name in some]):
                 yield chunk
 

@@ -28,7 +28,7 @@ from sora.mail.importing import (
 )
 from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.restore.flag_restore import restore_flags
-from sora.recovery.restore.mail_restore import AccountRestoreResult, MailRestore, SharedPast, name_mailbox
+from sora.recovery.restore.mail_restore import AccountRestoreResult, MailRestore
 from sora.recovery.restore.mailbox_pairs import pair_mailboxes
 from sora.storage.interfaces.account_parts import list_lost_parts
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, CredentialKind, StoredCredentialHash
@@ -38,15 +38,6 @@ from sora.storage.interfaces.grants import VisibleMailbox
 from sora.storage.interfaces.mail_store import MailStore
 from sora.storage.interfaces.model import NewMailbox
 from sora.storage.interfaces.second_factors import FactorKind
-
-__all__ = [
-    "AccountRestore",
-    "AccountRestoreResult",
-    "AccountWishes",
-    "SharedPast",
-    "name_mailbox",
-    "read_receiving_account",
-]
 
 
 @attrs.frozen(kw_only=True)

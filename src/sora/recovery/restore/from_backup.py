@@ -1,9 +1,9 @@
-"""Uses the place of the backups beside a running server: for single accounts, for lost bodies, and for a check."""
+"""Uses the place of the backups beside a running server: for lost bodies, and for a check."""
 
 import math
 from collections.abc import Sequence
-from contextlib import AsyncExitStack, closing, suppress
-from datetime import UTC, datetime
+from contextlib import AsyncExitStack, suppress
+from datetime import datetime
 from itertools import chain, count
 
 import attrs
@@ -11,8 +11,6 @@ import attrs
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import SoraError
-from sora.mail.body_reader import CachedBodyReader
-from sora.mail.importing import count_skipped_numbers
 from sora.recovery.backup.copying import (
     MISSING,
     UNAVAILABLE,
@@ -22,25 +20,15 @@ from sora.recovery.backup.copying import (
     ObjectReading,
     compare_listings,
 )
-from sora.recovery.backup.create import run_alone
 from sora.recovery.backup.database_dump import DatabaseContents, count_contents, find_messages
 from sora.recovery.backup.inventory import ObjectInventory, find_object_key, read_dump, read_present_objects
-from sora.recovery.import_report import RebuildSite
 from sora.recovery.journal.listing import list_journal
 from sora.recovery.journal.names import BaseName, SegmentName
 from sora.recovery.journal.replay import JournalDamaged, JournalReader
-from sora.recovery.restore.account_restore import (
-    AccountRestore,
-    AccountRestoreResult,
-    AccountWishes,
-    read_receiving_account,
-)
 from sora.recovery.restore.host import RestoreHost
-from sora.recovery.restore.saved_states import JournalState, SavedState, format_moment
-from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, load_chosen_state
-from sora.recovery.restore.temporary_database import open_scratch_store
+from sora.recovery.restore.saved_states import JournalState, SavedState
+from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, open_chosen_state
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.overlay import OverlayObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.store import PostgresStore
 
@@ -112,19 +100,6 @@ class RestoreRun:
         self._reactor = host.reactor
         self._show = host.show
 
-    async def _open_scratch(
-        self, stack: AsyncExitStack, source: SavedState, *, with_moved: bool = False
-    ) -> tuple[SavedState, tuple[PostgresStore, DatabaseSettings]]:
-        """Load a state into a temporary server; returns the one that was loaded, and that server."""
-        section = self._host.configuration.embedded
-        return await load_chosen_state(
-            source,
-            self._chosen,
-            lambda one: stack.enter_async_context(
-                open_scratch_store(one, section, self._reactor, self._show, with_moved=with_moved)
-            ),
-        )
-
     async def restore_bodies(self) -> BackupRestoreResult:
         """Read all objects of the backup and after it in the object store, and copy back missing and damaged ones."""
         emptiness = self._host.check_mail_directory(had_objects=bool(self._source.backup.objects))
@@ -171,42 +146,6 @@ class RestoreRun:
         await compare_listings(inventory, objects, target or objects, self._reactor, verify)
         return damages
 
-    async def restore_accounts(
-        self, site: RebuildSite, addresses: Sequence[str], into: str | None, wishes: AccountWishes
-    ) -> list[AccountRestoreResult]:
-        """Restore what some accounts lack, while the server runs. Raises `BackupFailed`."""
-        if into is not None:
-            # Loading the backup takes long, so a mistyped address is refused first.
-            await read_receiving_account(site.store, into)
-        async with AsyncExitStack() as stack:
-            # Two runs at once would each add all that is missing.
-            await stack.enter_async_context(run_alone(site.store.leases, self._reactor, "restore"))
-            saved, (source, _) = await self._open_scratch(
-                stack, await self._choose_account_state(site), with_moved=True
-            )
-            stored = self._host.open_stored_objects(is_rehearsal=bool(site.store.journal.is_rehearsal))
-            objects = self._host.read_bodies_in(OverlayObjectStore(self._repository.objects, stored))
-            skipped = count_skipped_numbers((datetime.now(UTC) - saved.moment).total_seconds())
-            reader = CachedBodyReader(
-                source.bodies, objects, None, clock=self._reactor, memory_max=0, deadline=math.inf
-            )
-            with closing(reader) as bodies:
-                restore = AccountRestore(
-                    source, bodies, site.store, site.appender, site.describe, self._show, skipped=skipped
-                )
-                results = await restore.run_each(addresses, into=into, wishes=wishes)
-        for result in results:
-            result.problems += self._chosen.skipped if saved is self._source else []
-        return results
-
-    async def _choose_account_state(self, site: RebuildSite) -> SavedState:
-        """Return the state at the wanted moment, or else the backup: the latest state lacks what the account lacks."""
-        if self._at is None:
-            return self._source
-        state = await StateChoice(self._host, self._chosen, self._at).choose_state(site.objects)
-        self._host.tell(f"using the state of {format_moment(state.moment.timestamp())} UTC")
-        return state
-
     async def check(self) -> BackupCheckResult:
         """Do what a restore does, but into a temporary server and without copying objects, and recount everything."""
         repository, inventory, findings = self._repository, ObjectInventory(), []
@@ -215,7 +154,7 @@ class RestoreRun:
         states: list[SavedState] = [self._source] if later is None else [self._source, later]
         for state in states:
             async with AsyncExitStack() as stack:
-                loaded, (store, database) = await self._open_scratch(stack, state)
+                loaded, (store, database) = await open_chosen_state(self._host, stack, state, self._chosen)
                 await aio.run_in_thread(
                     self._reactor, self._reactor.getThreadPool(), read_present_objects, database, inventory
                 )

@@ -17,8 +17,9 @@ from sora.mail.account_report import AccountReport
 from sora.mail.account_settings import list_missing_members
 from sora.mail.importing import UID_NEXT_MAX, count_skipped_numbers
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
-from sora.recovery.restore.account_restore import AccountRestore, AccountRestoreResult, SharedPast, name_mailbox
+from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.restore.host import RestoreHost
+from sora.recovery.restore.mail_restore import AccountRestoreResult, SharedPast, name_mailbox
 from sora.storage.interfaces.accounts import AccountRow, AccountStatus, describe_given_up_address, iterate_account_pages
 from sora.storage.interfaces.grants import DOMAIN_OWNER_NAME
 from sora.storage.interfaces.mail_store import BodyReader

@@ -11,6 +11,7 @@ A damaged journal in the object store stops the choice, unless the place has a w
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
+from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from typing import Final, TypeVar
 
@@ -29,8 +30,11 @@ from sora.recovery.restore.saved_states import (
     format_moment,
 )
 from sora.recovery.restore.take_over import GIVING_UP_ADVICE
+from sora.recovery.restore.temporary_database import open_scratch_store
 from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import load_deltas
+from sora.storage.postgres.store import PostgresStore
 
 T = TypeVar("T")
 LATEST: Final = datetime.max.replace(tzinfo=UTC)
@@ -262,6 +266,25 @@ async def load_chosen_state(
             raise
         chosen.skipped.append(_describe_damaged_copy(error, source.point.moment))
         return chosen.source, await load(chosen.source)
+
+
+async def open_chosen_state(
+    host: RestoreHost,
+    stack: AsyncExitStack,
+    source: SavedState,
+    chosen: ChosenBackup | None,
+    *,
+    with_moved: bool = False,
+) -> tuple[SavedState, tuple[PostgresStore, DatabaseSettings]]:
+    """Load a state into a temporary server, as `load_chosen_state` and `open_scratch_store` do."""
+    section, reactor = host.configuration.embedded, host.reactor
+    return await load_chosen_state(
+        source,
+        chosen,
+        lambda one: stack.enter_async_context(
+            open_scratch_store(one, section, reactor, host.show, with_moved=with_moved)
+        ),
+    )
 
 
 def _describe_damaged_copy(error: JournalIncomplete, moment: float) -> str:

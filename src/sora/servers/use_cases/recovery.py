@@ -179,7 +179,7 @@ async def restore_deleted_mailbox(
     """Restore a mailbox by the name that its user knows. Raises as `find_deleted_tree` and `restore_tree`."""
     tree = await recovery.find_deleted_tree(account, mailbox, await _list_deleted_since(recovery, account, since))
     if into is not None:
-        tree = attrs.evolve(tree, into=validate_mailbox_name(into))
+        tree = attrs.evolve(tree, into=validate_mailbox_name(into), is_into_chosen=True)
     parts = await recovery.restore_tree(account, tree)
     if parts[0].mailbox != tree.name:
         parts.insert(0, RestoredPart(mailbox=tree.name, into=tree.into, made=False, messages=0, size=0))

@@ -119,6 +119,12 @@ class DeletedTreeTests(CliTestCase):
         self.assertEqual(self.count_messages(), {"Plans (restored)": 1, "Plans/A": 1, "Plans/B": 1})
         self.assertEqual(self.successResultOf(self.store.grants.read_acl_entries(self.make("Plans/A").id)), [])
 
+    def test_shared_mailbox_gets_the_mail_if_the_operator_names_it(self) -> None:
+        self.lose("Plans")
+        self.share("Team")
+        self.restore("Plans", "--into", "Team")
+        self.assertEqual(self.count_messages(), {"Team": 1})
+
     def test_nothing_returns_unless_the_quota_has_room_for_the_whole_tree(self) -> None:
         self.lose("Plans", "Plans/A")
         self.successResultOf(self.store.quotas.update_limits(self.account, {"messages": 1}))

@@ -1,0 +1,163 @@
+"""What all kinds of `sora-admin restore` share: their options, and the opened place of the backups."""
+
+from collections.abc import Awaitable, Callable
+from datetime import datetime
+from pathlib import Path
+from typing import TYPE_CHECKING, TypeVar
+
+import attrs
+
+from sora.admin.backup.command import choose_place
+from sora.admin.invocation import Invocation
+from sora.admin.terminal import (
+    TerminalProgress,
+)
+from sora.core.errors import ConfigurationInvalid
+
+if TYPE_CHECKING:
+    from sora.admin.backup.command_host import CommandHost
+    from sora.admin.backup.host_files import HostFiles
+    from sora.aio import Reactor
+    from sora.app.wiring.closers import Closers
+    from sora.config.model import Configuration
+    from sora.recovery.backup.repository import BackupRepository
+    from sora.recovery.restore.from_backup import RestoreRun
+    from sora.recovery.restore.state_choice import ChosenBackup
+
+T = TypeVar("T")
+
+
+@attrs.define
+class OpenBackups:
+    """The backups of a request, while the reactor runs."""
+
+    configuration: "Configuration"
+    place: str | None
+    at: datetime | None
+    reactor: "Reactor"
+    closers: "Closers"
+    progress: TerminalProgress
+    repository: "BackupRepository" = attrs.field(init=False)
+
+    async def open_place(self) -> None:
+        from sora.admin.backup.backup_location import find_place_nearby, open_place
+        from sora.recovery.backup.repository import BackupFailed
+
+        location = choose_place(self.configuration, self.place, "--from")
+        self.repository = open_place(self.configuration, location, self.reactor, self.closers)
+        try:
+            await self.repository.open()
+        except BackupFailed as error:
+            if (nearby := find_place_nearby(location)) is None:
+                raise
+            raise BackupFailed(f"{error}; there are backups in {nearby}: name that with --from") from None
+
+    def is_followed(self, configuration: "Configuration") -> bool:
+        """Return whether a server with a configuration would copy its journal to this place."""
+        from sora.app.wiring.backups import find_followed_place, normalize_place
+
+        followed = find_followed_place(configuration)
+        return followed is not None and (self.place is None or normalize_place(self.place) == followed)
+
+    async def choose(self) -> "ChosenBackup":
+        from sora.recovery.restore.state_choice import LATEST, choose_backup
+
+        return await choose_backup(self.repository, None if self.at == LATEST else self.at)
+
+    async def choose_if_any(self, *, is_needed: bool) -> "tuple[ChosenBackup | None, Exception | None]":
+        """Open the place and choose a backup. Unless one `is_needed`, the reason why there is none is returned."""
+        from sora.recovery.backup.repository import BackupFailed
+
+        if not is_needed and self.place is None and self.configuration.backup.place is None:
+            return None, None
+        try:
+            await self.open_place()
+            return await self.choose(), None
+        except (BackupFailed, ConfigurationInvalid) as error:
+            if is_needed:
+                raise
+            return None, error
+
+    def make_host(self, configuration: "Configuration | None" = None) -> "CommandHost":
+        from sora.admin.backup.command_host import CommandHost
+
+        return CommandHost(configuration or self.configuration, self.reactor, self.closers, self.progress.show_step)
+
+    def make_run(self, chosen: "ChosenBackup") -> "RestoreRun":
+        from sora.recovery.restore.from_backup import RestoreRun
+
+        return RestoreRun(self.make_host(), chosen, self.at)
+
+    async def read_host_files(self, chosen: "ChosenBackup") -> "HostFiles":
+        from sora.admin.backup.host_files import HostFiles
+        from sora.recovery.backup.repository import BackupFailed
+
+        backup = chosen.source.backup
+        if backup.files is None or not self.repository.is_encrypted:
+            raise BackupFailed(
+                f"backup {backup.name} has no configuration, because it is not encrypted or an earlier version made it"
+            )
+        return HostFiles.decode(await self.repository.read_chunk(backup.files))
+
+    async def list_new_host_faults(self, chosen: "ChosenBackup") -> list[str]:
+        from sora.admin.backup.new_host import list_new_host_faults
+        from sora.recovery.backup.repository import BackupFailed
+
+        if chosen.source.backup.files is None:
+            return []
+        try:
+            return list_new_host_faults(await self.read_host_files(chosen))
+        except BackupFailed as error:
+            return [str(error)]
+
+
+@attrs.frozen
+class RestoreRequest:
+    """The options that all kinds of restoring share."""
+
+    invocation: Invocation
+    place: str | None
+    at: datetime | None
+    key_file: Path | None
+    as_json: bool
+    with_later_mail: bool
+
+    def run(self, work: Callable[[OpenBackups], Awaitable[T]], *, needs_place: bool = True) -> T:
+        """Run a function, and close what it has opened. An expected error ends the command.
+
+        With `needs_place`, the place of the backups is opened first.
+        """
+        progress = TerminalProgress("restore")
+
+        async def main(reactor: "Reactor") -> T:
+            from sora.app.wiring.closers import close_all
+
+            closers: Closers = []
+            try:
+                backups = OpenBackups(self._load_configuration(), self.place, self.at, reactor, closers, progress)
+                if needs_place:
+                    await backups.open_place()
+                return await work(backups)
+            finally:
+                progress.clear_line()
+                await close_all(closers)
+
+        self.invocation.load_configuration()
+        return self.invocation.run_coroutine(main)
+
+    def _load_configuration(self) -> "Configuration":
+        from sora.config.kinds import ValueOrigin, read_secret
+        from sora.config.secret import decode_key
+
+        configuration = self.invocation.load_configuration()
+        if self.key_file is None:
+            return configuration
+        try:
+            key = read_secret(f"file:{self.key_file}", ValueOrigin())
+            decode_key(key)
+        except ValueError as error:
+            raise ConfigurationInvalid([f"{self.key_file}: {error}"]) from None
+        missing = tuple(item for item in configuration.missing_references if item[0] != ("backup", "key"))
+        return attrs.evolve(
+            configuration, backup=attrs.evolve(configuration.backup, key=key), missing_references=missing
+        )

@@ -1,0 +1,48 @@
+"""Opens the saved state from which `restore --email` restores, while the server runs."""
+
+import math
+from collections.abc import AsyncIterator
+from contextlib import AsyncExitStack, asynccontextmanager, closing
+from datetime import UTC, datetime
+
+from sora.mail.body_reader import CachedBodyReader
+from sora.mail.importing import count_skipped_numbers
+from sora.recovery.backup.create import run_alone
+from sora.recovery.import_report import RebuildSite
+from sora.recovery.restore.account_restore import AccountRestore
+from sora.recovery.restore.host import RestoreHost
+from sora.recovery.restore.saved_states import JournalState, SavedState, format_moment
+from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, open_chosen_state
+from sora.storage.overlay import OverlayObjectStore
+
+
+@asynccontextmanager
+async def open_account_restore(
+    host: RestoreHost, site: RebuildSite, chosen: ChosenBackup | None, at: datetime | None
+) -> AsyncIterator[tuple[AccountRestore, list[str]]]:
+    """Yield the means to restore accounts, and why the state is earlier than wanted. Raises `BackupFailed`.
+
+    Without a moment the state is the backup, because the latest one lacks what the accounts lack.
+    """
+    async with AsyncExitStack() as stack:
+        # Two runs at once would each add all that is missing.
+        await stack.enter_async_context(run_alone(site.store.leases, host.reactor, "restore"))
+        state: SavedState
+        if chosen is not None and at is None:
+            state = chosen.source
+        else:
+            salt_key = await site.store.accounts.read_salt_key()
+            state = await StateChoice(host, chosen, at, [salt_key]).choose_state(site.objects)
+        state, (source, _) = await open_chosen_state(host, stack, state, chosen, with_moved=True)
+        if at is not None:
+            host.tell(f"using the state of {format_moment(state.moment.timestamp())} UTC")
+        stored = host.open_stored_objects(is_rehearsal=bool(site.store.journal.is_rehearsal))
+        # The object store may have repacked the bodies of that time, and the place may lack the newest ones.
+        offered = stored if chosen is None else OverlayObjectStore(chosen.source.repository.objects, stored)
+        bodies = CachedBodyReader(
+            source.bodies, host.read_bodies_in(offered), None, clock=host.reactor, memory_max=0, deadline=math.inf
+        )
+        stack.enter_context(closing(bodies))
+        skipped = count_skipped_numbers((datetime.now(UTC) - state.moment).total_seconds())
+        restore = AccountRestore(source, bodies, site.store, site.appender, site.describe, host.show, skipped=skipped)
+        yield restore, state.list_losses() if isinstance(state, JournalState) else chosen.skipped if chosen else []
