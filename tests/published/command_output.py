@@ -57,6 +57,7 @@ OUTPUTS: Final[dict[str, tuple[str, list[type]]]] = {
     "backup.command": ("backup", []),
     "backup.import_command": ("import-s3", [RebuildTotals]),
     "backup.restore_command": ("restore", [BackupCheckResult]),
+    "backup.restore_report": ("restore", []),
     "commands.accounts": ("accounts", [Account]),
     "commands.administrators": ("administrators", [AdministratorRow]),
     "commands.affinity": ("affinity", [FoundHome]),
