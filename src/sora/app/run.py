@@ -20,7 +20,7 @@ from sora.app.processes.monotonic_clock import use_monotonic_clock
 from sora.app.processes.signals import SignalHandlers
 from sora.app.server_service import ServerService
 from sora.app.wiring.state_directory import choose_state_directory
-from sora.config.load import load_configuration
+from sora.config.load import SecretRequirement, load_configuration
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
 from sora.observe import log as server_log
@@ -72,7 +72,8 @@ def make_service(
     state = None if state is None else state.absolute()
 
     def read() -> Configuration:
-        loaded = choose_state_directory(load_configuration(config), config, state, working)
+        loaded = load_configuration(config, secrets=SecretRequirement.FOR_SERVING)
+        loaded = choose_state_directory(loaded, config, state, working)
         return omit_forbidden_servers(apply_ports(loaded, ports or {}))
 
     configuration = read()

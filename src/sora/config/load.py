@@ -35,6 +35,8 @@ class SecretRequirement(Enum):
 
     NOW = "now"
     """A missing secret is an error."""
+    FOR_SERVING = "for serving"
+    """As `NOW`, except in `[backup]`: the server needs these secrets only to copy, and mail must not wait for that."""
     WHEN_NEEDED = "when needed"
     """A missing secret is an error only if it is used (`Configuration.require_references`): commands use few."""
 
@@ -108,7 +110,8 @@ class _ConfigurationReader:
                 self.read_section(description.section, table, (*key, index)) for index, table in enumerate(value)
             )
         origin = self.place
-        if self._secrets is SecretRequirement.WHEN_NEEDED:
+        is_optional = self._secrets is SecretRequirement.FOR_SERVING and key[0] == "backup"
+        if is_optional or self._secrets is SecretRequirement.WHEN_NEEDED:
             origin = attrs.evolve(origin, on_missing=lambda reason: self._record_missing(key, reason))
         try:
             return description.kind.read(value, origin)

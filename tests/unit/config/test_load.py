@@ -539,6 +539,14 @@ class SecretsTests(unittest.SynchronousTestCase):
         self.assertEqual(len(told), 3)
         self.assertNotIn("hunter2", "".join(told))
 
+    def test_server_may_lack_only_the_secrets_of_the_backups(self) -> None:
+        text = '[backup]\nkey = "env:KEY"\n[backup.s3]\naccess_key = "env:NAME"\nsecret_key = "env:SECRET"\n'
+        configuration = parse_configuration(text, environment={}, secrets=SecretRequirement.FOR_SERVING)
+        self.assertRaises(ConfigurationInvalid, configuration.require_references, "backup")
+        with self.assertRaises(ConfigurationInvalid):
+            text += '[database]\nhosts = ["db"]\npassword = "env:PASSWORD"'
+            parse_configuration(text, environment={}, secrets=SecretRequirement.FOR_SERVING)
+
     def test_config_refuses_an_invalid_backup_encryption_key(self) -> None:
         [told] = list_complaints('[backup]\nkey = "hunter2"\n')
         self.assertIn("backup.key: is not a key of 32 octets", told)
