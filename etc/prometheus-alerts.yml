@@ -185,6 +185,14 @@ groups:
           summary: "The last complete backup of {{ $labels.instance }} is {{ $value | humanizeDuration }} old."
           action: "Run sora-admin backup by hand with the place of the former backups: it says what is wrong."
 
+      - alert: SoraBackupBehind
+        expr: sora_backup_lag_seconds > 60
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The place of the backups of {{ $labels.instance }} is {{ $value | humanizeDuration }} behind."
+          action: "sora-admin doctor backups names the reason, and the next step."
+
       - alert: SoraMoveHangs
         expr: max(sora_moves{state="hanging"}) > 0
         for: 1m

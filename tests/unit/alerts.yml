@@ -90,6 +90,17 @@ tests:
         eval_time: 52h
         exp_samples:
           - {labels: '{instance="old"}', value: 1}
+  - name: a place of backups raises one when it stays more than a minute behind
+    interval: 1m
+    input_series:
+      - {series: 'sora_backup_lag_seconds{instance="stuck"}', values: "0+60x10"}
+      - {series: 'sora_backup_lag_seconds{instance="caught-up"}', values: "900x7 5x3"}
+      - {series: 'sora_backup_lag_seconds{instance="well"}', values: "10x10"}
+    promql_expr_test:
+      - expr: count by (instance) (ALERTS{alertname="SoraBackupBehind", alertstate="firing"})
+        eval_time: 10m
+        exp_samples:
+          - {labels: '{instance="stuck"}', value: 1}
   - name: a journal raises one when it stays more than five minutes behind
     interval: 1m
     input_series:

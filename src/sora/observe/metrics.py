@@ -268,6 +268,11 @@ LAST_BACKUP: Final = REGISTRY.add_gauge(
     "Shows the Unix time of the last complete `sora-admin backup`, or 0 if there is none.",
     highest=True,
 )
+BACKUP_LAG: Final = REGISTRY.add_gauge(
+    "sora_backup_lag_seconds",
+    "Shows how far `backup.place` is behind the server, or 0 if the server is not to copy there.",
+    highest=True,
+)
 
 JOURNAL_LAG: Final = REGISTRY.add_gauge(
     "sora_journal_lag_seconds",

@@ -1,11 +1,14 @@
 """`sora-admin health`: checks whether the running server is ready, for example for a container's health check."""
 
+import shutil
+import sys
+import textwrap
 from typing import TYPE_CHECKING
 
 import click
 
 from sora.admin.invocation import Invocation, exit_refused, exit_with_error, pass_invocation
-from sora.admin.terminal import TerminalTable, json_option, print_json, print_text
+from sora.admin.terminal import COLUMN_GAP, TerminalTable, json_option, print_json, print_text
 from sora.app.control.client import ControlRequestRefused, ServerNotRunning, send_control_request
 from sora.config.model import Configuration
 from sora.core.errors import Impossible, SoraError
@@ -43,10 +46,22 @@ def health(invocation: Invocation, *, detailed: bool, as_json: bool) -> None:
     if not as_json:
         print_text("ok")
         if overview is not None:
-            rows = [(part.name, part.detail) for part in overview.parts]
+            rows = _wrap_details([(part.name, part.detail) for part in overview.parts])
             TerminalTable("", "").add_rows([*rows, ("cluster", _describe_cluster(invocation))])
         elif configuration.cluster.enabled:
             print_text(f"cluster: {_describe_cluster(invocation)}")
+
+
+def _wrap_details(rows: list[tuple[str, str]]) -> list[tuple[str, str]]:
+    """Return rows whose long details continue in further rows, because a table cuts them off at a terminal."""
+    if not sys.stdout.isatty():
+        return rows
+    width = max(shutil.get_terminal_size().columns - max(len(name) for name, _ in rows) - COLUMN_GAP, 1)
+    return [
+        ("" if number else name, line)
+        for name, detail in rows
+        for number, line in enumerate(textwrap.wrap(detail, width, break_on_hyphens=False))
+    ]
 
 
 def _find_problem(configuration: Configuration) -> str:

@@ -25,7 +25,8 @@ from sora.admin.quickstart.unit import BACKUP_SERVICE
 from sora.config.location import HOST_FILE
 from sora.config.servers import AUTOCONFIG
 from sora.core.listening import TcpAddress
-from sora.servers.admin_api.health import BACKUP_AGE_MAX, GIBIBYTE, SPACE_LOW
+from sora.recovery.backup.loss_estimate import estimate_loss, make_backup_setup
+from sora.servers.admin_api.health import GIBIBYTE, SPACE_LOW
 
 SMTP_PORT: Final = 25
 SUBMISSION_PORT: Final = 465
@@ -286,22 +287,18 @@ async def check_user_directory(service: ExaminedService) -> list[DoctorFinding]:
 
 
 async def check_backups(service: ExaminedService) -> list[DoctorFinding]:
-    """Check the nightly run, and the age of the last complete backup."""
+    """Check the nightly run, and say what would be lost with this host."""
+    findings = []
     if await service.run_in_thread(service.host.has_unit_failed, BACKUP_SERVICE):
-        return [
-            make_error("the last nightly backup has failed", f"`journalctl --unit {BACKUP_SERVICE}` has the reason")
-        ]
+        step = f"`journalctl --unit {BACKUP_SERVICE}` has the reason"
+        findings.append(make_error("the last nightly backup has failed", step))
     if service.storage is None:
-        return [NO_DATABASE]
-    last = await service.storage.store.backups.last()
-    if last is None:
-        step = f"run {service.format_command('backup --to DIRECTORY --keep 30d')} every night"
-        return [make_warning("there is no backup", step)]
-    age = datetime.fromtimestamp(service.clock.seconds(), UTC) - last.moment
-    if age <= BACKUP_AGE_MAX:
-        return []
-    step = f"{service.format_command(f'backup --to {last.place}')} makes one, or says why it cannot"
-    return [make_warning(f"the last backup is of {last.moment.astimezone(UTC):%Y-%m-%d %H:%M} UTC", step)]
+        return findings or [NO_DATABASE]
+    setup = make_backup_setup(service.configuration, service.clock)
+    now = datetime.fromtimestamp(service.clock.seconds(), UTC)
+    estimate = await estimate_loss(service.storage.store, setup, now, service.format_command)
+    severity = RemarkSeverity.INFO if estimate.next_step is None else RemarkSeverity.WARNING
+    return [*findings, DoctorFinding(severity, estimate.sentence.removeprefix("warning: "), estimate.next_step or "")]
 
 
 # ------------------------------------------------------------ outgoing mail

@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from sora.app.wiring.services import ProcessServices
     from sora.app.wiring.storage import OpenStorage
     from sora.mail.part_reader import BackgroundRunner
+    from sora.recovery.backup.loss_estimate import BackupSetup
     from sora.storage.interfaces.model import Actor
     from sora.storage.interfaces.schema import SchemaStatus
 
@@ -90,6 +91,7 @@ def make_api_services(
         storage=storage,
         load_use_cases=load_services,
         directories=[directory for directory in directories if directory is not None],
+        load_backup_setup=partial(_make_backup_setup, configuration, reactor),
         sealed=bool(configuration.storage.sealing.keys),
         forward_rules=make_forward_rules(configuration),
         hashing=make_hasher(configuration.auth),
@@ -104,6 +106,12 @@ def make_api_services(
         backend_names=configuration.list_backend_names(),
         make_host_records=partial(_make_host_records, configuration),
     )
+
+
+def _make_backup_setup(configuration: Configuration, reactor: "Reactor") -> "BackupSetup":
+    from sora.recovery.backup.loss_estimate import make_backup_setup
+
+    return make_backup_setup(configuration, reactor)
 
 
 def add_cells(

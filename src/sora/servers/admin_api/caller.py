@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from sora.mail.filtering.compiled_scripts import ScriptUseCases
     from sora.mail.mailboxes import MailboxUseCases
     from sora.mail.part_reader import BackgroundRunner
+    from sora.recovery.backup.loss_estimate import BackupSetup
     from sora.storage.interfaces.accounts import AccountRow
     from sora.storage.interfaces.administrators import AdministratorRow
     from sora.storage.interfaces.api_keys import ApiKey
@@ -211,6 +212,7 @@ class ApiServices:
     """Returns the schema version of the database."""
     directories: Collection["Path"] = ()
     """Where this host stores the database and objects, if it does."""
+    load_backup_setup: Callable[[], "BackupSetup"]
     sealed: bool = False
     """Whether objects are encrypted, and therefore longer than their bodies."""
     backend_names: Collection[str] = ()
@@ -224,6 +226,11 @@ class ApiServices:
     def store(self) -> "MailStore":
         """The database."""
         return self.storage.store
+
+    @cached_property
+    def backup_setup(self) -> "BackupSetup":
+        """Where this host keeps its mail and its backups."""
+        return self.load_backup_setup()
 
     @cached_property
     def mailboxes(self) -> "MailboxUseCases":

@@ -11,6 +11,7 @@ from http import HTTPStatus
 import attrs
 
 from sora.core.errors import SoraError, Temporary
+from sora.recovery.backup.loss_estimate import estimate_loss
 from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.servers.admin_api.caller import AdministrationCaller, ConfiguredServer
 from sora.servers.http.operation import NoParameters, OperationList, path
@@ -27,8 +28,6 @@ PROBE_KEY = "health"
 """The key of an object that never exists: the check only needs an answer."""
 UPLOAD_AGE_MAX = 3_600.0
 """Seconds that a body may wait for its upload until the state is `degraded`."""
-BACKUP_AGE_MAX = timedelta(days=2)
-"""The age of the last backup from which it is too old, as in the alert `SoraBackupOld`."""
 CERTIFICATE_TIME_MIN = timedelta(days=7)
 """How long certificates must still be valid: they are renewed weeks before they end."""
 GIBIBYTE = 2**30
@@ -155,12 +154,10 @@ async def _check_journal(caller: AdministrationCaller) -> tuple[Status, str]:
 
 
 async def _check_backups(caller: AdministrationCaller) -> tuple[Status, str]:
-    last = await caller.services.store.backups.last()
-    if last is None:
-        return Status.HEALTHY, "none was made with sora-admin backup"
-    is_old = caller.current_time - last.moment > BACKUP_AGE_MAX
-    detail = f"the last one is of {last.moment.astimezone(UTC):%Y-%m-%d %H:%M} UTC"
-    return Status.DEGRADED if is_old else Status.HEALTHY, detail
+    estimate = await estimate_loss(caller.services.store, caller.services.backup_setup, caller.current_time)
+    if estimate.needs_attention:
+        return Status.DEGRADED, f"{estimate.sentence}; next: {estimate.next_step}"
+    return Status.HEALTHY, estimate.sentence
 
 
 async def _check_disk(caller: AdministrationCaller) -> tuple[Status, str]:

@@ -7,7 +7,7 @@ from ipaddress import ip_address
 from pathlib import Path
 from typing import Any
 
-from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.defer import Deferred, maybeDeferred, succeed
 
 from sora.admin.configuration_check import RemarkSeverity
 from sora.admin.doctor.examination import CHECKS, run_check
@@ -16,6 +16,7 @@ from sora.admin.doctor.host_probe import DiskSpace, ServedCertificate, WaitingMa
 from sora.admin.quickstart.self_test import MailTrial
 from sora.config.load import parse_configuration
 from sora.net.dns_client import DnsUnavailable
+from sora.recovery.backup.disks import DiskProbe, PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
 from tests.unit.admin.test_cli import CliTestCase
 
@@ -140,6 +141,8 @@ class DoctorTestCase(CliTestCase):
         )
         self.now = datetime.fromtimestamp(self.clock.seconds(), UTC)
         self.successResultOf(self.storage.store.backups.record(BackupRecord(self.now, "/srv/backup", 1)))
+        self.patch(DiskProbe, "find_distance", lambda *_: succeed(self.distance))
+        self.distance = PlaceDistance.ELSEWHERE
         self.host = HealthyHost(self.now)
         self.records = {**RECORDS, ("one._domainkey.example.org", "TXT"): ["v=DKIM1; p=AA"]}
         self.failing_names: set[str] = set()
@@ -152,7 +155,7 @@ class DoctorTestCase(CliTestCase):
         return self.records.get((name, type), [])
 
     def examine(self, *names: str) -> list[DoctorFinding]:
-        """Return the findings of the named checks, or of all. Skipped checks have none."""
+        """Return the findings of the named checks, or of all. Skipped checks and sound backups have none."""
         values: dict[str, Any] = {
             "configuration": parse_configuration(self.config_text, self.config).with_state_directory(self.folder),
             "config": Path("/etc/sora.toml"),
@@ -169,7 +172,7 @@ class DoctorTestCase(CliTestCase):
         found: list[DoctorFinding] = []
         for name in names or CHECKS:
             found += self.successResultOf(Deferred.fromCoroutine(run_check(CHECKS[name], service)))
-        findings = found
+        findings = [one for one in found if one.next_step or "if this host vanished" not in one.text]
         return [finding for finding in findings if not isinstance(finding, SkippedCheck)]
 
     def assert_next_step(self, step: str, *, about: str, severity: RemarkSeverity = RemarkSeverity.ERROR) -> None:

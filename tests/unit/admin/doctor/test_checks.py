@@ -10,6 +10,7 @@ from sora.admin.doctor.host_probe import WaitingMail
 from sora.admin.quickstart.self_test import TrialFailed
 from sora.admin.quickstart.sender_rewriting import REVERSE_MAP
 from sora.core.errors import ObjectStoreUnavailable
+from sora.recovery.backup.disks import PlaceDistance
 from sora.storage.interfaces.backups import BackupRecord
 from sora.storage.interfaces.journal import JournalRecord
 from tests.unit.admin.doctor.healthy_service import ADDRESS, CONFIG, GIB, HOST, DoctorTestCase
@@ -79,7 +80,11 @@ class HostTests(DoctorTestCase):
 
     def test_doctor_warns_if_no_backup_exists(self) -> None:
         self.storage.store.backups._records.clear()
-        self.assert_next_step("sora-admin backup --to", about="no backup", severity=WARNING)
+        self.assert_next_step("sora-admin backup --to", about="all mail would be lost", severity=WARNING)
+
+    def test_doctor_only_warns_if_the_backups_are_on_the_disk_of_the_mail(self) -> None:
+        self.distance = PlaceDistance.SAME_DISK
+        self.assert_next_step("set backup.place", about="/srv/backup is on the same disk", severity=WARNING)
 
     def test_doctor_warns_if_the_last_backup_is_old(self) -> None:
         self.storage.store.backups._records[:] = [BackupRecord(self.now - timedelta(days=3), "/srv/backup", 1)]

@@ -22,6 +22,7 @@ from sora.mail.append import Appender, DescribedBody
 from sora.mail.delivery.deliver import Deliverer
 from sora.mail.filing_decision import ArrivalInfo, FilingDecision, decide_for_inbox
 from sora.mail.filtering.compiled_scripts import ScriptPrograms, ScriptUseCases
+from sora.recovery.backup.loss_estimate import BackupSetup
 from sora.servers.admin_api.caller import ApiServices, ConfiguredServer, EnabledFeatures
 from sora.servers.admin_api.calls import WRONG_KEY_DELAY, ApiCallerLookup, ApiCallHandler
 from sora.servers.admin_api.table import OPERATIONS
@@ -121,6 +122,7 @@ class ApiTestCase(unittest.SynchronousTestCase):
             clock=self.clock,
             now=self.clock.seconds,
             credentials_max=10,
+            load_backup_setup=BackupSetup,
             hostname="mx.example.org",
             configured=EnabledFeatures(
                 (ConfiguredServer("imap", "imap", "127.0.0.1:143", False),), {"auth_cache": True}

@@ -321,6 +321,7 @@ export default {
   "administrators.remove-ask": "Die Rechte von {email} beenden? Das Konto bleibt.",
 
   "health.fine": "Alles funktioniert.",
+  "health.local-backup": "Der Server funktioniert, aber seine Sicherungen liegen auf demselben Rechner.",
   "health.no-backup": "Der Server funktioniert, kennt aber keine Sicherung.",
   "health.degraded": "Braucht Aufmerksamkeit",
   "health.unreachable": "Funktioniert nicht",

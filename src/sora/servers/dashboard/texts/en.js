@@ -312,6 +312,7 @@ export default {
   "administrators.remove-ask": "End the rights of {email}? The account stays.",
 
   "health.fine": "Everything works.",
+  "health.local-backup": "The server works, but its backups are on the same host.",
   "health.no-backup": "The server works, but knows of no backup.",
   "health.degraded": "Needs attention",
   "health.unreachable": "Does not work",

@@ -321,6 +321,7 @@ export default {
   "administrators.remove-ask": "¿Retirar los permisos de {email}? La cuenta se conserva.",
 
   "health.fine": "Todo funciona.",
+  "health.local-backup": "El servidor funciona, pero sus copias de seguridad están en el mismo equipo.",
   "health.no-backup": "El servidor funciona, pero no conoce ninguna copia de seguridad.",
   "health.degraded": "Requiere atención",
   "health.unreachable": "No funciona",

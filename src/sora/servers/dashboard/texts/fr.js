@@ -321,6 +321,7 @@ export default {
   "administrators.remove-ask": "Retirer les droits de {email} ? Le compte reste.",
 
   "health.fine": "Tout fonctionne.",
+  "health.local-backup": "Le serveur fonctionne, mais ses sauvegardes sont sur la même machine.",
   "health.no-backup": "Le serveur fonctionne, mais ne connaît aucune sauvegarde.",
   "health.degraded": "À surveiller",
   "health.unreachable": "Ne fonctionne pas",

@@ -321,6 +321,7 @@ export default {
   "administrators.remove-ask": "Revocare i diritti di {email}? L’account resta.",
 
   "health.fine": "Tutto funziona.",
+  "health.local-backup": "Il server funziona, ma i suoi backup sono sulla stessa macchina.",
   "health.no-backup": "Il server funziona, ma non conosce alcun backup.",
   "health.degraded": "Richiede attenzione",
   "health.unreachable": "Non funziona",

@@ -321,6 +321,7 @@ export default {
   "administrators.remove-ask": "De rechten van {email} beëindigen? Het account blijft.",
 
   "health.fine": "Alles werkt.",
+  "health.local-backup": "De server werkt, maar de back-ups staan op dezelfde machine.",
   "health.no-backup": "De server werkt, maar kent geen back-up.",
   "health.degraded": "Vraagt aandacht",
   "health.unreachable": "Werkt niet",

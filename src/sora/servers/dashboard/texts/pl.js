@@ -327,6 +327,7 @@ export default {
   "administrators.remove-ask": "Odebrać uprawnienia {email}? Konto pozostanie.",
 
   "health.fine": "Wszystko działa.",
+  "health.local-backup": "Serwer działa, ale jego kopie zapasowe są na tej samej maszynie.",
   "health.no-backup": "Serwer działa, ale nie wie o żadnej kopii zapasowej.",
   "health.degraded": "Wymaga uwagi",
   "health.unreachable": "Nie działa",

@@ -321,6 +321,7 @@ export default {
   "administrators.remove-ask": "Retirar as permissões de {email}? A conta permanece.",
 
   "health.fine": "Tudo funciona.",
+  "health.local-backup": "O servidor funciona, mas os backups estão na mesma máquina.",
   "health.no-backup": "O servidor funciona, mas não conhece nenhum backup.",
   "health.degraded": "Requer atenção",
   "health.unreachable": "Não funciona",
