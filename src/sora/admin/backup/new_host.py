@@ -168,6 +168,9 @@ class NewHost:
             TextFile(
                 path=UNIT_FOLDER / "sora.service.d/restored.conf", text="[Service]\n" + "".join(lines)
             ).write_file()
+        for name, text in unit.make_place_drop_ins(self.configuration.backup.place).items():
+            if (file := TextFile(path=UNIT_FOLDER / name, text=text)).has_changes():
+                file.write_file()
 
     def start_services(self) -> None:
         """Set up and start the server and, if the lost host had them, Postfix and Rspamd."""

@@ -236,6 +236,7 @@ def _make_units(
         has_place=in_force.backup.place is not None,
         key_group=spam_filter.GROUP if has_keys and not packaged else None,
     )
+    units |= unit.make_place_drop_ins(in_force.backup.place)
     if has_keys and packaged:
         units[f"{unit.BACKUP_SERVICE}.d/dkim.conf"] = f"[Service]\n{unit.make_group_setting(spam_filter.GROUP)}"
     files = {name: TextFile(path=UNIT_FOLDER / name, text=text) for name, text in units.items()}

@@ -51,7 +51,7 @@ NoNewPrivileges=yes
 # It writes to its own directories, and to those in which mail servers find its sockets.
 ProtectSystem=strict
 ReadWritePaths=-/var/spool/postfix/sora -/var/spool/exim4/sora
-ProtectHome=yes
+{backups}ProtectHome=yes
 PrivateTmp=yes
 PrivateDevices=yes
 UMask=0027
@@ -83,6 +83,11 @@ WantedBy=multi-user.target
 """
 
 
+_BACKUPS_SETTING: Final = """\
+# It copies new mail to /var/backups/sora, which may be created after its start.
+ReadWritePaths=-/var/backups
+"""
+"""Earlier versions wrote the unit without these lines."""
 _CHECK_TEMPLATE: Final = """\
 # A reload fails if the configuration has mistakes.
 ExecReload={programs}/sora-admin --config {config} config check
@@ -157,6 +162,8 @@ _START: Final = re.compile(
     r'^ExecStart=(?P<programs>.+)/(?:twistd|sora-admin) .*--config (?P<config>".*"|\S+)', re.MULTILINE
 )
 _STATE_SETTING: Final = re.compile(r"^(?:StateDirectory|ReadWritePaths)=(.+)", re.MULTILINE)
+PLACE_DROP_IN: Final = f"{SERVICE}.d/backup-place.conf"
+_PLACE_DROP_IN_START: Final = "[Service]\n# The server copies new mail to backup.place.\n"
 BACKUP_SERVICE: Final = "sora-backup.service"
 BACKUP_FAILURE_SERVICE: Final = "sora-backup-failed.service"
 BACKUP_TIMER: Final = "sora-backup.timer"
@@ -188,6 +195,16 @@ def make_group_setting(key_group: str) -> str:
     return f"# The backup contains the DKIM keys.\nSupplementaryGroups={key_group}\n"
 
 
+def make_place_drop_ins(place: str | None) -> dict[str, str]:
+    """Return by file name the drop-in that lets the server write to `backup.place`; none if its unit allows that."""
+    from sora.recovery.backup.disks import make_write_setting
+
+    if place is None or not place.startswith("/") or not place.isprintable():
+        return {}
+    setting = f"{make_write_setting(Path(place))}\n"
+    return {} if setting in _BACKUPS_SETTING else {PLACE_DROP_IN: _PLACE_DROP_IN_START + setting}
+
+
 def make_package_units() -> dict[str, str]:
     """Return the units of the Debian package by file name."""
     return {SERVICE: make_unit(programs=PACKAGE_PROGRAMS), **make_backup_units(programs=PACKAGE_PROGRAMS)}
@@ -203,7 +220,7 @@ def make_unit(
         state_setting = f"ReadWritePaths={_quote_path(state)}"
     paths = {"programs": _quote_path(programs), "config": _quote_path(config)}
     check = _CHECK_TEMPLATE.format(**paths) if checks_reload else ""
-    return _TEMPLATE.format(**paths, place=state_setting, check=check)
+    return _TEMPLATE.format(**paths, place=state_setting, check=check, backups=_BACKUPS_SETTING)
 
 
 def find_programs(text: str) -> Path | None:
@@ -220,7 +237,7 @@ def find_config(text: str) -> Path | None:
 
 def is_own_unit(text: str, key_group: str) -> bool:
     """Tell whether quickstart has written a unit, for any paths, and the operator has not changed it."""
-    if text in (_TIMER_TEXT, _FAILURE_TEXT):
+    if text in (_TIMER_TEXT, _FAILURE_TEXT) or re.fullmatch(f"{re.escape(_PLACE_DROP_IN_START)}.*\n", text):
         return True
     start = _START.search(text)
     if start is None:
@@ -231,7 +248,8 @@ def is_own_unit(text: str, key_group: str) -> bool:
     command = make_backup_command(programs=Path(start["programs"]), config=Path(start["config"]), has_place=False)
     own_texts = [_ROOT_BACKUP_TEMPLATE.format(command=command)]
     for choice in (True, False):
-        own_texts.append(make_unit(programs=programs, config=config, state=state, checks_reload=choice))
+        server = make_unit(programs=programs, config=config, state=state, checks_reload=choice)
+        own_texts += [server, server.replace(_BACKUPS_SETTING, "")]
         for group in (key_group, None):
             own_texts += make_backup_units(programs=programs, config=config, has_place=choice, key_group=group).values()
     return text in own_texts

@@ -143,6 +143,8 @@ class HostFileTests(unittest.SynchronousTestCase):
             plan_new_host(self.collect(f'{STATE}[storage]\nobjects = "{objects}"')).install_files()
             self.assertEqual(file.exists(), is_written)
         self.assertEqual(file.read_text(), '[Service]\nReadWritePaths="/srv/mail bodies"\n')
+        plan_new_host(self.collect(f'{STATE}[backup]\nplace = "/mnt/nas/sora"')).install_files()
+        self.assertIn("ReadWritePaths=-/mnt\n", file.with_name("backup-place.conf").read_text())
 
     def test_restore_creates_the_directories_that_the_config_names(self) -> None:
         made: list[str] = []

@@ -62,6 +62,22 @@ class BackupUnitTests(CliTestCase):
             text = unit.make_unit(programs=Path("/opt/a b/bin"), config=Path("/etc/c d.toml"), state=state)
             self.assertTrue(unit.is_own_unit(text, "_rspamd"))
 
+    def test_quickstart_recognises_a_server_unit_from_before_the_copying_to_the_backups(self) -> None:
+        lines = unit.make_unit().splitlines(keepends=True)
+        self.assertIn(f"ReadWritePaths=-{unit.BACKUPS.parent}\n", lines)
+        self.assertTrue(unit.is_own_unit("".join(line for line in lines if "/var/backups" not in line), "_rspamd"))
+
+    def test_quickstart_lets_the_server_write_to_another_directory_of_backups(self) -> None:
+        text = next(file.text for file in plan.make_plan(self.site, None, PROGRAMS).files if file.path == self.config)
+        drop_in = self.folder / unit.PLACE_DROP_IN
+        drop_in.parent.mkdir()
+        drop_in.write_text(unit.make_place_drop_ins("/former")[unit.PLACE_DROP_IN])
+        places = {"/mnt/nas/sora": ["ReadWritePaths=-/mnt"], "/a 1%": ['ReadWritePaths="-/a 1%%"']}
+        for place, lines in (places | {"/var/backups/mail": [], "s3://backups": []}).items():
+            self.config.write_text(text.replace(str(unit.BACKUPS), place))
+            files = plan.make_plan(self.site, None, PROGRAMS).files
+            self.assertEqual([file.text.splitlines()[-1] for file in files if file.path == drop_in], lines)
+
     def test_quickstart_generates_a_valid_backup_encryption_key(self) -> None:
         written: dict[Path, Any] = {}
         self.patch(host, "has_account", lambda: True)
