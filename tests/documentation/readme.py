@@ -26,6 +26,7 @@ SERVER_PID: Final = "$(systemctl show --property=MainPID --value sora)"
 TRIAL_PAGE: Final = CHECKOUT / "docs/start/try-it.md"
 DOMAIN_PAGE: Final = CHECKOUT / "docs/operate/domains.md"
 RESTORE_PAGE: Final = CHECKOUT / "docs/operate/restore-host.md"
+MOVE_PAGE: Final = CHECKOUT / "docs/operate/move-host.md"
 HOST_PAGE: Final = CHECKOUT / "docs/start/first-host.md"
 
 PREPARE_FOR_NO_NETWORK: Final = """
@@ -47,8 +48,8 @@ until grep -q demo@example.org /root/run.log; do kill -0 $server || {{ cat /root
 sleep 3; cat /root/run.log
 kill $server; wait $server || true
 """
-LOSE_HOST: Final = """
-cd /; systemctl start sora-backup; cp /etc/sora/backup-key /root/
+EMPTY_HOST: Final = """
+cd /; cp /etc/sora/backup-key /root/
 systemctl disable --now sora sora-backup.timer
 cp /etc/postfix/main.cf.old /etc/postfix/main.cf; cp /etc/postfix/master.cf.old /etc/postfix/master.cf
 rm -r /etc/sora.toml /etc/sora /var/lib/sora /var/lib/rspamd/dkim
@@ -157,11 +158,23 @@ def set_up_host(host: CleanDebian, *, may_write: bool) -> None:
 
 def restore_host(host: CleanDebian, *, may_write: bool) -> None:
     """Take everything except its backups from the host, and restore it."""
-    run_step(host, "the host is lost", LOSE_HOST)
+    run_step(host, "the host is lost", f"systemctl start sora-backup{EMPTY_HOST}")
     (block,) = list_own_blocks(RESTORE_PAGE)
     compare_output(
         RESTORE_PAGE, run_step(host, RESTORE_PAGE.name, block.text, answers=block.answers), may_write=may_write
     )
+
+
+def move_host(host: CleanDebian) -> None:
+    """Follow the guide for a move, up to its restore. The same system serves as the new host."""
+    for block in list_blocks(MOVE_PAGE.read_text()):
+        if CLEAN_DEBIAN in block.notes:
+            run_step(host, "the new host is empty", EMPTY_HOST)
+            run_step(host, MOVE_PAGE.name, block.text, answers=block.answers)
+            break
+        if block.language == "sh" and "not run" not in block.notes:
+            host.run(block.text)
+    run_step(host, "the move has lost no mail", f"{MAIL} expect $(cat /root/count)")
 
 
 def main(source: str, *, may_write: bool) -> None:
@@ -178,6 +191,7 @@ def main(source: str, *, may_write: bool) -> None:
                     host.boot()
                 run_step(host, title, script)
             restore_host(host, may_write=may_write)
+            move_host(host)
         except ProgramFailed as error:
             sys.exit(f"FAILS    {error}")
         finally:

@@ -39,6 +39,8 @@ systemctl() {
     case "$*" in
         'start sora') start_server sora /etc/sora.toml ;;
         'stop sora') stop_server sora ;;
+        'disable --now sora sora-backup.timer postfix') stop_server sora && postfix stop 2> /dev/null ;;
+        'enable --now sora sora-backup.timer postfix') start_server sora /etc/sora.toml && postfix start ;;
         'stop sora-rehearsal') stop_server sora-rehearsal ;;
         # After a reload, the next command must find the new settings, as it does for a person.
         'restart sora' | 'reload sora') stop_server sora && start_server sora /etc/sora.toml ;;
