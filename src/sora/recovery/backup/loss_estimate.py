@@ -2,6 +2,7 @@
 
 import errno
 import os
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from datetime import UTC, datetime, timedelta
 from math import ceil
@@ -135,7 +136,7 @@ async def estimate_loss(
     return LossEstimate("; ".join(clauses), bool(troubles), troubles[0][1] if troubles else step)
 
 
-async def update_backup_lag(store: "MailStore", setup: BackupSetup, seconds: Callable[[], float]) -> None:
+async def update_backup_lag(store: "MailStore", setup: BackupSetup, seconds: Callable[[], float] = time.time) -> None:
     """Set the metric of how far the place of the backups is behind. `seconds` returns the time since 1970."""
     facts = await _read_facts(store, setup, datetime.fromtimestamp(seconds(), UTC))
     metrics.BACKUP_LAG.set(facts.lags.get(facts.followed_place or "", 0.0))
