@@ -30,9 +30,15 @@ def inherit_owner(made: Path | int, above: Path | str) -> None:
 
     This matters if root runs `sora-admin` for a server of another user.
     """
-    if os.geteuid() == 0:
-        owner = os.stat(above)
+    if os.geteuid() != 0:
+        return
+    owner = os.stat(above)
+    try:
         (os.fchown if isinstance(made, int) else os.lchown)(made, owner.st_uid, owner.st_gid)  # type: ignore[arg-type]
+    except PermissionError:
+        # A thread with the owner's permissions cannot choose a foreign group, and the owner suffices.
+        if (os.fstat(made) if isinstance(made, int) else os.lstat(made)).st_uid != owner.st_uid:
+            raise
 
 
 def make_folders(folder: Path) -> list[Path]:

@@ -18,9 +18,11 @@ from sora.core.process_requests import BACKENDS_LIST
 from sora.embedded import home as homes
 from sora.embedded import major_upgrade, startup, status
 from sora.embedded.lock import open_lock_file
+from sora.storage.disk.file_writing import make_folders
 from sora.storage.disk.object_store import DirectoryObjectStore, find_store_owner
 from sora.storage.disk.root_access import (
     FileOwner,
+    act_as,
     act_in,
     find_directory_owner,
     find_last_owner,
@@ -55,6 +57,12 @@ class RootAccessTests(unittest.TestCase):
     def assert_untouched(self) -> None:
         self.assertEqual((list(self.closed.iterdir()), self.secret.read_text()), ([self.secret], "secret"))
         self.assertEqual(self.closed.stat().st_mode & 0o777, 0o700)
+
+    def test_root_creates_a_folder_for_an_account_below_one_with_a_foreign_group(self) -> None:
+        os.chown(self.theirs, OTHER.uid, 0)
+        with act_as(OTHER):
+            make_folders(self.theirs / "new")
+        self.assertEqual((self.theirs / "new").stat().st_uid, OTHER.uid)
 
     def test_writing_a_secret_file_replaces_a_symlink_instead_of_following_it(self) -> None:
         link = self.make_link("key", self.secret)
