@@ -23,8 +23,9 @@ from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.jobs.packing import BodyPacker
 from sora.jobs.upload import Uploader
 from sora.recovery.backup import create
-from sora.recovery.backup.database_dump import read_facts
-from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.backup.repository import Backup, BackupRepository
+from sora.recovery.database import read_facts
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
 from sora.storage.packing import PackingObjectStore
 from sora.storage.packs import find_slot

@@ -12,7 +12,7 @@ from sora.core.errors import AccountExists, AccountMoved, DatabaseUnavailable, I
 from sora.core.quota import QuotaLimits
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.moves import MoveSettler
-from sora.recovery.backup.database_dump import disconnect_servers, read_facts
+from sora.recovery.database import disconnect_servers, read_facts
 from sora.recovery.journal.writer import JournalWriter
 from sora.storage.interfaces.accounts import AccountStatus, describe_given_up_address
 from sora.storage.interfaces.cells import LostAccounts, OutdatedAccount

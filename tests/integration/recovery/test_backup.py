@@ -29,8 +29,10 @@ from sora.jobs.upload import Uploader
 from sora.recovery.backup import create
 from sora.recovery.backup import repository as repository_module
 from sora.recovery.backup.create import BackupRun, BackupSource
-from sora.recovery.backup.database_dump import DumpReader, connect_to_database
-from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.backup.database_dump import DumpReader
+from sora.recovery.backup.repository import Backup, BackupRepository
+from sora.recovery.database import connect_to_database
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore import temporary_database, whole_database
 from sora.recovery.restore.from_backup import BackupCheckResult, BackupRestoreResult, RestoreRun
 from sora.recovery.restore.state_choice import ChosenBackup, choose_backup

@@ -10,7 +10,7 @@ from twisted.internet import reactor
 from sora.app.wiring.closers import Closers, close_all
 from sora.app.wiring.storage import open_for_administration
 from sora.core.errors import ConfigurationInvalid, Temporary
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import fence, names
 from sora.recovery.journal.writer import NotTheWriter
 from sora.recovery.restore.state_choice import LATEST

@@ -17,7 +17,7 @@ from sora.core.errors import AddressPassesOn, ConfigurationInvalid, NothingKept,
 from sora.core.rights import RightsEdit, parse_rights
 from sora.jobs.collect import Collector
 from sora.mail.address_directory import provide_account
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import fail_over, fence, names
 from sora.recovery.journal import watch as watch_module
 from sora.recovery.journal.fence import JournalMissing

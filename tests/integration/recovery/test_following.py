@@ -10,7 +10,7 @@ from twisted.internet.defer import fail
 from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
 from sora.recovery.backup import expiry, follower
 from sora.recovery.backup.follower import BackupFollower, FollowedPlace
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.restore import whole_database

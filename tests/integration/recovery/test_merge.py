@@ -5,7 +5,7 @@ from unittest import mock, skipIf
 from sora.core.errors import Impossible
 from sora.core.password_marker import UNKNOWN_STAMP, make_marker
 from sora.core.rights import RightsEdit, parse_rights
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.states import DatabaseState
 from sora.storage.interfaces.accounts import AccountStatus

@@ -8,7 +8,7 @@ from unittest import mock, skipIf
 from sora.admin.backup import backup_location
 from sora.core.errors import ObjectStoreUnavailable
 from sora.core.flags import SEEN, FlagChangeMode
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content, names
 from sora.recovery.journal.writer import JournalWriter
 from sora.recovery.restore.database_load import DumpLoader

@@ -3,7 +3,7 @@
 from unittest import skipIf
 
 from sora.core.password_marker import make_marker
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content, names
 from sora.storage.interfaces.second_factors import FactorKind, NewFactor
 from sora.storage.seal import SealingKeyMissing

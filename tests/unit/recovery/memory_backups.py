@@ -13,8 +13,8 @@ from twisted.trial import unittest
 from sora import aio
 from sora.recovery.backup import create
 from sora.recovery.backup.create import BackupOutcome, BackupRun, BackupSource
-from sora.recovery.backup.database_dump import BackupHistory, DatabaseFacts
 from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.database import BackupHistory, DatabaseFacts
 from sora.storage.packs import PackMember, encode_pack, make_pack_key
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from tests.inline_threads import InlineThreads

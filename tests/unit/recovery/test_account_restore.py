@@ -16,7 +16,7 @@ from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.append import Appender, DescribedBody, describe_body
 from sora.mail.filtering.compiled_scripts import NAME_MAX, validate_script_name
 from sora.mail.mailbox_rules import find_or_create_mailbox
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.restore.mail_restore import AccountRestoreResult
 from sora.storage.interfaces.accounts import AccountStatus

@@ -13,7 +13,8 @@ from sora import aio
 from sora.core.errors import ObjectStoreUnavailable, StorageFull
 from sora.recovery.backup.copying import SEALED, UNAVAILABLE
 from sora.recovery.backup.create import BackupOutcome, run_alone
-from sora.recovery.backup.repository import BackupFailed, BackupRepository
+from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.storage.interfaces.leases import LeaseLost
 from sora.storage.seal import KeyRing, seal_object
 from tests.unit.recovery.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet

@@ -7,9 +7,10 @@ import attrs
 
 from sora import aio
 from sora.config.model import Configuration
-from sora.recovery.backup import database_dump
-from sora.recovery.backup.database_dump import BackupHistory
-from sora.recovery.backup.repository import BackupFailed, parse_backup_name
+from sora.recovery import database
+from sora.recovery.backup.repository import parse_backup_name
+from sora.recovery.database import BackupHistory
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore import whole_database
 from sora.recovery.restore.state_choice import ChosenBackup, choose_backup
 from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
@@ -54,10 +55,10 @@ class ChooseBackupTests(MemoryBackupCase):
         chosen = self.choose()
         self.assertEqual(chosen.source.backup, old)
         self.assertIn(f"backup {new.name} cannot be restored", chosen.skipped[0])
-        self.patch(database_dump, "read_facts", lambda _: attrs.evolve(self.facts, accounts=1))
-        self.patch(database_dump, "read_cell_name", lambda _: "")
-        self.patch(database_dump, "read_history", lambda _: BackupHistory(self.database, []))
-        self.patch(database_dump, "read_salt_key", lambda _: None)
+        self.patch(database, "read_facts", lambda _: attrs.evolve(self.facts, accounts=1))
+        self.patch(database, "read_cell_name", lambda _: "")
+        self.patch(database, "read_history", lambda _: BackupHistory(self.database, []))
+        self.patch(database, "read_salt_key", lambda _: None)
         with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
             self.wait(self.make_restore(chosen, replace=True).restore_everything())
 
@@ -80,7 +81,7 @@ class ChooseBackupTests(MemoryBackupCase):
     def test_restore_waits_until_the_database_has_no_other_connections(self) -> None:
         self.back_up(0)
         counts = iter((2, 1, 0, 7))
-        self.patch(database_dump, "read_facts", lambda _: attrs.evolve(self.facts, connections=next(counts)))
+        self.patch(database, "read_facts", lambda _: attrs.evolve(self.facts, connections=next(counts)))
         run = self.make_restore(self.choose())
         waiting = aio.start(run._wait_until_unused())
         self.assertNoResult(waiting)
@@ -93,8 +94,8 @@ class ChooseBackupTests(MemoryBackupCase):
 
         def check(saved: str, present: str, selected: str = "", name: str = "another") -> list[str]:
             chosen.source.facts.cell = saved
-            self.patch(database_dump, "read_cell_name", lambda _: present)
-            self.patch(database_dump, "read_history", lambda _: BackupHistory(name, []))
+            self.patch(database, "read_cell_name", lambda _: present)
+            self.patch(database, "read_history", lambda _: BackupHistory(name, []))
             run = self.make_restore(chosen, selected)
             return self.wait(run._check_cell(chosen.source))
 

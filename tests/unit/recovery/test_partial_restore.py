@@ -9,7 +9,7 @@ from sora import aio
 from sora.core.flags import DELETED, FLAGGED, SEEN, FlagChangeMode
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.append import Appender
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore import mailbox_pairs
 from sora.recovery.restore.account_restore import AccountRestore, AccountWishes
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailboxOutcome

@@ -9,7 +9,8 @@ from typing import TypeVar
 from twisted.trial import unittest
 
 from sora import aio
-from sora.recovery.backup.repository import CHUNK_MAX, Backup, BackupFailed, BackupRepository, read_chunk
+from sora.recovery.backup.repository import CHUNK_MAX, Backup, BackupRepository, read_chunk
+from sora.recovery.errors import BackupFailed
 from tests.inline_threads import InlineThreads
 from tests.memory.store import MemoryObjects
 

@@ -156,7 +156,7 @@ def _print_problems(result: "AccountRestoreResult") -> None:
 async def _confirm_restore(reactor: "Reactor") -> None:
     """Ask at the terminal, and raise `BackupFailed` unless the answer is yes. The reactor keeps renewing leases."""
     from sora import aio
-    from sora.recovery.backup.repository import BackupFailed
+    from sora.recovery.errors import BackupFailed
 
     click.echo("Restore this? [y/N]: ", nl=False, err=True)
     while not select.select([sys.stdin], [], [], 0)[0]:

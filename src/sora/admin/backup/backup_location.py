@@ -11,7 +11,8 @@ from sora.app.wiring.closers import Closers
 from sora.app.wiring.objects import OBJECTS_DIRECTORY, open_stored_objects
 from sora.config.model import Configuration
 from sora.core.errors import ConfigurationInvalid
-from sora.recovery.backup.repository import BackupFailed, BackupRepository
+from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.storage.disk.file_writing import inherit_owner
 from sora.storage.disk.object_store import DirectoryObjectStore, find_link_in_store, find_store_owner, hand_over_store
 from sora.storage.disk.root_access import open_folder_safely
@@ -70,7 +71,7 @@ def open_place(configuration: Configuration, place: str, reactor: "Reactor", clo
             # Root may have copied backups into the directory. If this fails, reading them reports the reason.
             with suppress(OSError), open_folder_safely(Path(place)) as folder:
                 hand_over_store(folder, owner)
-        directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner)
+        directory = DirectoryObjectStore(Path(place), reactor=reactor, owner=owner, title=place)
         closers.append(directory.close)
         return make_repository(configuration, directory, reactor)
     return make_repository(

@@ -94,8 +94,8 @@ async def _make_backup(
     from sora.app.wiring.backups import BUCKET_SCHEME, find_followed_place
     from sora.app.wiring.storage import open_for_administration
     from sora.recovery.backup.create import VERIFY_DAYS, BackupRun, BackupSource, run_alone
-    from sora.recovery.backup.database_dump import pin_primary, read_history
-    from sora.recovery.backup.repository import BackupFailed
+    from sora.recovery.database import pin_primary, read_history
+    from sora.recovery.errors import BackupFailed
     from sora.recovery.restore.from_backup import report_damages
     from sora.storage.interfaces.backups import BackupRecord
 
@@ -180,7 +180,7 @@ async def _check_for_old_copy(storage: "OpenStorage", *, had_backups: bool) -> l
     Raises `BackupFailed` if a database that waits would add to the backups of its successor.
     """
     from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
-    from sora.recovery.backup.repository import BackupFailed
+    from sora.recovery.errors import BackupFailed
     from sora.recovery.states import DatabaseState, explain_state, find_state
 
     record = await storage.store.journal.read_record()

@@ -29,7 +29,7 @@ from sora.core.ids import PermanentId
 from sora.embedded.lock import StateInUse
 from sora.mail.account_report import AccountReport
 from sora.mail.append import DescribedBody
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildSite
 from sora.storage.disk.file_threads import FileThreads
 from sora.storage.disk.root_access import open_folder_safely

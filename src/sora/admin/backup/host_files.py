@@ -21,7 +21,7 @@ from sora.config.kinds import ValueOrigin
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.encoding import decode_file_text
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.storage.disk.root_access import read_file_safely
 
 SETTINGS_FOLDER: Final = Path("/etc/sora")

@@ -33,7 +33,7 @@ from sora.config.load import SecretRequirement, parse_configuration
 from sora.config.location import HOST_FILE
 from sora.config.model import Configuration
 from sora.core.errors import SoraError
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.storage.disk.object_store import STORE_FOLDERS
 from sora.storage.disk.root_access import FileOwner, find_directory_owner, write_file_safely
 

@@ -11,7 +11,7 @@ import click
 
 from sora.admin.backup.account_command import AccountCommand
 from sora.admin.backup.command import PLACE
-from sora.admin.backup.restore_report import name_state, print_losses, print_warnings, report_restore
+from sora.admin.backup.restore_report import describe_restore, print_losses, print_warnings, report_restore
 from sora.admin.backup.restore_request import OpenBackups, RestoreRequest
 from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_error, pass_invocation
 from sora.admin.parameters import address_callback, make_callback, parse_moment
@@ -207,7 +207,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
         raise click.UsageError("a rehearsal must not take the place of the real server: give it its own --config")
 
     async def work(backups: OpenBackups) -> "tuple[Backup | None, BackupRestoreResult]":
-        from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.errors import BackupFailed
         from sora.recovery.restore.state_choice import NoSuchPoint
         from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 
@@ -238,8 +238,8 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
         return None if choice is None else choice.source.backup, result
 
     backup, result = request.run(work, needs_place=False)
-    what = name_state("the database", result) or f"backup {backup.name if backup else ''}"
-    text = f"{what} is restored" + f" into {state}" * uses_defaults + " as a rehearsal" * is_rehearsal
+    subject = "the rehearsal" if is_rehearsal else "the database"
+    text = describe_restore(f"{subject} in {state}" if uses_defaults else subject, backup, result)
     report_restore(request.as_json, backup, result, text, "" if configuration.cells else ": start the server")
 
 
@@ -279,7 +279,7 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
 
     async def work(backups: OpenBackups) -> "tuple[Backup, BackupRestoreResult, NewHost]":
         from sora.admin.backup.new_host import plan_new_host, prepare_nightly_backups
-        from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.errors import BackupFailed
         from sora.recovery.restore.whole_database import DatabaseRestore, RestoreWishes
 
         choice = await backups.choose()
@@ -288,7 +288,9 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
             raise BackupFailed("; ".join(obstacles))
         for line in planned.format_changes():
             print_text(line, err=request.as_json)
-        if asks and not click.confirm(f"Restore backup {choice.source.backup.name}?", default=True):
+        if asks and not click.confirm(
+            f"Restore these files of backup {choice.source.backup.name}, and the mail?", default=True
+        ):
             raise BackupFailed("nothing was changed")
         configuration = planned.install_files()
         wishes = RestoreWishes(
@@ -322,5 +324,4 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
     except OSError as error:
         exit_refused(f"{error.filename}: {error.strerror}")
     step = ": let the DNS lead to this host, and run `sora-admin doctor`"
-    what = name_state("the host", result) or f"the host of backup {backup.name}"
-    report_restore(request.as_json, backup, result, f"{what} is restored", step)
+    report_restore(request.as_json, backup, result, describe_restore("this host", backup, result), step)

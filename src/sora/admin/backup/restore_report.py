@@ -16,11 +16,13 @@ if TYPE_CHECKING:
     from sora.recovery.restore.from_backup import BackupRestoreResult
 
 
-def name_state(subject: str, result: "BackupRestoreResult") -> str | None:
-    """Return the words for a restored point of the journal; None if a backup was restored."""
+def describe_restore(subject: str, backup: "Backup | None", result: "BackupRestoreResult") -> str:
+    """Return the start of the sentence that says which state of the database or the host is restored."""
     from sora.recovery.restore.saved_states import format_moment
 
-    return None if result.point is None else f"{subject} of {format_moment(result.point.timestamp())} UTC"
+    if result.point is None:
+        return f"{subject} is restored from backup {backup.name if backup else ''}"
+    return f"{subject} is restored as it was at {format_moment(result.point.timestamp())} UTC"
 
 
 def print_warnings(warnings: list[str]) -> None:
@@ -63,8 +65,12 @@ def report_restore(
 
 
 def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> None:
+    from sora.recovery.restore.take_over import LATER_CHANGES
+
+    # The first line names the moment, so it goes without saying that later changes are missing.
     for part in result.not_restored:
-        print_note(f"not restored: {part}")
+        if part not in LATER_CHANGES and not part.startswith("changes after "):
+            print_note(f"not restored: {part}")
     print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
     if result.unavailable:
         print_text(
@@ -75,7 +81,7 @@ def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> 
         print_text(
             f"it has {format_count(accounts, 'account')} and {format_count(messages, 'message')}; no body is missing"
         )
+    if LATER_CHANGES[0] in result.not_restored:
+        print_text("mail and accounts from after that moment are kept; all other later changes are undone")
     if result.is_verifying:
-        print_text(
-            "the server will read all bodies once while it runs, and `sora-admin health` would show damaged ones"
-        )
+        print_text("the running server will read all bodies once, and `sora-admin health --detailed` names any damage")

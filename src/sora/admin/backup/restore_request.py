@@ -41,7 +41,7 @@ class OpenBackups:
 
     async def open_place(self) -> None:
         from sora.admin.backup.backup_location import find_place_nearby, open_place
-        from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.errors import BackupFailed
 
         location = choose_place(self.configuration, self.place, "--from")
         self.repository = open_place(self.configuration, location, self.reactor, self.closers)
@@ -66,7 +66,7 @@ class OpenBackups:
 
     async def choose_if_any(self, *, is_needed: bool) -> "tuple[ChosenBackup | None, Exception | None]":
         """Open the place and choose a backup. Unless one `is_needed`, the reason why there is none is returned."""
-        from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.errors import BackupFailed
 
         if not is_needed and self.place is None and self.configuration.backup.place is None:
             return None, None
@@ -90,7 +90,7 @@ class OpenBackups:
 
     async def read_host_files(self, chosen: "ChosenBackup") -> "HostFiles":
         from sora.admin.backup.host_files import HostFiles
-        from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.errors import BackupFailed
 
         backup = chosen.source.backup
         if backup.files is None or not self.repository.is_encrypted:
@@ -101,7 +101,7 @@ class OpenBackups:
 
     async def list_new_host_faults(self, chosen: "ChosenBackup") -> list[str]:
         from sora.admin.backup.new_host import list_new_host_faults
-        from sora.recovery.backup.repository import BackupFailed
+        from sora.recovery.errors import BackupFailed
 
         if chosen.source.backup.files is None:
             return []

@@ -35,6 +35,7 @@ from sora.mail.body_reader import CachedBodyReader
 from sora.mail.description_renewal import DescriptionRenewer
 from sora.mail.filtering.event_filing import EventScriptRunner
 from sora.mail.text_reader import TextReader
+from sora.recovery.backup.loss_estimate import make_backup_setup, update_backup_lag
 from sora.recovery.journal.fence import JournalFence
 from sora.recovery.journal.keeper import JournalKeeper
 from sora.recovery.journal.secret_keys import list_operator_keys
@@ -304,6 +305,7 @@ def _make_event_jobs(services: ServerServices) -> Iterator[BackgroundWorker]:
 
 def _make_health_watcher(services: ServerServices) -> HealthWatcher:
     store, objects = services.store, services.storage.objects
+    setup = make_backup_setup(services.configuration, services.reactor)
     checks: dict[str, HealthCheck] = {
         "database": store.accounts.estimate_totals,
         # The object need not exist: an answer proves that the object store works.
@@ -311,6 +313,7 @@ def _make_health_watcher(services: ServerServices) -> HealthWatcher:
         "relay_queue": store.outbox.count_backlog,
         "replication": partial(update_replication_metrics, store.replication),
         "jobs": partial(update_stuck_metrics, store.stuck_items),
+        "backups": partial(update_backup_lag, store, setup),
     }
     if store.standby is not None:
         standby = store.standby

@@ -27,17 +27,12 @@ from sora.recovery.backup.copying import (
     ObjectCopier,
     compare_listings,
 )
-from sora.recovery.backup.database_dump import DumpReader, read_facts, read_history
+from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
-from sora.recovery.backup.repository import (
-    Backup,
-    BackupFailed,
-    BackupListing,
-    BackupRepository,
-    ListingCursor,
-    read_chunk,
-)
+from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
+from sora.recovery.database import read_facts, read_history
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import decode_blocks
 from sora.recovery.journal.names import JOURNAL_PREFIX, parse_number
 from sora.storage.held_lease import hold_lease

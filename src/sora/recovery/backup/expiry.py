@@ -16,7 +16,8 @@ import attrs
 from sora.aio import Reactor
 from sora.core.errors import Corrupt
 from sora.recovery.backup.inventory import ObjectInventory, read_dump
-from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.backup.repository import Backup, BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.listing import delete_entries, list_bases, list_journal
 from sora.recovery.journal.names import JOURNAL_PREFIX, BaseName
 from sora.recovery.journal.replay import JournalReader

@@ -19,7 +19,8 @@ from sora.core.errors import Busy, SoraError, StorageFull, Temporary
 from sora.jobs.worker import BackgroundWorker
 from sora.recovery.backup.copying import ObjectCopier
 from sora.recovery.backup.journal_copy import JournalCopy
-from sora.recovery.backup.repository import BackupFailed, BackupRepository
+from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.fence import give_sign_of_life
 from sora.recovery.journal.keeper import INTERVAL_MAX, ROUNDS_IN_PERIOD
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
@@ -66,7 +67,7 @@ def _explain_failure(error: SoraError) -> str:
         return "no space is left"
     if isinstance(error, DirectoryMissing):
         return "a directory is empty or absent: mount its disk"
-    return str(error).removeprefix("the body directory failed: ")
+    return str(error)
 
 
 class BackupFollower(BackgroundWorker):

@@ -19,7 +19,8 @@ from sora import aio
 from sora.aio import Reactor
 from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.dump_format import DumpedRows, DumpParser
-from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.backup.repository import Backup, BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import BlockKind, JournalBlock, JournalHeader
 from sora.storage.packs import find_slot
 from sora.storage.postgres.connection.settings import DatabaseSettings

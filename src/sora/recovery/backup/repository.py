@@ -26,7 +26,8 @@ from twisted.internet.defer import Deferred, succeed
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.errors import Corrupt, ObjectStoreUnavailable, SoraError
+from sora.core.errors import Corrupt, ObjectStoreUnavailable
+from sora.recovery.errors import BackupFailed
 from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
 from sora.storage.seal import (
     CHUNK,
@@ -59,10 +60,6 @@ _PAGE: Final = 1000
 _CHUNKS_AT_ONCE: Final = 4
 _COMPRESSION: Final = 3
 _SEALED_HEADER: Final = compute_sealed_size(0) - TAG
-
-
-class BackupFailed(SoraError):
-    """A backup cannot be made, read or restored; the text says why and what to do."""
 
 
 @attrs.frozen(kw_only=True)

@@ -19,8 +19,8 @@ from blake3 import blake3
 from psycopg2 import errors
 
 from sora.core.errors import Busy, DatabaseUnavailable
-from sora.recovery.backup.database_dump import connect_to_database
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.database import connect_to_database
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content
 from sora.recovery.journal.content import BlockKind, JournalBlock, JournalHeader
 from sora.recovery.journal.names import PARTS_PREFIX, BaseName, JournalPosition, SegmentName

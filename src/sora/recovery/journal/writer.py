@@ -11,7 +11,7 @@ from twisted.internet.threads import blockingCallFromThread
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Busy, DatabaseUnavailable, Temporary
-from sora.recovery.backup.database_dump import pin_primary
+from sora.recovery.database import pin_primary
 from sora.recovery.journal.fence import JournalFence, SegmentNotListed
 from sora.recovery.journal.names import JournalPosition, SegmentName
 from sora.recovery.journal.secret_keys import store_secret_key

@@ -26,7 +26,7 @@ from sora.mail.filtering.compiled_scripts import NAME_MAX
 from sora.mail.importing import (
     IMPORT_ACTOR,
 )
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.flag_restore import restore_flags
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailRestore
 from sora.recovery.restore.mailbox_pairs import pair_mailboxes

@@ -18,9 +18,9 @@ import psycopg2
 from psycopg2 import sql
 
 from sora.mail.importing import MODSEQ_GAP, UNKNOWN_SKIPS, count_skipped_numbers
-from sora.recovery.backup.database_dump import READ_SALT_KEY, READ_WARNINGS, WARNINGS_KEY, connect_to_database
 from sora.recovery.backup.dump_format import DumpedRows, DumpedSequence, DumpParser
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.database import READ_SALT_KEY, READ_WARNINGS, WARNINGS_KEY, connect_to_database
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import JournalBlock, JournalHeader
 from sora.recovery.journal.listing import JournalPoint
 from sora.recovery.journal.replay import JournalReplay

@@ -20,8 +20,8 @@ from sora.recovery.backup.copying import (
     ObjectReading,
     compare_listings,
 )
-from sora.recovery.backup.database_dump import DatabaseContents, count_contents, find_messages
 from sora.recovery.backup.inventory import ObjectInventory, find_object_key, read_dump, read_present_objects
+from sora.recovery.database import DatabaseContents, count_contents, find_messages
 from sora.recovery.journal.listing import list_journal
 from sora.recovery.journal.names import BaseName, SegmentName
 from sora.recovery.journal.replay import JournalDamaged, JournalReader

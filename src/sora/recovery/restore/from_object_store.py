@@ -9,10 +9,10 @@
 
 from sora.core.errors import ObjectStoreUnavailable
 from sora.recovery.backup.create import run_alone
-from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.catalogue.bodies import find_recovery_mailbox
 from sora.recovery.catalogue.formats import find_hash
 from sora.recovery.catalogue.remains import list_catalogue_names
+from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals, raise_unavailable
 from sora.recovery.journal.fence import JournalFence, JournalMissing
 from sora.recovery.journal.listing import JournalListing, list_journal

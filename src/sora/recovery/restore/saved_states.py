@@ -11,7 +11,8 @@ import attrs
 from sora import aio
 from sora.aio import Reactor
 from sora.recovery.backup.inventory import DumpFacts
-from sora.recovery.backup.repository import Backup, BackupFailed, BackupRepository
+from sora.recovery.backup.repository import Backup, BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.content import JournalHeader
 from sora.recovery.journal.listing import JournalListing, JournalPoint
 from sora.recovery.journal.names import JournalPosition

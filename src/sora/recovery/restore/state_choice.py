@@ -18,8 +18,9 @@ from typing import Final, TypeVar
 import attrs
 
 from sora.recovery.backup.inventory import read_dump
-from sora.recovery.backup.repository import BackupFailed, BackupRepository
+from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.catalogue.remains import list_catalogue_names
+from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import (
@@ -159,18 +160,21 @@ class StateChoice:
             first = min((base.moment for base in listing.bases.values()), default=None)
             extent = "has no point" if first is None else f"begins at {format_moment(first)}"
             raise NoSuchPoint(f"the journal in the object store {extent}")
-        if (
-            best is backup
-            and objects
-            and not listing.segments
-            and backup.facts.journal_number
-            and self._until == math.inf
-        ):
+        if best is backup and objects and not listing.segments and await self._may_have_wrong_store(backup):
             self._host.tell(
                 "warning: the object store has no journal, so all changes after the backup are missing. Unless it was"
                 " lost, correct `[s3]` or `storage.objects`, and run `restore --replace --at latest` before the start"
             )
         return best
+
+    async def _may_have_wrong_store(self, backup: ReadableBackup) -> bool:
+        """Return whether the journal after a backup may be in another object store than the configured one."""
+        configuration = self._host.configuration
+        if self._until < math.inf or not backup.facts.journal_number:
+            return False
+        # The state directory is lost with its host, and a place with a journal has all that the object store had.
+        is_named = configuration.s3 is not None or configuration.storage.objects is not None
+        return is_named and not await list_bases(backup.repository.objects)
 
     def _replaces_backup(self, point: JournalState, *, is_too_late: bool) -> bool:
         if self._chosen is None:

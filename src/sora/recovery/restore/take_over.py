@@ -16,13 +16,13 @@ from typing import Final
 import attrs
 
 from sora.mail.body_reader import CachedBodyReader
-from sora.recovery.backup.repository import BackupFailed
 from sora.recovery.catalogue.remains import (
     has_catalogue_after,
     list_catalogue_names,
     list_earlier_catalogues,
     remove_catalogues,
 )
+from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildSite, RebuildTotals
 from sora.recovery.journal import fence
 from sora.recovery.journal.fence import JournalFence
@@ -45,7 +45,7 @@ CATALOGUE: Final = "catalogue"
 """The unmerged state that is read from the catalogues of an earlier release into a temporary database."""
 REBUILD: Final = "rebuild"
 """The same catalogues, while they are read straight into a new database."""
-_LATER_CHANGES: Final = (
+LATER_CHANGES: Final = (
     "later flags, moves, deletions and names of mailboxes",
     "later changes of settings, passwords, rights, scripts and contacts",
     "later mail that was deleted again, or that waited to be sent",
@@ -227,7 +227,7 @@ class TakeOver:
                     await self._review_state(merge, state, further, is_declined=is_declined)
                     is_done = wants_mail and await merge.merge_mail()
                     merged = merge.merged_uids
-                    self.total.not_restored = list(_LATER_CHANGES)
+                    self.total.not_restored = list(LATER_CHANGES)
         except (JournalIncomplete, NoTemporaryServer, SealingKeyMissing) as error:
             is_done = self._pass_over(state, error, is_declined=is_declined)
         if options.dry_run:

@@ -12,7 +12,7 @@ from sora.config.storage import EmbeddedSection
 from sora.core.errors import ConfigurationInvalid
 from sora.embedded import home as homes
 from sora.embedded.postgres import EmbeddedPostgres
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.saved_states import SavedState, Show, load_state
 from sora.storage.postgres.connection.settings import DatabaseSettings

@@ -16,11 +16,11 @@ import psycopg2
 
 from sora import aio
 from sora.core.errors import SoraError
-from sora.recovery.backup import database_dump
+from sora.recovery import database
 from sora.recovery.backup.copying import MISSING, ContentDamage, ListedObject, compare_listings
-from sora.recovery.backup.database_dump import DatabaseFacts, pin_primary
 from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.database import DatabaseFacts, pin_primary
+from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
 from sora.recovery.journal.fence import JournalFence, JournalMissing, is_writer_alive
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
@@ -87,7 +87,7 @@ class DatabaseRestore:
         self._database: DatabaseSettings
 
     async def _ask(self, function: Callable[..., T], *arguments: Any) -> T:
-        """Call a blocking function of `database_dump` for the database."""
+        """Call a blocking function of `recovery.database` for the database."""
         reactor = self._host.reactor
         return await aio.run_in_thread(reactor, reactor.getThreadPool(), function, self._database, *arguments)
 
@@ -104,7 +104,7 @@ class DatabaseRestore:
         emptiness = host.check_mail_directory(had_objects=bool(chosen and chosen.source.backup.objects))
         await self._open_stores(await host.start_database())
         facts = await self._wait_until_unused()
-        loaded = None if wishes.replace or not facts.is_sora else await self._ask(database_dump.read_loaded_moment)
+        loaded = None if wishes.replace or not facts.is_sora else await self._ask(database.read_loaded_moment)
         if (
             chosen
             and wishes.may_survive
@@ -197,14 +197,14 @@ class DatabaseRestore:
     async def _wait_until_unused(self) -> DatabaseFacts:
         """Return the facts about the database. Waits for connections of a server that has just been stopped."""
         for _ in range(_UNUSED_CHECKS):
-            facts = await self._ask(database_dump.read_facts)
+            facts = await self._ask(database.read_facts)
             if not facts.connections:
                 break
             await aio.sleep(self._host.reactor, _UNUSED_INTERVAL)
         return facts
 
     async def _is_original(self, source: SavedState) -> bool:
-        return (await self._ask(database_dump.read_history)).database == source.database
+        return (await self._ask(database.read_history)).database == source.database
 
     async def _check_target(self, facts: DatabaseFacts, *, is_loaded: bool) -> None:
         wishes, configuration = self._wishes, self._host.configuration
@@ -245,7 +245,7 @@ class DatabaseRestore:
         return head is None or await objects.read_size(head.key) is not None
 
     async def _make_choice(self, at: datetime | None, *, gives_up_damage: bool) -> StateChoice:
-        present = await self._ask(database_dump.read_salt_key)
+        present = await self._ask(database.read_salt_key)
         return StateChoice(self._host, self._chosen, at, [] if present is None else [present], gives_up_damage)
 
     async def _choose_source(self, objects: ObjectStore, *, is_replacing: bool, is_original: bool) -> SavedState:
@@ -260,7 +260,7 @@ class DatabaseRestore:
         """Raise `BackupFailed` if the source would turn a cell into another one. Returns what a restored cell needs."""
         if self._wishes.is_rehearsal:
             return []
-        present = await self._ask(database_dump.read_cell_name)
+        present = await self._ask(database.read_cell_name)
         wanted, saved = present or self._host.configuration.selected_cell, source.cell
         if present and not saved and await self._is_original(source):
             return [f"the backup is older than the cell {wanted}: create the cell directory anew, as after its loss"]
@@ -327,7 +327,7 @@ class DatabaseRestore:
         later_changes, not_restored = f"changes after {format_moment(source.moment.timestamp())} UTC", []
         async with host.open_store(self._settings) as store:
             # Their prepared statements and their caches are those of the replaced tables.
-            await self._ask(database_dump.disconnect_servers)
+            await self._ask(database.disconnect_servers)
             damages, unread_count = await self._copy_missing_objects()
             if isinstance(source, JournalState):
                 losses += source.list_losses()
@@ -336,7 +336,7 @@ class DatabaseRestore:
                 not_restored = [later_changes, *([] if source.has_secrets else SECRETS)]
             total = RebuildTotals(not_restored=[])
             if self._wishes.is_rehearsal:
-                await self._ask(database_dump.end_rehearsed_restore)
+                await self._ask(database.end_rehearsed_restore)
             else:
                 site = host.make_site(store, host.read_bodies_in(self._stored))
                 run = TakeOver(host, site, options or RebuildOptions(folder="Recovered"), later_mail)
@@ -349,7 +349,7 @@ class DatabaseRestore:
         if chosen is not None:
             damaged = chosen.source.repository.damaged_files
             warnings += [f"{key} {reason}; nothing was lost by that" for key, reason in damaged.items()]
-        warnings += [*await self._ask(database_dump.collect_warnings), *total.problems, *total.notices]
+        warnings += [*await self._ask(database.collect_warnings), *total.problems, *total.notices]
         if not total.complete:
             warnings.append("some later mail is still missing: correct the above, and run `sora-admin import-s3`")
         not_restored = [*not_restored, *total.not_restored] or [later_changes]
@@ -360,9 +360,7 @@ class DatabaseRestore:
             not_restored.append(f"the mail that arrived since ({fate})")
         is_point = isinstance(source, JournalState)
         since = (
-            await self._ask(database_dump.count_saved_since, chosen.source.moment)
-            if is_point and chosen
-            else total.messages
+            await self._ask(database.count_saved_since, chosen.source.moment) if is_point and chosen else total.messages
         )
         return BackupRestoreResult(
             losses + lost,
@@ -371,7 +369,7 @@ class DatabaseRestore:
             not_restored,
             point=source.moment if is_point else None,
             unavailable=unavailable,
-            contents=await self._ask(database_dump.count_contents),
+            contents=await self._ask(database.count_contents),
             is_verifying=is_verifying,
         )
 

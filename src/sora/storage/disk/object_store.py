@@ -85,12 +85,14 @@ class DirectoryObjectStore:
         threads: int = 5,
         owner: FileOwner | None = None,
         is_in_use: Callable[[], Awaitable[bool]] | None = None,
+        title: str = "the body directory",
     ) -> None:
-        """With an `owner`, root reads and writes with the file permissions of that account.
+        """With an `owner`, root reads and writes with the file permissions of that account. Errors name the `title`.
 
         `is_in_use` tells whether the database has objects here. Then a directory without the folder `objects` is not
         empty but unavailable, as when its disk is not mounted. Without the function, such a directory is a new store.
         """
+        self._title = title
         self._is_in_use = is_in_use
         self._needs_folder = False
         self._objects = path / _OBJECTS
@@ -148,7 +150,7 @@ class DirectoryObjectStore:
             if isinstance(result, Failure):
                 put.done.errback(Failure(result.value))  # type: ignore[no-untyped-call]
             elif put.error is not None:
-                put.done.errback(_to_store_error(put.error))
+                put.done.errback(_to_store_error(put.error, self._title))
             else:
                 put.done.callback(None)
 
@@ -185,7 +187,7 @@ class DirectoryObjectStore:
 
     async def _decide_first(self, operation: "Callable[[], Deferred[T]]") -> T:
         """Find out whether the folder `objects` must exist, then run an operation."""
-        has_folder = await self._threads.run(_translate_errors, self._objects.is_dir)
+        has_folder = await self._threads.run(_translate_errors, self._title, self._objects.is_dir)
         if has_folder or (self._is_in_use is not None and await self._is_in_use()):
             self._needs_folder = True
         return await operation()
@@ -199,7 +201,7 @@ class DirectoryObjectStore:
             return result
 
         def start() -> "Deferred[T]":
-            return self._threads.run(_translate_errors, run)
+            return self._threads.run(_translate_errors, self._title, run)
 
         return aio.start(self._decide_first(start)) if self._is_undecided else start()
 
@@ -440,16 +442,16 @@ def _read_octets(descriptor: int, start: int, length: int) -> bytes:
     return parts[0] if len(parts) == 1 else b"".join(parts)
 
 
-def _to_store_error(error: OSError | ObjectStoreUnavailable) -> SoraError:
+def _to_store_error(error: OSError | ObjectStoreUnavailable, title: str) -> SoraError:
     if isinstance(error, SoraError):
         return error
     if error.errno in _FULL:
         return StorageFull("no space is left in the directory for message bodies")
-    return ObjectStoreUnavailable(f"the body directory failed: {error.strerror or error}")
+    return ObjectStoreUnavailable(f"{title} failed: {error.strerror or error}")
 
 
-def _translate_errors(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+def _translate_errors(title: str, function: Callable[[], T]) -> T:
     try:
-        return function(*args, **kwargs)
+        return function()
     except OSError as error:
-        raise _to_store_error(error) from error
+        raise _to_store_error(error, title) from error

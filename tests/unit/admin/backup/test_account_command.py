@@ -13,7 +13,7 @@ from twisted.trial import unittest
 from sora import aio
 from sora.admin.backup.account_command import AccountCommand
 from sora.admin.terminal import TerminalProgress
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.recovery.restore.mail_restore import AccountRestoreResult, MailboxOutcome
 
 ANN = "ann@example.org"

@@ -9,7 +9,7 @@ from sora.admin.backup.backup_location import prepare_place
 from sora.app.wiring.backups import normalize_place
 from sora.config.load import parse_configuration
 from sora.core.errors import ConfigurationInvalid
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 
 BUCKET = '[s3]\nendpoint = "s3.example.org"\nbucket = "mail"\naccess_key = "a"\nsecret_key = "b"\n'
 

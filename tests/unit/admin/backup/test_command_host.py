@@ -11,7 +11,7 @@ from twisted.trial import unittest
 
 from sora.admin.backup.command_host import make_state_directory
 from sora.config.storage import EmbeddedSection
-from sora.recovery.backup.repository import BackupFailed
+from sora.recovery.errors import BackupFailed
 from sora.storage.disk import root_access
 
 

@@ -21,7 +21,8 @@ from sora.config.model import Configuration
 from sora.config.secret import Secret, decode_key
 from sora.config.servers import ServerSection
 from sora.config.setting import NestedTable, list_settings
-from sora.recovery.backup.repository import BackupFailed, BackupRepository
+from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.errors import BackupFailed
 from sora.storage.disk.root_access import FileOwner
 from tests.inline_threads import InlineThreads
 from tests.memory.store import MemoryObjects
