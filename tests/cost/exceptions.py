@@ -59,6 +59,7 @@ UNSEARCHED_MODULES: Final = {
     "sora.observe.": "writes the log",
     "sora.storage.postgres.": "passes octets to the database",
     "sora.servers.proxy.backend_connection": "moves octets between sockets",
+    "sora.storage.patient": "passes octets on without parsing them",
     "sora.storage.packing": "stores octets without parsing them; the parser of packs is searched",
     "sora.storage.summaries": "its input is what sora has written into its own database",
     "sora.storage.s3.": "sends octets without parsing them; the parsers of responses are searched",

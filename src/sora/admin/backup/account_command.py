@@ -158,7 +158,7 @@ async def _confirm_restore(reactor: "Reactor") -> None:
     from sora import aio
     from sora.recovery.errors import BackupFailed
 
-    click.echo("Restore this? [y/N]: ", nl=False, err=True)
+    print_text("Restore this? [y/N]", err=True)
     while not select.select([sys.stdin], [], [], 0)[0]:
         await aio.sleep(reactor, _POLL_SECONDS)
     if sys.stdin.readline().strip().lower() not in ("y", "yes"):

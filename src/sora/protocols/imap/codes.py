@@ -20,6 +20,8 @@ _ERROR_CODES: Final[dict[type[BaseException], tuple[bytes, bytes]]] = {
     errors.StorageFull: (b"NO", b"UNAVAILABLE"),
     errors.Busy: (b"NO", b"INUSE"),
     errors.ObjectStoreUnavailable: (b"NO", b"UNAVAILABLE"),
+    errors.StoreInterrupted: (b"NO", b"UNAVAILABLE"),
+    errors.StoreStaysAway: (b"NO", b"UNAVAILABLE"),
     errors.IssuerUnavailable: (b"NO", b"UNAVAILABLE"),
     errors.DirectoryUnavailable: (b"NO", b"UNAVAILABLE"),
     errors.AddressPassesOn: (b"NO", b"UNAVAILABLE"),

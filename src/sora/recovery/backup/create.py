@@ -261,10 +261,11 @@ class BackupRun:
     ) -> tuple[str, ...]:
         """Store the chunks that a blocking function returns until an empty one, and return their names."""
         names: list[str] = []
+        chunks = iter(read, b"")
 
         def read_some() -> list[bytes]:
             some: list[bytes] = []
-            while sum(map(len, some)) < _CHUNK_OCTETS_AT_ONCE and (chunk := read()):
+            while sum(map(len, some)) < _CHUNK_OCTETS_AT_ONCE and (chunk := next(chunks, b"")):
                 some.append(chunk)
             return some
 

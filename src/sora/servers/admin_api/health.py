@@ -11,7 +11,6 @@ from http import HTTPStatus
 import attrs
 
 from sora.core.errors import SoraError, Temporary
-from sora.recovery.backup.loss_estimate import estimate_loss
 from sora.recovery.states import LAG_MAX, DatabaseState, explain_state, find_state
 from sora.servers.admin_api.caller import AdministrationCaller, ConfiguredServer
 from sora.servers.http.operation import NoParameters, OperationList, path
@@ -154,6 +153,8 @@ async def _check_journal(caller: AdministrationCaller) -> tuple[Status, str]:
 
 
 async def _check_backups(caller: AdministrationCaller) -> tuple[Status, str]:
+    from sora.recovery.backup.loss_estimate import estimate_loss
+
     estimate = await estimate_loss(caller.services.store, caller.services.backup_setup, caller.current_time)
     if estimate.needs_attention:
         return Status.DEGRADED, f"{estimate.sentence}; next: {estimate.next_step}"
