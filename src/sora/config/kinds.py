@@ -106,6 +106,11 @@ def _read_duration(value: Any, _: ValueOrigin) -> float:
     return seconds
 
 
+def _read_retention(value: Any, origin: ValueOrigin) -> float:
+    seconds = _read_duration(value, origin)
+    return seconds and units.parse_retention(value)
+
+
 def _read_path(value: Any, origin: ValueOrigin) -> Path:
     if not isinstance(value, str) or not value or "\0" in value:
         raise _make_complaint(value, "a path")
@@ -244,6 +249,7 @@ SIZE: Final = SettingKind("size", _read_size, lambda value: _quote(units.format_
 DURATION: Final = SettingKind(
     "duration", _read_duration, lambda value: _quote(units.format_duration(value) if value else "0")
 )
+RETENTION: Final = SettingKind("duration", _read_retention, DURATION.show)
 PATH: Final = SettingKind("path", _read_path)
 MODE: Final = SettingKind("permissions", _read_mode, lambda value: f'"{value:04o}"')
 OUTPUT: Final = SettingKind("place of a log", _read_output)

@@ -2,6 +2,7 @@
 
 # ruff: noqa: RUF009  the calls declare attrs fields
 
+import os
 from pathlib import Path
 
 import attrs
@@ -181,6 +182,14 @@ class Configuration:
         others = {host.lower() for server in proxies for host in server.remote_lookup.allowed_servers}
         pools = {pool.name.lower() for pool in self.pool if proxies}
         return frozenset(named | hosts | others | pools)
+
+    @property
+    def followed_place(self) -> str | None:
+        """The place to which the server copies its journal, in its one spelling; None if there is none."""
+        place = self.backup.place or ""
+        if not (self.backup.follow and self.catalogue.enabled and place.startswith(("/", "s3://"))):
+            return None
+        return os.path.normpath(place) if place.startswith("/") else place.rstrip("/")
 
     @property
     def active_letsencrypt(self) -> LetsEncryptSection | None:

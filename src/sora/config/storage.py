@@ -13,6 +13,7 @@ from sora.config.kinds import (
     DURATION,
     HOST,
     PATH,
+    RETENTION,
     SECRET,
     SIZE,
     TEXT,
@@ -360,7 +361,7 @@ class BackupSection:
         TEXT, None, "Where backups are kept: an absolute directory, or s3://BUCKET/PREFIX.", example="/var/backups/sora"
     )
     keep: float | None = setting(
-        in_range(DURATION, 1.0),
+        in_range(RETENTION, 1.0),
         None,
         "Each backup deletes what is older in that place. The newest stays.",
         example="30d",

@@ -31,6 +31,13 @@ def parse_duration(text: str) -> float:
     return seconds
 
 
+def parse_retention(text: str) -> float:
+    """Do as `parse_duration`, but refuse `6M`: backups that are meant to stay for months would go after minutes."""
+    if text.strip().endswith("M"):
+        raise ValueError(f"{text!r} would be minutes: write months as days, such as 180d")
+    return parse_duration(text)
+
+
 def format_size(octets: int) -> str:
     """Return octets as the shortest exact text that `parse_size` accepts."""
     for unit in ("t", "g", "m", "k"):

@@ -125,6 +125,9 @@ class MailRecovery:
             target, is_created, inbox_reason = await self._find_or_create_target(
                 account, NewMailbox(name, subscribed=True, private=into is None), named=into is not None
             )
+            if into is None and target.id != restorable.mailbox and not is_created:
+                # Another mailbox has taken the name, and may have other readers.
+                target, is_created = await self._find_or_create_private(account, target.name, None, may_be_shared=False)
             back, size = await self._restore_messages(restorable, choice, target.id)
             yield RestoredPart(
                 mailbox=restorable.name,

@@ -286,7 +286,7 @@ class InstallationCase(unittest.TestCase):
 
     # ------------------------------------------------------------ commands
 
-    async def back_up(self, *, keep: float | None = None, is_followed: bool = False) -> datetime:
+    async def back_up(self, *, is_followed: bool = False, **options: Any) -> datetime:
         """Make a backup, and return a moment for `--at` that names it."""
         if self.repository is None:
             self.repository = BackupRepository(self.open_directory("backup"), reactor, key=None)
@@ -295,7 +295,7 @@ class InstallationCase(unittest.TestCase):
         source = BackupSource(
             database=server().settings(self.name), objects=self.stored, sealing_keys=keys, is_followed=is_followed
         )
-        return (await BackupRun(source, self.repository, reactor, lambda *_: None, keep=keep).run()).backup.moment
+        return (await BackupRun(source, self.repository, reactor, lambda *_: None, **options).run()).backup.moment
 
     async def restore(self, *, at: datetime | None = None, **wishes: Any) -> BackupRestoreResult:
         """Do what `sora-admin restore` does."""

@@ -1,7 +1,7 @@
 """Tests of the backup that follows the server: what reaches the place, and what comes back from it."""
 
 import shutil
-from datetime import UTC, datetime, timedelta
+from datetime import datetime, timedelta
 from typing import Any
 
 from twisted.internet import reactor
@@ -10,14 +10,17 @@ from twisted.internet.defer import fail
 from sora.core.errors import ObjectStoreUnavailable, StorageFull, Temporary
 from sora.recovery.backup import expiry, follower
 from sora.recovery.backup.follower import BackupFollower, FollowedPlace
+from sora.recovery.backup.ownership import check_owner, claim_place
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content
 from sora.recovery.journal.listing import JournalListing, list_journal
+from sora.recovery.journal.names import OWNER_KEY
 from sora.recovery.restore import whole_database
 from sora.recovery.restore.from_backup import RestoreRun
 from sora.recovery.restore.state_choice import choose_backup
 from sora.recovery.restore.verification import BodyVerifier
 from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
+from sora.storage.seal import SealingKeyMissing
 from tests.integration.recovery.installation import BACKUP_KEY, HASH, SEALING_KEY, InstallationCase, run_in_host
 
 PLACE = "/place"
@@ -80,7 +83,7 @@ class LostHostTests(FollowingCase):
         await self.expunge("old")
         await self.follow()
         await self.lose_host()
-        result = await self.restore()
+        result = await self.restore(is_place_followed=True)
         self.assertEqual((result.losses, result.contents.messages), ([], 2))
         self.assert_mail("ann inbox staged", "ann inbox uploaded")
         self.assertIn(b"uploaded", await self.objects.get(self.find_key("uploaded")))
@@ -95,6 +98,21 @@ class SealedLostHostTests(LostHostTests):
     def setUp(self) -> Any:
         self.patch(content, "PART_SIZE", 200)
         return super().setUp()
+
+    async def test_changes_under_a_lost_sealing_key_are_given_up_only_on_request(self) -> None:
+        await self.deliver("readable")
+        await self.follow()
+        former = self.settings
+        self.settings = former.replace('"k1"', '"k2"').replace("{ k1", f'{{ k2 = "{"22" * 32}", k1')
+        await self.deliver("unreadable")
+        await self.follow()
+        await self.lose_host()
+        self.settings = former
+        with self.assertRaisesRegex(SealingKeyMissing, "--without-later-mail"):
+            await self.restore()
+        [loss] = (await self.restore(with_later_mail=False)).losses
+        self.assertIn("storage.sealing.keys", loss)
+        self.assert_mail("ann inbox old", "ann inbox readable")
 
 
 class RestoreFromPlaceTests(FollowingCase):
@@ -262,7 +280,7 @@ class FollowerTests(FollowingCase):
             await self.deliver(subject)
             await self.follow()
         await self.lose_host()
-        await self.restore(at=backup + timedelta(microseconds=1), with_later_mail=False)
+        await self.restore(at=backup + timedelta(microseconds=1), with_later_mail=False, is_place_followed=True)
         await self.deliver("new")
         await self.follow()
         await self.follow()
@@ -270,18 +288,40 @@ class FollowerTests(FollowingCase):
         await self.restore()
         self.assert_mail("ann inbox old", "ann inbox new")
 
-    async def test_server_stops_copying_after_another_one_has_written_there_until_its_next_backup(self) -> None:
+    async def test_former_host_neither_copies_nor_backs_up_until_it_takes_the_place_back(self) -> None:
         await self.follow()
-        moment = round(datetime.now(UTC).timestamp() * 1000)
-        await self.copies.put(f"journal/log/000000000/500-{'a' * 12}_start_{moment}", b"")
-        await self.deliver("later")
-        with self.assertRaisesRegex(Temporary, "another server has copied"):
+        await claim_place(self.open_directory("successor"), self.copies)
+        await self.deliver("stale")
+        with self.assertRaisesRegex(Temporary, "has taken it over"):
             await self.follow()
-        await self.back_up()
+        with self.assertRaisesRegex(BackupFailed, "has taken it over"):
+            await self.back_up()
+        await claim_place(self.stored, self.copies)
         await self.follow()
-        await self.follow()
-        self.assertEqual((await self.list_copies()).head, (await self.list_journal()).head)
         self.assertTrue((await self.read_progress()).is_current)
+
+    async def test_server_that_has_lost_its_object_store_stays_the_owner(self) -> None:
+        await self.follow()
+        await self.stored.delete([OWNER_KEY])
+        await self.follow()
+        self.assertTrue(await check_owner(self.stored, self.copies))
+
+    async def test_body_that_stays_unreadable_holds_up_no_later_mail(self) -> None:
+        await self.follow(job := self.make_follower())
+        await self.deliver("later", is_uploaded=True)
+        get, key = self.stored.get, self.find_key("later")
+        self.patch(self.stored, "get", lambda one: fail(ObjectStoreUnavailable()) if one == key else get(one))
+        with self.assertRaises(Temporary):
+            await self.follow(job)
+        await self.follow(job)
+        self.assertEqual(((progress := await self.read_progress()).lacking, progress.is_current), (1, True))
+
+    async def test_place_that_has_lost_its_backups_is_a_problem(self) -> None:
+        await self.follow(job := self.make_follower())
+        await self.repository.remove_descriptions([one.name for one in (await self.repository.list_backups()).backups])
+        job._next_survey = 0.0
+        with self.assertRaisesRegex(Temporary, "no backup of this database"):
+            await job.step()
 
 
 class FollowedExpiryTests(FollowingCase):
@@ -325,9 +365,30 @@ class FollowedExpiryTests(FollowingCase):
         await self.back_up(keep=0.001)
         self.assertEqual(await self.list_copies(), JournalListing({}, {}))
 
-    async def test_backup_replaces_a_damaged_segment_in_the_place(self) -> None:
-        await self.follow()
-        key = (await self.list_copies()).head.key
-        await self.copies.put(key, b"damaged")
+
+class CopiedJournalCheckTests(FollowingCase):
+    """The place has three segments with parts, which two backups have seen."""
+
+    async def fill_installation(self) -> None:
+        self.patch(content, "PART_SIZE", 200)
+        await super().fill_installation()
+        for subject in ("one", "two", "three"):
+            await self.deliver(subject)
+            await self.follow()
         await self.back_up()
-        self.assertEqual(await self.copies.get(key), await self.stored.get(key))
+        self.middle = sorted((await self.list_copies()).segments.items())[-2][1].key
+
+    async def assert_repair(self, *keys: str) -> None:
+        await self.back_up(verify_days=365)
+        self.assertEqual([await self.copies.get(key) for key in keys], [await self.stored.get(key) for key in keys])
+
+    async def test_backup_replaces_a_missing_segment_and_one_with_a_wrong_size(self) -> None:
+        await self.copies.delete([self.middle])
+        await self.copies.put(head := (await self.list_copies()).head.key, b"")
+        await self.assert_repair(self.middle, head)
+
+    async def test_backup_replaces_the_part_whose_damage_a_check_has_found(self) -> None:
+        part, size, _ = (await self.copies.list_keys(prefix="journal/parts/"))[-1]
+        await self.copies.put(part, bytes(size))
+        self.assertIn(part, (await self.check_place())[0])
+        await self.assert_repair(part)

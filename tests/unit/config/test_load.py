@@ -547,6 +547,10 @@ class SecretsTests(unittest.SynchronousTestCase):
             text += '[database]\nhosts = ["db"]\npassword = "env:PASSWORD"'
             parse_configuration(text, environment={}, secrets=SecretRequirement.FOR_SERVING)
 
+    def test_config_refuses_months_as_the_time_for_which_backups_are_kept(self) -> None:
+        [told] = list_complaints('[backup]\nkeep = "6M"\n')
+        self.assertIn("write months as days", told)
+
     def test_config_refuses_an_invalid_backup_encryption_key(self) -> None:
         [told] = list_complaints('[backup]\nkey = "hunter2"\n')
         self.assertIn("backup.key: is not a key of 32 octets", told)

@@ -16,7 +16,10 @@ from sora.recovery.backup.create import BackupOutcome, run_alone
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.errors import BackupFailed
 from sora.storage.interfaces.leases import LeaseLost
+from sora.storage.interfaces.objects import BucketFull
+from sora.storage.s3.refusal import make_refusal
 from sora.storage.seal import KeyRing, seal_object
+from sora.web_client import WebAnswer
 from tests.unit.recovery.memory_backups import DAY, FIRST, KEY, MemoryBackupCase, flip_octet
 
 LATER = FIRST + timedelta(seconds=1)
@@ -122,8 +125,16 @@ class CreateTests(MemoryBackupCase):
         key = self.add_body(b"mail")
         self.back_up(0)
         flip_octet(self.place, f"objects/{key}", -1)
-        self.assertEqual(count_problems(self.back_up(1)), (0, 0))
+        self.assertEqual(count_problems(outcome := self.back_up(1)), (0, 0))
         self.assertEqual(self.read_copy(key), b"mail")
+        self.assertIn("were replaced (1)", outcome.warnings[0])
+
+    def test_full_bucket_lets_old_backups_expire(self) -> None:
+        self.back_up(0)
+        self.back_up(1)
+        self.patch(self.place, "put", lambda *_: fail(make_refusal("put", WebAnswer(507, {}, b""), "")))
+        self.assertRaises(BucketFull, self.back_up, 2, keep=1.0)
+        self.assertEqual(self.list_days(), [1])
 
     def test_periodic_verification_repairs_a_damaged_message_in_the_backup(self) -> None:
         key = self.add_body(b"mail")
@@ -142,7 +153,7 @@ class CreateTests(MemoryBackupCase):
         patch = self.patch(self.place, "get", lambda name: (read.append(name), get(name))[1])
         self.back_up(day, verify_days=days)
         patch.restore()
-        return [name.removeprefix("objects/") for name in read if name.startswith("objects/")]
+        return [name.removeprefix("objects/") for name in read if name.startswith("objects/all/")]
 
     def test_each_object_is_read_once_in_the_period_however_irregular_the_backups_are(self) -> None:
         keys = [self.add_body(b"mail %d" % number) for number in range(60)]

@@ -4,9 +4,11 @@ from datetime import UTC, datetime, timedelta
 from unittest import mock
 
 import attrs
+from twisted.internet.defer import fail
 
 from sora import aio
 from sora.config.model import Configuration
+from sora.core.errors import ObjectStoreUnavailable
 from sora.recovery import database
 from sora.recovery.backup.repository import parse_backup_name
 from sora.recovery.database import BackupHistory
@@ -61,6 +63,20 @@ class ChooseBackupTests(MemoryBackupCase):
         self.patch(database, "read_salt_key", lambda _: None)
         with self.assertRaisesRegex(BackupFailed, f"--at {old.name}"):
             self.wait(self.make_restore(chosen, replace=True).restore_everything())
+
+    def test_restore_does_not_pass_over_a_backup_that_is_only_unavailable(self) -> None:
+        old = self.back_up(0).backup
+        self.add_body(b"mail")
+        new, get = self.back_up(1).backup, self.place.get
+        for end in (new.name, new.dump[0]):
+            self.patch(
+                self.place,
+                "get",
+                lambda key, end=end: fail(ObjectStoreUnavailable()) if key.endswith(end) else get(key),
+            )
+            with self.assertRaisesRegex(ObjectStoreUnavailable, f"--at {old.name}"):
+                self.choose()
+            self.assertEqual(self.choose(old.moment).source.backup, old)
 
     def test_restore_prefers_the_latest_real_backup_to_a_future_dated_one(self) -> None:
         misdated = self.back_up(5_000).backup

@@ -102,6 +102,14 @@ class PartialRestoreTests(unittest.SynchronousTestCase):
                 self.restore(name, dry_run=True).mailboxes, [MailboxOutcome("Work/May", "Job/May", False, 1)]
             )
 
+    def test_lost_subfolder_returns_below_the_present_name_of_its_parent(self) -> None:
+        self.wait(self.live.mailboxes.rename(self.account, "Work/May", "Elsewhere"))
+        self.empty("Elsewhere")
+        self.wait(self.live.mailboxes.delete(self.account, "Elsewhere", ACTOR))
+        self.wait(self.live.mailboxes.rename(self.account, "Work", "Job"))
+        self.restore("Job")
+        self.assertEqual(self.find("Job/May").messages, 1)
+
     def test_mailbox_that_lies_in_trash_returns_under_its_former_name_once(self) -> None:
         self.wait(self.live.mailboxes.rename(self.account, "Work", "Away/Work"))
         self.assertEqual([self.restore(name).messages for name in ("Away/Work", "Work")], [4, 0])

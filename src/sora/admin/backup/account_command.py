@@ -137,7 +137,7 @@ def _format_outcome(outcome: "MailboxOutcome") -> str:
     parts = []
     if outcome.flags_changed:
         place = f" in {outcome.into}" * (outcome.into != outcome.mailbox)
-        parts.append(f"{format_count(outcome.flags_changed, 'message')}{place} would get their former flags")
+        parts.append(f"{format_count(outcome.flags_changed, 'message')}{place} would get the former flags")
     if outcome.messages or outcome.made:
         place = f" to {outcome.into}" * (outcome.into != outcome.mailbox)
         made = "the mailbox would be created, and " * outcome.made

@@ -9,9 +9,17 @@ import click
 from sora.admin.command_audit import record_command
 from sora.admin.invocation import REFUSED, Invocation, pass_invocation
 from sora.admin.parameters import make_callback
-from sora.admin.terminal import TerminalProgress, format_octets, json_option, print_json, print_note, print_text
+from sora.admin.terminal import (
+    TerminalProgress,
+    format_count,
+    format_octets,
+    json_option,
+    print_json,
+    print_note,
+    print_text,
+)
 from sora.core.errors import ConfigurationInvalid, StorageFull
-from sora.core.units import parse_duration
+from sora.core.units import parse_retention
 
 if TYPE_CHECKING:
     from sora.aio import Reactor
@@ -38,10 +46,12 @@ def choose_place(configuration: "Configuration", given: str | None, option: str)
 @click.option("--to", "place", metavar=PLACE, help="Where all backups of this server are kept. Default: backup.place.")
 @click.option(
     "--keep",
-    callback=make_callback(parse_duration),
+    callback=make_callback(parse_retention),
     help="Then delete backups that are older than this: 30d. The last one stays. Default: backup.keep.",
 )
-@click.option("--new-place", is_flag=True, help="Begin again in a place whose backups are gone.")
+@click.option(
+    "--new-place", is_flag=True, help="Begin again in a place whose backups are gone, or take it back from a copy."
+)
 @json_option
 @pass_invocation
 def backup(invocation: Invocation, /, *, place: str | None, keep: float | None, new_place: bool, as_json: bool) -> None:
@@ -91,13 +101,15 @@ async def _make_backup(
     from sora import aio
     from sora.admin.backup.backup_location import explain_emptied_place, open_mail_objects, open_place, prepare_place
     from sora.admin.backup.host_files import collect_host_files
-    from sora.app.wiring.backups import BUCKET_SCHEME, find_followed_place
+    from sora.app.wiring.backups import BUCKET_SCHEME
     from sora.app.wiring.storage import open_for_administration
     from sora.recovery.backup.create import VERIFY_DAYS, BackupRun, BackupSource, run_alone
+    from sora.recovery.backup.ownership import claim_place
     from sora.recovery.database import pin_primary, read_history
     from sora.recovery.errors import BackupFailed
     from sora.recovery.restore.from_backup import report_damages
     from sora.storage.interfaces.backups import BackupRecord
+    from sora.storage.interfaces.objects import BucketFull
 
     configuration, config = invocation.load_configuration(), invocation.find_config()
     section, location = configuration.backup, choose_place(configuration, given, "--to")
@@ -124,7 +136,7 @@ async def _make_backup(
         sealing_keys=list(configuration.storage.sealing.decode_keys().values()),
         files=files.encode() if files is not None else None,
         missing_files=tuple(files.problems) if files is not None else (),
-        is_followed=location == find_followed_place(configuration),
+        is_followed=location == configuration.followed_place,
     )
     verify_days = section.verify_days or (VERIFY_DAYS if location.startswith(BUCKET_SCHEME) else None)
     run = BackupRun(source, repository, reactor, progress.show_step, keep=keep, verify_days=verify_days)
@@ -132,8 +144,10 @@ async def _make_backup(
         repository.confirm_lease = confirm_lease
         try:
             await repository.open(create=True)
+            if new_place and source.is_followed:
+                await claim_place(objects, repository.objects)
             outcome = await run.run()
-        except StorageFull:
+        except (StorageFull, BucketFull):
             raise StorageFull(
                 f"no space is left in {location}: enlarge it, or delete backups with a shorter --keep"
             ) from None
@@ -171,7 +185,7 @@ def _print_backup(made: dict[str, Any]) -> None:
     else:
         print_text(f"backup {made['backup']} is complete: {sizes}")
     if made["backups_deleted"]:
-        print_text(f"{made['backups_deleted']} older backups were deleted")
+        print_text(f"deleted: {format_count(made['backups_deleted'], 'older backup')}")
 
 
 async def _check_for_old_copy(storage: "OpenStorage", *, had_backups: bool) -> list[str]:

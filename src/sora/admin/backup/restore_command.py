@@ -17,6 +17,7 @@ from sora.admin.invocation import REFUSED, Invocation, exit_refused, exit_with_e
 from sora.admin.parameters import address_callback, make_callback, parse_moment
 from sora.admin.terminal import (
     TerminalTable,
+    format_count,
     format_octets,
     json_option,
     print_json,
@@ -111,11 +112,11 @@ def restore(
 ) -> None:
     """Restore the database, or single accounts beside a running server.
 
-    To restore the database, stop the server first. An empty one gets the last state that the journal in the object
-    store has. One that has accounts goes back to the last backup, or to the moment of --at, and keeps the mail that
-    arrived since. With --email, messages of a backup are added that the account does not have any more; nothing is
-    removed, and other accounts do not change. Of a damaged backup, all that is left is restored. The exit code is 1 if
-    anything is lost, or if a check finds anything wrong.
+    To restore the database, stop the server first. An empty one gets the last state that the object store or the place
+    of the backups has. One that has accounts goes back to the last backup, or to the moment of --at, and keeps the mail
+    that arrived since. With --email, the messages are added that the account had then and does not have any more;
+    nothing is removed, and other accounts do not change. Of a damaged backup, all that is left is restored. The exit
+    code is 1 if anything is lost, or if a check finds anything wrong.
     """
     mode_values = (mode["emails"], mode["bodies"], mode["files"], mode["lists"], mode["checks"])
     if sum(map(bool, (*mode_values, mode["replace"] or mode["new_host"]))) > 1:
@@ -184,7 +185,7 @@ def _check_backup(request: RestoreRequest) -> None:
     else:
         for finding in result.findings:
             print_text(finding)
-        end = f"{len(result.findings)} findings" if result.findings else "nothing is wrong"
+        end = format_count(len(result.findings), "finding") if result.findings else "nothing is wrong"
         print_text(f"backup {result.backup}: {result.accounts:,} accounts, {result.bodies:,} bodies: {end}")
     if result.findings:
         sys.exit(REFUSED)

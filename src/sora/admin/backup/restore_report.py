@@ -71,7 +71,9 @@ def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> 
     for part in result.not_restored:
         if part not in LATER_CHANGES and not part.startswith("changes after "):
             print_note(f"not restored: {part}")
-    print_text(text + (f", except for {len(result.losses):,} losses" if result.losses else "") + next_step)
+    print_text(
+        text + (f", except for what is named above ({len(result.losses):,})" if result.losses else "") + next_step
+    )
     if result.unavailable:
         print_text(
             "the bodies that were not read are not lost: correct the above, and run `sora-admin restore --bodies`"

@@ -9,10 +9,8 @@ import attrs
 
 from sora.admin.backup.command import choose_place
 from sora.admin.invocation import Invocation
-from sora.admin.terminal import (
-    TerminalProgress,
-)
-from sora.core.errors import ConfigurationInvalid
+from sora.admin.terminal import TerminalProgress
+from sora.core.errors import ConfigurationInvalid, ObjectStoreUnavailable
 
 if TYPE_CHECKING:
     from sora.admin.backup.command_host import CommandHost
@@ -54,9 +52,9 @@ class OpenBackups:
 
     def is_followed(self, configuration: "Configuration") -> bool:
         """Return whether a server with a configuration would copy its journal to this place."""
-        from sora.app.wiring.backups import find_followed_place, normalize_place
+        from sora.app.wiring.backups import normalize_place
 
-        followed = find_followed_place(configuration)
+        followed = configuration.followed_place
         return followed is not None and (self.place is None or normalize_place(self.place) == followed)
 
     async def choose(self) -> "ChosenBackup":
@@ -77,6 +75,9 @@ class OpenBackups:
             if is_needed:
                 raise
             return None, error
+        except ObjectStoreUnavailable as error:
+            advice = "" if is_needed else "; to use only the journal in the object store, unset backup.place"
+            raise ObjectStoreUnavailable(f"the place of the backups cannot be read: {error}{advice}") from None
 
     def make_host(self, configuration: "Configuration | None" = None) -> "CommandHost":
         from sora.admin.backup.command_host import CommandHost

@@ -46,13 +46,6 @@ def split_bucket(place: str) -> tuple[str, str]:
     return bucket, f"{prefix}/" if prefix else ""
 
 
-def find_followed_place(configuration: Configuration) -> str | None:
-    """Return the normalized place to which a server copies its journal; None if it copies to none."""
-    place = configuration.backup.place or ""
-    is_followed = configuration.backup.follow and place.startswith(("/", BUCKET_SCHEME)) and not place.startswith("//")
-    return normalize_place(place) if is_followed else None
-
-
 def open_backup_bucket(
     configuration: Configuration, place: str, reactor: Reactor, closers: Closers, on_outage: OnOutage | None = None
 ) -> ObjectStore:
@@ -93,7 +86,7 @@ def make_backup_follower(
     configuration: Configuration, store: PostgresStore, reactor: Reactor, closers: Closers, *, node: str
 ) -> "BackupFollower | None":
     """Return the job, if the configuration asks for it."""
-    if (name := find_followed_place(configuration)) is None:
+    if (name := configuration.followed_place) is None:
         return None
     from sora.recovery.backup.follower import BackupFollower, FollowedPlace
 

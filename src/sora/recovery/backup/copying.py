@@ -13,12 +13,12 @@ from blake3 import blake3
 from sora import aio
 from sora.aio import Reactor
 from sora.certificates.vault import VAULT_PREFIX, make_vault_ring
-from sora.core.errors import Corrupt, ObjectStoreUnavailable, StoreStaysAway
+from sora.core.errors import Corrupt, ObjectStoreUnavailable
 from sora.recovery.backup.inventory import NeededContent, NeededObject, ObjectInventory
 from sora.recovery.backup.repository import BackedUpObjects, ListingCursor
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.packs import find_object_name, find_slot, is_pack_key
-from sora.storage.seal import KEY_SIZE, KeyRing, open_sealed_object
+from sora.storage.seal import KEY_SIZE, KeyRing, concerns_one_object, open_sealed_object
 
 MISSING: Final = "object-missing"
 DAMAGED: Final = "object-hash"
@@ -108,6 +108,8 @@ class ObjectCopier:
         self.ring = KeyRing(sealing_keys or [bytes(KEY_SIZE)])
         self._vault_ring = make_vault_ring(salt_key)
         self._reactor = reactor
+        self.repaired_count = 0
+        """The objects that a target had damaged or could not read, and that were replaced."""
 
     async def read_object(self, store: ObjectStore, needed: NeededObject) -> ObjectReading:
         """Read an object and verify its contents. Of a damaged pack in a backup, the undamaged parts are returned."""
@@ -119,7 +121,7 @@ class ObjectCopier:
                 return ObjectReading(data, await self._find_damages(needed, data), is_intact=False)
             return _make_failed_reading(needed, DAMAGED, error)
         except ObjectStoreUnavailable as error:
-            if isinstance(error, StoreStaysAway):
+            if not concerns_one_object(error):
                 raise
             # This raises again if the whole store is away, and not only one object is unreadable.
             await store.list_keys(limit=1)
@@ -155,6 +157,7 @@ class ObjectCopier:
             if best.damages and len(best.damages) >= len(present.damages):
                 return present
         await target.put(needed.key, best.data or b"")
+        self.repaired_count += present.data is not None or not present.is_intact
         return best
 
     async def _find_damages(self, needed: NeededObject, data: bytes | None) -> list[ContentDamage]:

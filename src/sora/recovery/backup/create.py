@@ -9,7 +9,7 @@ those whose turn has come since the last backup.
 
 import zlib
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager
 from itertools import count
 from typing import Any, Final, TypeVar
 
@@ -18,9 +18,8 @@ from twisted.internet.defer import Deferred
 
 from sora import aio
 from sora.aio import Reactor
-from sora.core.errors import Corrupt, ObjectStoreUnavailable, StorageFull, StoreStaysAway
+from sora.core.errors import StorageFull
 from sora.recovery.backup.copying import (
-    COPIES_AT_ONCE,
     MISSING,
     ContentDamage,
     ListedObject,
@@ -30,16 +29,15 @@ from sora.recovery.backup.copying import (
 from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
+from sora.recovery.backup.journal_check import JournalCheck
+from sora.recovery.backup.ownership import check_owner
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
-from sora.recovery.journal.content import decode_blocks
-from sora.recovery.journal.names import JOURNAL_PREFIX, parse_number
 from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
-from sora.storage.interfaces.objects import ObjectStore, iterate_object_pages
+from sora.storage.interfaces.objects import BucketFull, ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from sora.storage.seal import open_sealed_object
 
 T = TypeVar("T")
 
@@ -127,10 +125,11 @@ class BackupRun:
         """Make the backup, and delete old ones if nothing is wrong. Raises `BackupFailed` and the stores' errors."""
         listing = await self._repository.list_backups()
         await self._check_database(listing)
+        await check_owner(self._source.objects, self._repository.objects)
         deleted = 0
         try:
             outcome = await self._make_backup(listing)
-        except StorageFull:
+        except (StorageFull, BucketFull):
             if self._keep is None:
                 raise
             deleted = (await self._expire_backups(self._keep, None, [])).backups
@@ -178,7 +177,13 @@ class BackupRun:
             if missing_keys <= known_missing_keys:
                 break
             known_missing_keys |= missing_keys
-        warnings = await self._verify_journal(copier)
+        check = JournalCheck(self._source.objects, repository.objects, copier.ring, self._reactor)
+        await check.check_journal(self._share.is_due, self._share.since)
+        warnings, repaired_count = check.warnings, check.repaired_count + copier.repaired_count
+        if repaired_count:
+            warnings.append(
+                f"damaged or unreadable files of the place were replaced ({repaired_count:,}): check its storage"
+            )
         lines, files = (f"{key}\n".encode() for key in inventory.iterate_keys()), self._source.files
         backup = attrs.evolve(
             backup,
@@ -306,35 +311,6 @@ class BackupRun:
 
         await compare_listings(inventory, source, target, self._reactor, copy)
         return losses, only_in_backup
-
-    async def _verify_journal(self, copier: ObjectCopier) -> list[str]:
-        """Read this run's share of the journal in the place, and replace damaged objects. Returns warnings."""
-        source, target, warnings = self._source.objects, self._repository.objects, []
-
-        async def read_undamaged(store: ObjectStore, key: str) -> bytes | None:
-            with suppress(Corrupt):
-                data = await store.get(key) or b""
-                await self._run(lambda: decode_blocks(open_sealed_object(copier.ring, key, data) or data))
-                return data
-            return None
-
-        async def verify(key: str) -> None:
-            try:
-                if await read_undamaged(target, key) is None:
-                    if (data := await read_undamaged(source, key)) is None:
-                        raise Corrupt("is damaged")
-                    await target.put(key, data)
-            except StoreStaysAway:
-                raise
-            except (Corrupt, ObjectStoreUnavailable) as error:
-                warnings.append(
-                    f"the moments after {key} in the place may not be restorable until its next base: {error}"
-                )
-
-        async for page in iterate_object_pages(target, JOURNAL_PREFIX):
-            due = [key for key, _, _ in page if parse_number(key) and self._share.is_due(target.find_file(key))]
-            await aio.run_for_each(due, verify, concurrency=COPIES_AT_ONCE // 2)
-        return warnings
 
 
 @asynccontextmanager

@@ -5,11 +5,13 @@ is missing. So it needs no memory of its own, any node can run it, and it heals 
 else waits for it: an absent or full place delays no mail.
 """
 
+import heapq
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from typing import Final, TypeVar
 
 import attrs
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -19,17 +21,26 @@ from sora.core.errors import Busy, SoraError, StorageFull, Temporary
 from sora.jobs.worker import BackgroundWorker
 from sora.recovery.backup.copying import ObjectCopier
 from sora.recovery.backup.journal_copy import JournalCopy
-from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.backup.ownership import confirm_owner
+from sora.recovery.backup.repository import Backup, BackupRepository, ListingCursor
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.fence import give_sign_of_life
 from sora.recovery.journal.keeper import INTERVAL_MAX, ROUNDS_IN_PERIOD
-from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
-from sora.recovery.journal.names import BaseName, JournalPosition, SegmentName
+from sora.recovery.journal.listing import list_bases
+from sora.recovery.journal.names import (
+    LOG_PREFIX,
+    BaseName,
+    JournalPosition,
+    SegmentName,
+    make_number_prefix,
+    parse_number,
+    parse_segment_key,
+)
 from sora.recovery.journal.replay import JournalDamaged
 from sora.recovery.states import Activity, find_state, is_allowed
 from sora.storage.disk.object_store import DirectoryMissing
 from sora.storage.held_lease import hold_lease
-from sora.storage.interfaces.objects import ObjectStore
+from sora.storage.interfaces.objects import BucketFull, ObjectStore, iterate_object_pages
 from sora.storage.postgres.maintenance.backups import FollowingTarget
 from sora.storage.postgres.store import PostgresStore
 
@@ -41,11 +52,12 @@ _SURVEY_INTERVAL: Final = 3_600.0
 _BASE_AGE_MIN: Final = 86_400.0
 """A place that can restore the present state gets at most one further base in so many seconds."""
 _SEGMENTS_AT_ONCE: Final = 16
+_PREDECESSORS_MAX: Final = 1_000
+"""A segment follows one of so many before it. Only attempts that were not confirmed lie in between."""
+_PAUSE_MAX: Final = 15.0
+"""Seconds between two rounds that fail."""
 _LEASE_SECONDS: Final = 10.0
 _STOP_TIME_MAX: Final = 5.0
-_OTHER_SERVER: Final = (
-    "another server has copied its journal there. Give that one a place of its own, and then run `sora-admin backup`"
-)
 
 
 @attrs.frozen(kw_only=True)
@@ -63,7 +75,7 @@ class FollowedPlace:
 
 def _explain_failure(error: SoraError) -> str:
     """Return a reason that does not speak of the server's own directory of bodies."""
-    if isinstance(error, StorageFull):
+    if isinstance(error, StorageFull | BucketFull):
         return "no space is left"
     if isinstance(error, DirectoryMissing):
         return "a directory is empty or absent: mount its disk"
@@ -74,131 +86,178 @@ class BackupFollower(BackgroundWorker):
     """Copies each segment with its bodies, and a base when the place needs one."""
 
     def __init__(self, store: PostgresStore, place: FollowedPlace, *, reactor: Reactor, interval: float) -> None:
-        super().__init__("backup", clock=reactor, interval=min(interval, INTERVAL_MAX), backoff_max=INTERVAL_MAX)
+        super().__init__("backup", clock=reactor, interval=min(interval, INTERVAL_MAX), backoff_max=_PAUSE_MAX)
         self._store = store
         self._place = place
         self._reactor = reactor
         self._period = self._interval * ROUNDS_IN_PERIOD
         self._next_sign_of_life = 0.0
         self._next_survey = 0.0
-        self._is_confirmed = False
-        """Whether the place is known to have backups of this database."""
+        self._backups: list[Backup] = []
+        """The backups of this database that the place had at the last survey."""
         self._base: Deferred[None] | None = None
         self._damaged_keys: set[str] = set()
+        self._unreadable_keys: set[str] = set()
 
     async def step(self) -> bool:
         """Run one round, and record how it has ended."""
-        record = await self._store.journal.read_record()
+        place, record = self._place, await self._store.journal.read_record()
         if not (is_allowed(find_state(record), Activity.WRITE_JOURNAL) and record.has_base):
             return False
-        if (target := await self._store.backups.read_target(self._place.name)) is None:
+        if (target := await self._store.backups.read_target(place.name)) is None:
             return False
-        is_expected = self._is_confirmed or target.backed_up_at is not None
+        # A backup that lacks a body is not recorded, so the place is tried now and then without a record.
+        is_expected = target.has_backup or bool(self._backups)
         if not is_expected and self._clock.seconds() < self._next_survey:
             return False
         try:
             await self._follow(target)
         except SoraError as error:
-            # A backup that lacks a body is not recorded, so the place is tried now and then without a record.
-            self._next_survey = 0.0 if is_expected else self._clock.seconds() + _SURVEY_INTERVAL
-            self._is_confirmed = False
-            problem = _explain_failure(error)
-            if is_expected and await self._store.backups.record_round(
-                self._place.name, self._place.node, problem=problem
-            ):
-                raise Temporary(f"nothing can be copied to {self._place.name}: {problem}") from None
+            self._next_sign_of_life, problem = 0.0, _explain_failure(error)
+            if not is_expected:
+                self._next_survey = self._clock.seconds() + _SURVEY_INTERVAL
+            elif await self._store.backups.record_round(place.name, place.node, problem=problem):
+                raise Temporary(f"nothing can be copied to {place.name}: {problem}") from None
         return False
 
     async def _follow(self, target: FollowingTarget) -> None:
         now, place = self._clock.seconds(), self._place
-        is_survey = now >= self._next_survey or target.copied_position is None
+        is_survey = now >= self._next_survey or target.copied_position is None or not self._backups
         is_current = target.copied_position == target.position and not is_survey
         if is_current and now < self._next_sign_of_life:
             await self._store.backups.record_round(place.name, place.node, reached=target)
             return
-        repository = await self._open_place()
+        repository = await self._open_place(is_survey=is_survey)
         async with hold_lease(self._store.leases, "backup copy", seconds=_LEASE_SECONDS, clock=self._clock) as lease:
             if lease is None:
                 return
             copy = await self._make_copy(repository)
-            is_whole = is_current or await self._copy_journal(copy, repository.objects, target, is_survey=is_survey)
+            if is_survey or now >= self._next_sign_of_life:
+                await confirm_owner(place.source, repository.objects)
+            showing = aio.start(self._show_long_round(repository.objects))
+            try:
+                is_whole = is_current or await self._copy_journal(copy, repository.objects, target, is_survey=is_survey)
+            finally:
+                showing.cancel()
+            reached = target if is_whole else None
+            await self._store.backups.record_round(place.name, place.node, reached=reached, lacking=copy.lacking_count)
+            if is_survey:
+                self._next_survey = now + _SURVEY_INTERVAL
             if now >= self._next_sign_of_life:
                 await give_sign_of_life(repository.objects, self._period)
                 # Rounds are never quite on time.
                 self._next_sign_of_life = now + self._period - self._interval / 2
-            reached = target if is_whole else None
-            await self._store.backups.record_round(place.name, place.node, reached=reached, lacking=copy.lacking_count)
-        if is_survey:
-            self._next_survey = now + _SURVEY_INTERVAL
 
-    async def _open_place(self) -> BackupRepository:
+    async def _show_long_round(self, copies: ObjectStore) -> None:
+        """Show to health and to restores that this server is at work, until cancelled."""
+        with suppress(CancelledError, SoraError):
+            while True:
+                await aio.sleep(self._clock, max(self._period / 2, 1.0))
+                await give_sign_of_life(copies, self._period)
+                await self._store.backups.record_round(self._place.name, self._place.node)
+
+    async def _open_place(self, *, is_survey: bool) -> BackupRepository:
         """Return the repository. Raises `BackupFailed` if its disk is not mounted, or it is another database's."""
         repository = self._place.get_repository()
+        known, self._backups = self._backups, []
         await repository.open()
-        if not self._is_confirmed:
-            backups = (await repository.list_backups()).backups
-            if not backups or backups[-1].database not in ("", await self._store.journal.read_database_name()):
-                raise BackupFailed("the last backup there is not of this database: run `sora-admin backup`")
-            self._is_confirmed = True
+        if is_survey:
+            known = (await repository.list_backups(known)).backups
+            if not known or known[-1].database not in ("", await self._store.journal.read_database_name()):
+                raise BackupFailed(
+                    "it has no backup of this database, or a later one of another: run `sora-admin backup`"
+                )
+        self._backups = known
         return repository
 
     async def _make_copy(self, repository: BackupRepository) -> JournalCopy:
         copier = ObjectCopier(await self._store.accounts.read_salt_key(), self._place.sealing_keys, self._reactor)
-        return JournalCopy(self._place.source, repository, copier, self._store.checks, self._reactor)
+        return JournalCopy(
+            self._place.source, repository, copier, self._store.checks, self._reactor, self._unreadable_keys
+        )
 
     async def _copy_journal(
         self, copy: JournalCopy, copies: ObjectStore, target: FollowingTarget, *, is_survey: bool
     ) -> bool:
-        """Copy the missing segments, and return whether the place can then restore the target."""
-        source, wanted = self._place.source, JournalPosition.parse(target.position)
-        if is_survey:
-            bases = await list_bases(copies) or await list_bases(source)
-            first = min(max(bases, default=wanted), wanted)
-        else:
-            first = JournalPosition.parse(target.copied_position or "")
-        present, offered = [
-            await list_journal(one, first=first.number, with_bases=is_survey) for one in (copies, source)
-        ]
-        if await self._avoid_other_journal(present, offered, target):
-            return False
-        missing = [
-            one for key, one in sorted(offered.segments.items()) if key not in present.segments and key <= wanted
-        ]
-        for start in range(0, len(missing), _SEGMENTS_AT_ONCE):
-            copied = await self._copy_entries(copy, missing[start : start + _SEGMENTS_AT_ONCE])
-            present.segments.update((segment.position, segment) for segment in copied)
+        """Copy what the place lacks, and return whether it can then restore the target."""
+        wanted, start = JournalPosition.parse(target.position), JournalPosition.parse(target.timeline)
         if not is_survey:
-            was_there = all(one.position != first for one in missing)
-            if not (is_whole := was_there and any(one.position == first for one in present.iterate_back(wanted))):
+            copied = JournalPosition.parse(target.copied_position or "")
+            is_whole = await self._copy_segments(copy, copies, copied, wanted, needs_first=True)
+            if not is_whole:
                 self.wake()
             return is_whole
-        point, newest = present.find_point(wanted), offered.find_point(wanted)
-        if newest is None or newest.base.position in present.bases:
-            return point is not None
-        if point is None:
-            await self._copy_entries(copy, [newest.base])
-            self.wake()
-        elif self._base is None and newest.base.moment >= point.base.moment + _BASE_AGE_MIN:
-            # A large base takes long, and the segments must not wait for one that only shortens a restore.
-            self._base = aio.start(self._copy_further_base(attrs.evolve(copy), newest.base))
-            self._base.addBoth(self._finish_base)
-        return point is not None
-
-    async def _avoid_other_journal(
-        self, present: JournalListing, offered: JournalListing, target: FollowingTarget
-    ) -> bool:
-        """Return True if the place's newest segment is another database's, whose numbers this one must skip first.
-
-        Raises `BackupFailed` if that database has run since this one was restored or backed up.
-        """
-        head, start = present.head, JournalPosition.parse(target.timeline)
-        lowest = max(start, min(offered.segments, default=start))
-        if head is None or head.position in offered.segments or head.position.number < lowest.number:
+        present, offered = await list_bases(copies), await list_bases(self._place.source)
+        if await self._skip_other_numbers(
+            copies, present.keys() - offered.keys(), max(start, min(offered, default=start)), wanted
+        ):
             return False
-        if head.moment > max(target.began_at, target.backed_up_at or target.began_at).timestamp():
-            raise BackupFailed(_OTHER_SERVER)
-        await self._store.journal.skip_numbers(head.position.number)
+        own = [base for position, base in sorted(offered.items()) if start <= position <= wanted]
+        common = max((position for position in present if position in offered and position <= wanted), default=None)
+        is_whole = common is not None and await self._copy_segments(copy, copies, common, wanted)
+        if not own or (newest := own[-1]).position in present:
+            return is_whole
+        if not is_whole:
+            is_copied = bool(await self._copy_entries(copy, [newest]))
+            return is_copied and await self._copy_segments(copy, copies, newest.position, wanted)
+        if self._base is None and newest.moment >= max(base.moment for base in present.values()) + _BASE_AGE_MIN:
+            # A large base takes long, and the segments must not wait for one that only shortens a restore.
+            self._base = aio.start(self._copy_further_base(attrs.evolve(copy), newest))
+            self._base.addBoth(self._finish_base)
         return True
+
+    async def _copy_segments(
+        self,
+        copy: JournalCopy,
+        copies: ObjectStore,
+        first: JournalPosition,
+        wanted: JournalPosition,
+        *,
+        needs_first: bool = False,
+    ) -> bool:
+        """Copy the missing segments from a point that the place has, and return whether they lead to the wanted one.
+
+        `needs_first`: that point is only assumed, and does not count if its segment is missing.
+        """
+        present, reached = ListingCursor(copies, LOG_PREFIX), {first}
+        async for page in iterate_object_pages(
+            self._place.source, LOG_PREFIX, after=make_number_prefix(LOG_PREFIX, first.number)
+        ):
+            offered = [
+                (one, size) for key, size, _ in page if (one := parse_segment_key(key)) and one.position <= wanted
+            ]
+            missing = [one for one, size in offered if await present.find_size(one.key) != size]
+            if needs_first and any(one.position == first for one in missing):
+                return False
+            lacking = set(missing)
+            for start in range(0, len(missing), _SEGMENTS_AT_ONCE):
+                lacking.difference_update(await self._copy_entries(copy, missing[start : start + _SEGMENTS_AT_ONCE]))
+            for segment, _ in offered:
+                if segment.after in reached and segment not in lacking:
+                    reached.add(segment.position)
+            if wanted in reached:
+                break
+            reached = set(heapq.nlargest(_PREDECESSORS_MAX, reached))
+        return wanted in reached
+
+    async def _skip_other_numbers(
+        self, copies: ObjectStore, bases: set[JournalPosition], lowest: JournalPosition, wanted: JournalPosition
+    ) -> bool:
+        """Return True if this database must first begin a timeline after the journal that a former owner has left.
+
+        Only the place has the `bases`. Those below `lowest` may be this database's own.
+        """
+        numbers = [base.number for base in bases if base >= lowest]
+        async for page in iterate_object_pages(
+            copies, LOG_PREFIX, after=make_number_prefix(LOG_PREFIX, wanted.number + 1)
+        ):
+            key = page[-1][0]
+            # Another node may have copied later segments meanwhile.
+            if (number := parse_number(key)) is not None and await self._place.source.read_size(key) is None:
+                numbers.append(number)
+        if numbers:
+            await self._store.journal.skip_numbers(max(numbers))
+        return bool(numbers)
 
     async def _copy_entries(self, copy: JournalCopy, names: list[Name]) -> list[Name]:
         """Copy those of some bases or segments that are not damaged, and return them."""
@@ -230,7 +289,7 @@ class BackupFollower(BackgroundWorker):
         async def finish() -> None:
             await self.step()
             if self._next_sign_of_life:
-                await give_sign_of_life((await self._open_place()).objects, 0.0)
+                await give_sign_of_life(self._place.get_repository().objects, 0.0)
 
         await stopped
         try:

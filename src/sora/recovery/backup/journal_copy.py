@@ -13,7 +13,7 @@ from twisted.internet.defer import DeferredLock
 from sora import aio
 from sora.aio import Reactor
 from sora.core.errors import Corrupt, ObjectStoreUnavailable
-from sora.recovery.backup.copying import MISSING, ListedObject, ObjectCopier, compare_listings
+from sora.recovery.backup.copying import MISSING, UNAVAILABLE, ListedObject, ObjectCopier, compare_listings
 from sora.recovery.backup.inventory import NeededObject, ObjectInventory
 from sora.recovery.backup.repository import BackupRepository
 from sora.recovery.journal import content
@@ -38,8 +38,10 @@ class JournalCopy:
     _copier: ObjectCopier
     _checks: CheckStore
     _reactor: Reactor
+    _unreadable_keys: set[str]
+    """The objects that have failed a round. They get only one more attempt, so that they hold up no later mail."""
     lacking_count: int = 0
-    """The bodies that the database needs, and that are missing or damaged in the source."""
+    """The bodies that the database needs, and that are missing, damaged or unreadable in the source."""
 
     async def copy_entries(self, keys: Sequence[str]) -> None:
         """Copy a base or some segments, with the objects that they name."""
@@ -88,11 +90,12 @@ class JournalCopy:
         if await target.read_size(needed.key) is not None:
             return
         reading = await self._copier.copy_object(needed, self._source, target, is_new=True)
-        if reading.is_unavailable:
+        if reading.is_unavailable and needed.key not in self._unreadable_keys:
+            self._unreadable_keys.add(needed.key)
             raise ObjectStoreUnavailable(str(reading.damages[0]))
         if reading.damages and reading.data is not None:
             await self._repository.add_doubts([target.find_file(needed.key)])
         # An object is deleted only after a later segment has recorded that nothing needs it.
-        missing = [damage.content.key for damage in reading.losses if damage.kind == MISSING]
+        missing = [damage.content.key for damage in reading.losses if damage.kind in (MISSING, UNAVAILABLE)]
         still_needed = await self._checks.find_known_keys(missing) if missing else set()
         self.lacking_count += len(reading.losses) - len(missing) + len(still_needed)

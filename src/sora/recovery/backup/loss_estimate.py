@@ -89,9 +89,8 @@ def make_backup_setup(configuration: Configuration, reactor: "Reactor") -> Backu
     directories = [state] if database is None else []
     if configuration.s3 is None:
         directories.append(configuration.storage.objects or state / "objects")
-    place = section.place if section.follow and configuration.catalogue.enabled else None
     return BackupSetup(
-        followed_place=place and (os.path.normpath(place) if place.startswith("/") else place.rstrip("/")),
+        followed_place=configuration.followed_place,
         has_remote_objects=_is_remote(configuration.s3),
         has_remote_database=database is not None and not all(map(is_local_host, database.hosts)),
         has_remote_buckets=_is_remote(section.s3 or configuration.s3),

@@ -35,6 +35,7 @@ from sora.storage.seal import (
     KeyRing,
     SealedObjectStore,
     compute_sealed_size,
+    concerns_one_object,
     decrypt_unverified,
     open_sealed_object,
 )
@@ -106,6 +107,8 @@ class UnreadableBackup:
     name: str
     reason: str
     has_other_key: bool
+    is_unavailable: bool = False
+    """Whether it may be whole, because the place has neither returned nor denied it."""
 
     @property
     def moment(self) -> datetime | None:
@@ -123,6 +126,14 @@ class BackupListing:
 
 class _OtherKey(Corrupt):
     """A file was encrypted with another key than `backup.key`."""
+
+
+class _Unreadable(Corrupt):
+    """The place has neither returned a file, nor denied having it."""
+
+
+class ChunkUnavailable(BackupFailed):
+    """A part of a backup cannot be read now, and may be whole."""
 
 
 def parse_backup_name(name: str) -> datetime | None:
@@ -208,9 +219,11 @@ class BackupRepository:
         try:
             data = await self._plain.get(key)
         except ObjectStoreUnavailable as error:
+            if not concerns_one_object(error):
+                raise
             # This raises again if the whole place is away, and not only one file is unreadable.
             await self._plain.get(_FORMAT)
-            raise Corrupt(f"cannot be read: {error}") from None
+            raise _Unreadable(f"cannot be read now: {error}") from None
         if data is None:
             raise Corrupt("is missing")
         if self._ring is None:
@@ -232,8 +245,8 @@ class BackupRepository:
         except Corrupt as error:
             try:
                 spare_copy = await read(_SPARE + key)
-            except Corrupt:
-                raise error from None
+            except Corrupt as second:
+                raise second if isinstance(second, _Unreadable) else error from None
             self.damaged_files[key] = str(error)
             return spare_copy
 
@@ -259,7 +272,11 @@ class BackupRepository:
                 elif parse_backup_name(name) is not None:
                     listing.backups.append(await self._read_either(key, self._read_backup))
             except Corrupt as error:
-                listing.unreadable.append(UnreadableBackup(name, f"{key} {error}", isinstance(error, _OtherKey)))
+                listing.unreadable.append(
+                    UnreadableBackup(
+                        name, f"{key} {error}", isinstance(error, _OtherKey), isinstance(error, _Unreadable)
+                    )
+                )
         return listing
 
     async def _read_backup(self, key: str) -> Backup:
@@ -403,7 +420,8 @@ class BackupRepository:
         try:
             return await self._read_either(_make_chunk_key(name), self._read_chunk_file)
         except Corrupt as error:
-            raise BackupFailed(f"part {name} of the backup {error}") from None
+            kind = ChunkUnavailable if isinstance(error, _Unreadable) else BackupFailed
+            raise kind(f"part {name} of the backup {error}") from None
 
     async def _read_chunk_file(self, key: str) -> bytes:
         return await self._run(self._unpack_chunk, key, await self._read_file(key))
@@ -487,17 +505,20 @@ class BackedUpObjects:
 class ListingCursor:
     """Looks up ascending keys in the listing of a store, and asks only for the pages on which they would be."""
 
-    def __init__(self, store: ObjectStore) -> None:
+    def __init__(self, store: ObjectStore, prefix: str = "") -> None:
         self._store = store
+        self._prefix = prefix
         self._sizes: dict[str, int] = {}
         self._end: str | None = ""
         """The last key of the page; None after the last page."""
 
     async def find_size(self, key: str) -> int | None:
         """Return the size of an object; None if it is not listed."""
+        skips = not self._end
         while self._end is not None and self._end < key:
-            after = max(self._end, key[:-1])
-            page = await self._store.list_keys(after=after, limit=_PAGE)
+            # Some stores can only continue a listing, so the next page is tried before a jump.
+            after, skips = max(self._end, key[:-1]) if skips else self._end, True
+            page = await self._store.list_keys(prefix=self._prefix, after=after, limit=_PAGE)
             self._sizes = {listed: size for listed, size, _ in page}
             self._end = page[-1][0] if page and page[-1][0] > after else None
         return self._sizes.get(key)

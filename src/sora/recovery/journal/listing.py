@@ -96,9 +96,9 @@ async def list_bases(objects: ObjectStore, *, first: int = 0) -> dict[JournalPos
     return {one.position: one for one in await _list_names(objects, names.BASES_PREFIX, names.parse_base_key, first)}
 
 
-async def list_journal(objects: ObjectStore, *, first: int = 0, with_bases: bool = True) -> JournalListing:
+async def list_journal(objects: ObjectStore, *, first: int = 0) -> JournalListing:
     """List the segments and bases from a number on. Raises `ObjectStoreUnavailable`."""
-    bases = await list_bases(objects, first=first) if with_bases else {}
+    bases = await list_bases(objects, first=first)
     segments = await _list_names(objects, names.LOG_PREFIX, names.parse_segment_key, first)
     return JournalListing({one.position: one for one in segments}, bases)
 

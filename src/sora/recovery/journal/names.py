@@ -5,6 +5,7 @@
     journal/parts/NUMBER-RANDOM              further rows of a large segment or base, which names its parts
     journal/keys/ID-WRAPPER                  the key of the secret rows, encrypted with a key of the operator
     journal/alive                            the writer's sign of life; the only object that is overwritten
+    journal/owner                            the id by which a place of backups knows this object store
 
 Numbers rise across all timelines. Each has a slash before its last three digits, so that directories stay small.
 Moments are milliseconds since 1970. They serve only to choose a point by `--at`, and to let old points expire.
@@ -22,6 +23,7 @@ BASES_PREFIX: Final = f"{JOURNAL_PREFIX}bases/"
 PARTS_PREFIX: Final = f"{JOURNAL_PREFIX}parts/"
 KEYS_PREFIX: Final = f"{JOURNAL_PREFIX}keys/"
 ALIVE_KEY: Final = f"{JOURNAL_PREFIX}alive"
+OWNER_KEY: Final = f"{JOURNAL_PREFIX}owner"
 
 _START: Final = "start"
 _POSITION: Final = r"[0-9]{1,12}-[0-9a-f]{12}"

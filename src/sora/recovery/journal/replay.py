@@ -20,7 +20,7 @@ from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.statement import quote_identifier
 from sora.storage.postgres.schema import journal_tables
 from sora.storage.postgres.schema.journal_tables import RecordedTable
-from sora.storage.seal import KeyRing, open_sealed_object
+from sora.storage.seal import KeyRing, SealingKeyMissing, open_sealed_object
 
 _SEGMENTS_AT_ONCE: Final = 16
 _STEP: Final = "journal_step integer DEFAULT current_setting('sora.journal_step')::integer"
@@ -55,6 +55,8 @@ class JournalReader:
     reactor: Reactor
     secret_key: bytes | None = attrs.field(default=None, repr=False)
     """The key that checks the signatures."""
+    gives_up_sealed: bool = False
+    """Whether an object whose sealing key is missing counts as damaged."""
 
     async def read_entry(self, key: str) -> tuple[JournalHeader, list[JournalBlock]]:
         """Return the header of a base or segment, and the blocks in its own object."""
@@ -83,6 +85,10 @@ class JournalReader:
             data = await self.objects.get(key)
         except Corrupt:
             raise Corrupt("is damaged") from None
+        except SealingKeyMissing:
+            if not self.gives_up_sealed:
+                raise
+            raise Corrupt("was sealed with a key that `storage.sealing.keys` lacks") from None
         if data is None:
             raise Corrupt("is missing")
         return data

@@ -4,6 +4,7 @@ import math
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager, closing
 from datetime import UTC, datetime
+from functools import partial
 
 from sora.mail.body_reader import CachedBodyReader
 from sora.mail.importing import count_skipped_numbers
@@ -12,7 +13,8 @@ from sora.recovery.import_report import RebuildSite
 from sora.recovery.restore.account_restore import AccountRestore
 from sora.recovery.restore.host import RestoreHost
 from sora.recovery.restore.saved_states import JournalState, SavedState, format_moment
-from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, open_chosen_state
+from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, load_chosen_state
+from sora.recovery.restore.temporary_database import open_scratch_store
 from sora.storage.overlay import OverlayObjectStore
 
 
@@ -33,9 +35,13 @@ async def open_account_restore(
         else:
             salt_key = await site.store.accounts.read_salt_key()
             state = await StateChoice(host, chosen, at, [salt_key]).choose_state(site.objects)
-        state, (source, _) = await open_chosen_state(host, stack, state, chosen, with_moved=True)
-        if at is not None:
-            host.tell(f"using the state of {format_moment(state.moment.timestamp())} UTC")
+        section = host.configuration.embedded
+        open_store = partial(open_scratch_store, section=section, reactor=host.reactor, show=host.show, with_moved=True)
+        state, (source, _) = await load_chosen_state(
+            state, chosen, lambda one: stack.enter_async_context(open_store(one))
+        )
+        choice = "" if at is not None else ", the last backup; --at chooses another moment"
+        host.tell(f"using the state of {format_moment(state.moment.timestamp())} UTC{choice}")
         stored = host.open_stored_objects(is_rehearsal=bool(site.store.journal.is_rehearsal))
         # The object store may have repacked the bodies of that time, and the place may lack the newest ones.
         offered = stored if chosen is None else OverlayObjectStore(chosen.source.repository.objects, stored)

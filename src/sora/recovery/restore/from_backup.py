@@ -1,10 +1,11 @@
 """Uses the place of the backups beside a running server: for lost bodies, and for a check."""
 
 import math
-from collections.abc import Sequence
-from contextlib import AsyncExitStack, suppress
+from collections.abc import AsyncIterator, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
 from datetime import datetime
 from itertools import chain, count
+from typing import Any, TypeVar
 
 import attrs
 
@@ -26,11 +27,14 @@ from sora.recovery.journal.listing import list_journal
 from sora.recovery.journal.names import BaseName, SegmentName
 from sora.recovery.journal.replay import JournalDamaged, JournalReader
 from sora.recovery.restore.host import RestoreHost
-from sora.recovery.restore.saved_states import JournalState, SavedState
-from sora.recovery.restore.state_choice import ChosenBackup, StateChoice, open_chosen_state
+from sora.recovery.restore.saved_states import JournalIncomplete, SavedState
+from sora.recovery.restore.state_choice import ChosenBackup, StateChoice
+from sora.recovery.restore.temporary_database import open_scratch_store
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.store import PostgresStore
+
+T = TypeVar("T")
 
 
 @attrs.frozen
@@ -148,37 +152,46 @@ class RestoreRun:
 
     async def check(self) -> BackupCheckResult:
         """Do what a restore does, but into a temporary server and without copying objects, and recount everything."""
-        repository, inventory, findings = self._repository, ObjectInventory(), []
+        repository, inventory, chosen = self._repository, ObjectInventory(), self._chosen
         await repository.find_damaged_copies(self._source.backup)
-        later = await StateChoice(self._host, self._chosen, self._at).open_copied_point(after=self._source)
-        states: list[SavedState] = [self._source] if later is None else [self._source, later]
-        for state in states:
-            async with AsyncExitStack() as stack:
-                loaded, (store, database) = await open_chosen_state(self._host, stack, state, self._chosen)
-                await aio.run_in_thread(
-                    self._reactor, self._reactor.getThreadPool(), read_present_objects, database, inventory
-                )
-                findings += await _list_contradictions(store)
-                if isinstance(loaded, JournalState):
-                    findings += [f"file-damaged: {text}" for text in (*loaded.damages, *loaded.list_losses())]
-                if state is states[-1]:
-                    damages = await self._verify_objects(inventory, None)
-                    findings += chain.from_iterable(await report_damages(damages, database, self._reactor))
-                    contents = await aio.run_in_thread(
-                        self._reactor, self._reactor.getThreadPool(), count_contents, database
-                    )
-        findings += [f"backup-damaged: {text}" for text in self._chosen.skipped]
+        # The next changes will build on the last point, even if the backup is later than that.
+        choice = StateChoice(self._host, chosen, self._at)
+        point = await choice.open_copied_point(after=None if self._at is None else self._source)
+        findings: list[str] = []
+        if point is not None:
+            try:
+                async with self._open_checked_state(point, inventory, findings):
+                    findings += [f"file-damaged: {text}" for text in point.list_losses() or point.damages]
+            except JournalIncomplete as error:
+                findings.append(f"file-damaged: the journal in the place restores nothing: {error.gap}")
+            chosen.damaged_keys.extend(point.damaged_keys)
+        async with self._open_checked_state(self._source, inventory, findings) as database:
+            damages = await self._verify_objects(inventory, None)
+            findings += chain.from_iterable(await report_damages(damages, database, self._reactor))
+            contents = await self._run(count_contents, database)
+        findings += [f"backup-damaged: {text}" for text in chosen.skipped]
         findings += [f"file-missing: {reason}" for reason in self._source.backup.missing_files]
         findings += [f"file-damaged: {key} {reason}" for key, reason in repository.damaged_files.items()]
+        keys = {find_object_key(one.content.key) for one in damages if one.kind != MISSING}.union(chosen.damaged_keys)
         # A place that is only readable here cannot be repaired from here either.
         with suppress(SoraError):
-            files = {
-                repository.objects.find_file(find_object_key(one.content.key)) for one in damages if one.kind != MISSING
-            }
-            await repository.add_doubts(files | repository.damaged_files.keys())
-        return BackupCheckResult(
-            self._source.backup.name, contents.accounts, contents.bodies, list(dict.fromkeys(findings))
-        )
+            await repository.add_doubts([*map(repository.objects.find_file, keys), *repository.damaged_files])
+        name = self._source.backup.name
+        return BackupCheckResult(name, contents.accounts, contents.bodies, list(dict.fromkeys(findings)))
+
+    @asynccontextmanager
+    async def _open_checked_state(
+        self, state: SavedState, inventory: ObjectInventory, findings: list[str]
+    ) -> AsyncIterator[DatabaseSettings]:
+        """Load a state into a temporary server, and add its objects and its contradictions to the arguments."""
+        section = self._host.configuration.embedded
+        async with open_scratch_store(state, section, self._reactor, self._show) as (store, database):
+            await self._run(read_present_objects, database, inventory)
+            findings += await _list_contradictions(store)
+            yield database
+
+    async def _run(self, function: Callable[..., T], *arguments: Any) -> T:
+        return await aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), function, *arguments)
 
 
 async def _list_contradictions(store: PostgresStore) -> list[str]:

@@ -56,11 +56,14 @@ class AccountPairing:
             if name is None:
                 raise BackupFailed(f"the saved state has no mailbox {wanted}{suggest_names(wanted, former_names)}")
             top = former_names[name]
+            present_top = next(pair.into for pair in self.pairs if pair.row.name == top)
             for pair in self.pairs:
                 if is_within(pair.row.name, top):
+                    below = pair.row.name[len(top) :]
+                    into = present_top + below if pair.live is None else pair.into
                     # Mail that returns below Trash would be deleted again.
-                    leaves_trash = matcher.strip_trash(pair.into) != pair.into and not matcher.is_trash(top)
-                    into = matcher.choose_name(wanted, top) + pair.row.name[len(top) :] if leaves_trash else pair.into
+                    if matcher.strip_trash(into) != into and not matcher.is_trash(top):
+                        into = matcher.choose_name(wanted, top) + below
                     chosen.setdefault(pair.row.id, attrs.evolve(pair, into=into))
         return sorted(chosen.values(), key=lambda pair: pair.row.name)
 

@@ -33,6 +33,7 @@ class JournalIncomplete(BackupFailed):
 
     gap = ""
     """The object that is missing or damaged, without advice."""
+    damaged_keys: Sequence[str] = ()
 
 
 @attrs.frozen
@@ -85,6 +86,7 @@ class JournalState:
     header: JournalHeader = attrs.field(init=False)
     _secret_key: bytes | None = attrs.field(init=False, repr=False)
     damages: list[str] = attrs.Factory(list)
+    damaged_keys: list[str] = attrs.Factory(list)
     is_copy: bool = attrs.field(default=False, init=False)
     """Whether it is in the place of the backups, and not in the object store."""
 
@@ -100,13 +102,17 @@ class JournalState:
         until: float = float("inf"),
         accepts_earlier: bool = False,
         earliest: float = 0.0,
+        gives_up_sealed: bool = False,
     ) -> Self:
         """Return the point at a position. Raises `BackupFailed`, `SealingKeyMissing` and `ObjectStoreUnavailable`.
 
         `salt_keys` are secrets of databases that may have written it. `accepts_earlier`: take the last whole point
         before it, instead of raising `JournalIncomplete`, if that is after the moment `earliest`.
         """
-        reader, operator_keys = JournalReader(objects, host.reactor), list_operator_keys(host.configuration)
+        reader, operator_keys = (
+            JournalReader(objects, host.reactor, gives_up_sealed=gives_up_sealed),
+            list_operator_keys(host.configuration),
+        )
         # Damaged objects leave only this copy of the listing. The next timeline must still begin after them.
         listing = JournalListing(dict(listing.segments), dict(listing.bases))
         state = cls(
@@ -156,6 +162,7 @@ class JournalState:
         while True:
             if damage is not None:
                 self.damages.append(str(damage))
+                self.damaged_keys.append(damage.key)
                 self._listing.forget_object(damage.key)
             self.point = self._find_point()
             try:
@@ -181,7 +188,7 @@ class JournalState:
             "it has no whole point" if earlier is None else f"its last whole point is {format_moment(earlier.moment)}"
         )
         error = JournalIncomplete(f"{self._describe_gap()}; {rest}. If the object store is being copied, wait for that")
-        error.gap = self._describe_gap()
+        error.gap, error.damaged_keys = self._describe_gap(), self.damaged_keys
         raise error
 
     def _describe_gap(self) -> str:

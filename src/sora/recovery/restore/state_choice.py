@@ -11,14 +11,14 @@ A damaged journal in the object store stops the choice, unless the place has a w
 
 import math
 from collections.abc import Awaitable, Callable, Sequence
-from contextlib import AsyncExitStack
 from datetime import UTC, datetime, timedelta
 from typing import Final, TypeVar
 
 import attrs
 
+from sora.core.errors import ObjectStoreUnavailable
 from sora.recovery.backup.inventory import read_dump
-from sora.recovery.backup.repository import BackupRepository
+from sora.recovery.backup.repository import BackupRepository, ChunkUnavailable
 from sora.recovery.catalogue.remains import list_catalogue_names
 from sora.recovery.errors import BackupFailed
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
@@ -31,11 +31,9 @@ from sora.recovery.restore.saved_states import (
     format_moment,
 )
 from sora.recovery.restore.take_over import GIVING_UP_ADVICE
-from sora.recovery.restore.temporary_database import open_scratch_store
 from sora.storage.interfaces.objects import ObjectStore
-from sora.storage.postgres.connection.settings import DatabaseSettings
 from sora.storage.postgres.schema.migrate import load_deltas
-from sora.storage.postgres.store import PostgresStore
+from sora.storage.seal import SealingKeyMissing
 
 T = TypeVar("T")
 LATEST: Final = datetime.max.replace(tzinfo=UTC)
@@ -59,6 +57,14 @@ class ChosenBackup:
     skipped: list[str]
     """Why later backups cannot be restored."""
     warnings: list[str]
+    damaged_keys: list[str] = attrs.Factory(list)
+    """The objects of the journal in the place that have turned out to be damaged."""
+
+    def give_up_copy(self, error: JournalIncomplete, moment: float) -> None:
+        """Record that the journal in the place, which had reached a moment, restores nothing after the backup."""
+        self.damaged_keys.extend(error.damaged_keys)
+        lost = f"the changes between the backup and {format_moment(moment)} are lost"
+        self.skipped.append(f"{lost}, because the journal in the place is damaged: {error.gap}")
 
 
 async def choose_backup(repository: BackupRepository, at: datetime | None, now: datetime | None = None) -> ChosenBackup:
@@ -84,6 +90,7 @@ async def choose_backup(repository: BackupRepository, at: datetime | None, now: 
         for backup in listing.unreadable
         if not backup.has_other_key and (at is None or (backup.moment or at) <= at)
     }
+    unavailable = [backup.name for backup in listing.unreadable if backup.is_unavailable]
     if at is not None and not candidates:
         bases = (await list_bases(repository.objects)).values()
         candidates = listing.backups[:1] if any(base.moment <= at.timestamp() for base in bases) else []
@@ -92,7 +99,12 @@ async def choose_backup(repository: BackupRepository, at: datetime | None, now: 
             facts = await read_dump(repository, backup)
         except BackupFailed as error:
             failures[backup.name] = str(error)
+            unavailable += [backup.name] * isinstance(error, ChunkUnavailable)
             continue
+        if passed := [name for name in unavailable if name > backup.name and name in failures]:
+            raise ObjectStoreUnavailable(
+                f"backup {passed[0]}: {failures[passed[0]]}. Correct that, or go back further with --at {backup.name}"
+            )
         if facts.version > load_deltas()[-1].version:
             raise BackupFailed("the backup was made by a newer version of sora: install that version first")
         later = {name: reason for name, reason in sorted(failures.items()) if name > backup.name}
@@ -101,6 +113,8 @@ async def choose_backup(repository: BackupRepository, at: datetime | None, now: 
     if listing.backups and not candidates and not failures:
         first = listing.backups[0].moment
         raise BackupFailed(f"there is no backup of that time: the first one is of {first:%Y-%m-%d %H:%M:%S %Z}")
+    if unavailable:
+        raise ObjectStoreUnavailable("; ".join(_explain(failures)))
     failures |= {backup.name: backup.reason for backup in listing.unreadable}
     raise BackupFailed("; ".join(["no backup is complete", *_explain(failures)]))
 
@@ -118,7 +132,7 @@ async def describe_copied_journal(repository: BackupRepository) -> str | None:
     ):
         return None
     first = min(base.moment for base in bases.values())
-    return f"the journal there has the moments from {format_moment(first)} to {format_moment(last.moment)} UTC"
+    return f"--at can also name any moment from {format_moment(first)} to {format_moment(last.moment)} UTC"
 
 
 @attrs.define
@@ -211,10 +225,13 @@ class StateChoice:
                 until=self._until,
                 accepts_earlier=True,
                 earliest=earliest,
+                gives_up_sealed=self._gives_up_damage,
             )
         except JournalIncomplete as error:
-            self._chosen.skipped.append(_describe_damaged_copy(error, point.moment))
+            self._chosen.give_up_copy(error, point.moment)
             return None
+        except SealingKeyMissing as error:
+            raise _explain_missing_key(error) from None
         state.is_copy = True
         # Only a point whose signatures can be checked may take the place of a backup.
         return state if state.database == backup.database and state.has_secrets else None
@@ -262,37 +279,18 @@ async def load_chosen_state(
     """Load a state, or the backup if the journal in its place turns out to be damaged; returns what was loaded."""
     try:
         return source, await load(source)
+    except SealingKeyMissing as error:
+        raise _explain_missing_key(error) if isinstance(source, JournalState) and source.is_copy else error from None
     except JournalIncomplete as error:
         if chosen is None or not (isinstance(source, JournalState) and source.is_copy):
             # Only the loading reads the segments, and finds damaged ones.
             raise JournalIncomplete(f"{error}. {GIVING_UP_ADVICE}") from None
         if chosen.source.moment > source.moment:
             raise
-        chosen.skipped.append(_describe_damaged_copy(error, source.point.moment))
+        chosen.give_up_copy(error, source.point.moment)
         return chosen.source, await load(chosen.source)
 
 
-async def open_chosen_state(
-    host: RestoreHost,
-    stack: AsyncExitStack,
-    source: SavedState,
-    chosen: ChosenBackup | None,
-    *,
-    with_moved: bool = False,
-) -> tuple[SavedState, tuple[PostgresStore, DatabaseSettings]]:
-    """Load a state into a temporary server, as `load_chosen_state` and `open_scratch_store` do."""
-    section, reactor = host.configuration.embedded, host.reactor
-    return await load_chosen_state(
-        source,
-        chosen,
-        lambda one: stack.enter_async_context(
-            open_scratch_store(one, section, reactor, host.show, with_moved=with_moved)
-        ),
-    )
-
-
-def _describe_damaged_copy(error: JournalIncomplete, moment: float) -> str:
-    """Return the loss that a damaged journal in the place causes, which had reached a moment."""
-    return (
-        f"the changes until {format_moment(moment)} are lost, because the journal in the place is damaged: {error.gap}"
-    )
+def _explain_missing_key(error: SealingKeyMissing) -> SealingKeyMissing:
+    advice = "`--without-later-mail` restores the last moment before that key was used"
+    return SealingKeyMissing(f"{error}. The changes after the backup need that key. If it is lost, {advice}")

@@ -17,8 +17,9 @@ import psycopg2
 from sora import aio
 from sora.core.errors import SoraError
 from sora.recovery import database
-from sora.recovery.backup.copying import MISSING, ContentDamage, ListedObject, compare_listings
+from sora.recovery.backup.copying import MISSING, UNAVAILABLE, ContentDamage, ListedObject, compare_listings
 from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
+from sora.recovery.backup.ownership import claim_place, identify_store
 from sora.recovery.database import DatabaseFacts, pin_primary
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
@@ -241,7 +242,7 @@ class DatabaseRestore:
         """Return whether the object store has all of the journal that the place has."""
         if self._chosen is None or not (bases := await list_bases(copies := self._chosen.source.repository.objects)):
             return True
-        head = (await list_journal(copies, first=max(bases).number, with_bases=False)).head
+        head = (await list_journal(copies, first=max(bases).number)).head
         return head is None or await objects.read_size(head.key) is not None
 
     async def _make_choice(self, at: datetime | None, *, gives_up_damage: bool) -> StateChoice:
@@ -338,11 +339,13 @@ class DatabaseRestore:
             if self._wishes.is_rehearsal:
                 await self._ask(database.end_rehearsed_restore)
             else:
+                warnings += await self._claim_place()
                 site = host.make_site(store, host.read_bodies_in(self._stored))
                 run = TakeOver(host, site, options or RebuildOptions(folder="Recovered"), later_mail)
                 run.bodies = host.read_bodies_in(self._offer_all_objects())
                 total = await run.run(await store.journal.read_record(), is_waiting=True)
-            is_verifying = bool(unread_count and options is None and not self._wishes.is_rehearsal)
+            is_unread = unread_count or any(damage.kind == UNAVAILABLE for damage in damages)
+            is_verifying = bool(is_unread and options is None and not self._wishes.is_rehearsal)
             await store.journal.record_unverified(FIRST_OBJECTS if is_verifying else None)
             is_left = bool(await store.journal.list_unmerged_sources()) and not self._wishes.is_rehearsal
         lost, unavailable = await report_damages(damages, self._database, host.reactor)
@@ -372,6 +375,16 @@ class DatabaseRestore:
             contents=await self._ask(database.count_contents),
             is_verifying=is_verifying,
         )
+
+    async def _claim_place(self) -> list[str]:
+        """Take the place over from the former server, if the restored one will copy there. Returns a warning."""
+        await identify_store(self._stored)
+        if self._chosen is not None and self._wishes.is_place_followed:
+            try:
+                await claim_place(self._stored, self._chosen.source.repository.objects)
+            except SoraError as error:
+                return [f"the place cannot be written: {error}. Correct that, and run `sora-admin backup --new-place`"]
+        return []
 
     def _offer_all_objects(self) -> ObjectStore:
         """Return the object store, with the place of the backups behind it for what it lacks."""

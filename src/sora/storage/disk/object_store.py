@@ -402,7 +402,7 @@ def _decode_entry(above: str, name: str) -> tuple[str, str, bool]:
 def _encode_segment(segment: str) -> str:
     if segment in ("", ".", ".."):
         return segment.replace(".", "%2E") or "%"
-    text = quote(segment, safe="")
+    text = quote(segment, safe="", errors="surrogateescape")
     if len(text) > _SEGMENT_MAX:
         raise ObjectStoreUnavailable("a part of the object's key is too long for a file name")
     return text

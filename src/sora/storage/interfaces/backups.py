@@ -26,7 +26,7 @@ class FollowingProgress:
 
     place: str
     position: str | None
-    """The last segment that the place can restore; None after a failure, and while the place lacks a base."""
+    """The last segment that the place can restore; None while the place lacks a base, or catches up."""
     complete_at: datetime | None
     """The place has all changes that were acknowledged before."""
     is_current: bool

@@ -3,12 +3,19 @@
 from collections.abc import AsyncIterator, Iterable, Sequence
 from typing import TYPE_CHECKING, Final, Protocol, runtime_checkable
 
+from sora.core.errors import ObjectStoreUnavailable
 from sora.storage.packs import PackedBody, PackMember
 
 if TYPE_CHECKING:
     from twisted.internet.defer import Deferred
 
 _PAGE_SIZE: Final = 1_000
+
+
+class BucketFull(ObjectStoreUnavailable):
+    """A bucket takes no more objects, because of its quota or its disks."""
+
+    code = "Refused"
 
 
 class ObjectStore(Protocol):

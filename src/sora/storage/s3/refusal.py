@@ -4,6 +4,7 @@ from email.utils import parsedate_to_datetime
 from typing import Final
 
 from sora.core.errors import ObjectStoreUnavailable
+from sora.storage.interfaces.objects import BucketFull
 from sora.storage.s3 import xml
 from sora.web_client import WebAnswer
 
@@ -18,6 +19,8 @@ _PASSING: Final = frozenset((408, 425, 429))
 _PASSING_CODES: Final = frozenset(("RequestTimeout", "IncompleteBody", "OperationAborted"))
 """Temporary errors with status 400 or 409: the request was too slow, or another request was changing the object."""
 _THROTTLED_CODES: Final = frozenset(("ServerBusy", "RequestLimitExceeded", "BandwidthLimitExceeded", "LimitExceeded"))
+_FULL_CODES: Final = frozenset(("QuotaExceeded", "XMinioAdminBucketQuotaExceeded"))
+"""The quota of a bucket in Ceph and in MinIO."""
 _EXPIRED: Final = frozenset(("ExpiredToken", "ExpiredTokenException", "TokenRefreshRequired", "InvalidToken"))
 _RIGHTS: Final = {
     **dict.fromkeys(("put", "begin", "part", "complete"), "s3:PutObject"),
@@ -58,6 +61,10 @@ class S3Refused(ObjectStoreUnavailable):
         return ahead if abs(ahead) >= SKEW_MIN else 0.0
 
 
+class S3Full(S3Refused, BucketFull):
+    """The object store refused the request because it has no room."""
+
+
 class S3Failing(ObjectStoreUnavailable):
     """The object store reports a temporary error. `throttled`: only because it gets too many requests."""
 
@@ -87,7 +94,8 @@ def make_refusal(operation: str, reply: WebAnswer, region: str) -> S3Refused | S
         wait = float(seconds) if seconds.isdecimal() and len(seconds) < 6 else 0.0
         return S3Failing(_to_one_line(text), throttled=throttled or not server, wait=wait)
     advice = _find_advice(operation, reply, code, region)
-    return S3Refused(f"S3 {operation}: {_to_one_line(text)}{f'; {advice}' if advice else ''}", reply)
+    kind = S3Full if reply.status == 507 or code in _FULL_CODES else S3Refused
+    return kind(f"S3 {operation}: {_to_one_line(text)}{f'; {advice}' if advice else ''}", reply)
 
 
 def _find_advice(operation: str, reply: WebAnswer, code: str, region: str) -> str:

@@ -1,16 +1,22 @@
 """`sora-admin mailboxes restore` finds a deleted tree by the name that its user knows."""
 
 import json
+from collections.abc import AsyncIterator
 
 from sora import aio
 from sora.core.rights import RightsEdit, parse_rights
 from sora.mail.mailbox_rules import find_or_create_mailbox
+from sora.mail.recovery import MailRecovery, RestoredPart
 from sora.storage.interfaces.model import Actor, MailboxRow, NewMailbox
 from tests.contract.mail import message, new_message
 from tests.unit.admin.test_cli import USER, CliTestCase
 
 BY = Actor(None, USER, "imap", "s1")
 DAY = 86_400
+
+
+async def collect(parts: AsyncIterator[RestoredPart]) -> list[RestoredPart]:
+    return [part async for part in parts]
 
 
 class DeletedTreeTests(CliTestCase):
@@ -124,6 +130,12 @@ class DeletedTreeTests(CliTestCase):
         self.share("Team")
         self.restore("Plans", "--into", "Team")
         self.assertEqual(self.count_messages(), {"Team": 1})
+
+    def test_deleted_messages_do_not_return_into_a_shared_mailbox_that_has_taken_the_name(self) -> None:
+        self.lose("Plans")
+        self.share("Plans")
+        [part] = self.successResultOf(collect(MailRecovery(self.store).restore(self.account)))
+        self.assertEqual((part.into, part.messages), ("Plans (restored)", 1))
 
     def test_nothing_returns_unless_the_quota_has_room_for_the_whole_tree(self) -> None:
         self.lose("Plans", "Plans/A")

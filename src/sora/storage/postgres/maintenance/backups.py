@@ -27,8 +27,8 @@ SELECT place, position, complete_at,
   FROM backup_progress
 """)
 _TARGET: Final = SqlStatement("""
-SELECT position, least((SELECT min(noted_at) FROM journal_notes), now()), timeline, began_at,
-       (SELECT max(moment) FROM backups WHERE rtrim(place, '/') = %(place)s),
+SELECT position, least((SELECT min(noted_at) FROM journal_notes), now()), timeline,
+       EXISTS (SELECT FROM backups WHERE rtrim(place, '/') = %(place)s),
        (SELECT position FROM backup_progress WHERE place = %(place)s)
   FROM journal_position WHERE position IS NOT NULL
 """)
@@ -38,7 +38,8 @@ INSERT INTO backup_progress AS p (place, position, complete_at, node, problem, l
 VALUES (%(place)s, %(position)s, %(complete_at)s, %(node)s, %(problem)s, %(lacking)s)
     ON CONFLICT (is_single) DO UPDATE
    SET place = excluded.place, node = excluded.node, visited_at = now(), problem = excluded.problem,
-       position = excluded.position,
+       position = CASE WHEN excluded.problem IS NOT NULL AND p.place = excluded.place THEN p.position
+                       ELSE excluded.position END,
        complete_at = coalesce(excluded.complete_at, CASE p.place WHEN excluded.place THEN p.complete_at END),
        lacking = excluded.lacking + CASE p.place WHEN excluded.place THEN p.lacking ELSE 0 END
  WHERE excluded.problem IS NULL OR p.problem IS NOT NULL OR p.node = excluded.node
@@ -57,9 +58,8 @@ class FollowingTarget:
     """That segment has all changes that were acknowledged before."""
     timeline: str
     """The first segment of its timeline."""
-    began_at: datetime
-    backed_up_at: datetime | None
-    """The moment of the last complete backup in the place."""
+    has_backup: bool
+    """Whether the place has got a complete backup."""
     copied_position: str | None
     """`FollowingProgress.position`."""
 
