@@ -82,6 +82,11 @@ def _explain_failure(error: SoraError) -> str:
     return str(error)
 
 
+def _read_page(page: list[tuple[str, int, float]], last: JournalPosition) -> list[tuple[SegmentName, int]]:
+    """Return the segments in a page of a listing up to a position, each with its size."""
+    return [(one, size) for key, size, _ in page if (one := parse_segment_key(key)) and one.position <= last]
+
+
 class BackupFollower(BackgroundWorker):
     """Copies each segment with its bodies, and a base when the place needs one."""
 
@@ -223,9 +228,7 @@ class BackupFollower(BackgroundWorker):
         async for page in iterate_object_pages(
             self._place.source, LOG_PREFIX, after=make_number_prefix(LOG_PREFIX, first.number)
         ):
-            offered = [
-                (one, size) for key, size, _ in page if (one := parse_segment_key(key)) and one.position <= wanted
-            ]
+            offered = await aio.run_in_thread(self._reactor, self._reactor.getThreadPool(), _read_page, page, wanted)
             missing = [one for one, size in offered if await present.find_size(one.key) != size]
             if needs_first and any(one.position == first for one in missing):
                 return False
@@ -237,7 +240,7 @@ class BackupFollower(BackgroundWorker):
                     reached.add(segment.position)
             if wanted in reached:
                 break
-            reached = set(heapq.nlargest(_PREDECESSORS_MAX, reached))
+            reached = set(heapq.nlargest(_PREDECESSORS_MAX, reached, key=lambda position: position.number))
         return wanted in reached
 
     async def _skip_other_numbers(
