@@ -40,6 +40,9 @@ def compute_backoff(attempts: int, base: float, maximum: float) -> float:
 class BackgroundWorker(Service):
     """A service that calls `step` repeatedly. Times are in seconds."""
 
+    has_own_health = False
+    """True for a job whose failures health shows in another way than as a stuck item."""
+
     def __init__(
         self,
         name: str,
@@ -157,7 +160,7 @@ class BackgroundWorker(Service):
         except CancelledError:
             raise
         except Exception as error:
-            if self._failed_rounds + 1 >= _STUCK_FROM:
+            if self._failed_rounds + 1 >= _STUCK_FROM and not self.has_own_health:
                 await self.guard.report(ALL_WORK, error, self._backoff_max)
             raise
         await self.guard.withdraw(ALL_WORK)

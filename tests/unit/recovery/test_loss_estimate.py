@@ -59,7 +59,14 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.assertIn(step or "", estimate.next_step or "")
 
     def test_host_without_a_backup_loses_all_mail(self) -> None:
+        self.assert_estimate("all mail would be lost", step="run `sora-admin backup`")
+        self.settings = ""
         self.assert_estimate("all mail would be lost", step="backup --to")
+
+    def test_new_place_without_a_backup_is_named_beside_the_old_one_on_the_same_disk(self) -> None:
+        self.back_up(DIRECTORY)
+        self.distance = PlaceDistance.SAME_DISK
+        self.assert_estimate(f"{BUCKET} has no backup yet", step="run `sora-admin backup`")
 
     def test_followed_bucket_loses_seconds(self) -> None:
         self.back_up()
@@ -159,6 +166,13 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.settings, self.store.journal.lag = REMOTE_MAIL, 3.0
         self.assert_estimate("its keys would be lost, and the last 3 s of mail", step="backup --to")
         self.store.journal.record = JournalRecord()
+        self.assert_estimate("all mail would be lost", step="run `sora-admin backup`")
+        self.settings = ""
         self.assert_estimate("all mail would be lost", step="backup --to")
+
+    def test_new_place_without_a_backup_is_named_beside_the_old_one_on_the_same_disk(self) -> None:
+        self.back_up(DIRECTORY)
+        self.distance = PlaceDistance.SAME_DISK
+        self.assert_estimate(f"{BUCKET} has no backup yet", step="run `sora-admin backup`")
         self.settings += '[database]\nhosts = ["db.example.org"]'
         self.assert_estimate("no mail would be lost", step="backup --to")

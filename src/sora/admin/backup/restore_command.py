@@ -216,7 +216,8 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
         try:
             choice, failure = await backups.choose_if_any(is_needed=request.at is None and not is_rehearsal)
         except (BackupFailed, ConfigurationInvalid):
-            print_note("without a backup, `restore --at latest` takes the journal in the object store")
+            if request.place is None and request.key_file is None:
+                print_note("without a backup, `restore --at latest` takes the journal in the object store")
             raise
         if uses_defaults and choice is not None and choice.source.backup.files is not None and not has_state(state):
             # Later commands in this directory would use that state directory, even when the host has a configuration.

@@ -56,7 +56,7 @@ def report_restore(
         print_losses(result)
         text += (
             f", with {format_count(result.later_messages, 'message')} from after the backup"
-            if result.later_messages
+            if result.later_messages and result.point is None
             else ""
         )
         _print_outcome(result, text, next_step)
@@ -84,6 +84,6 @@ def _print_outcome(result: "BackupRestoreResult", text: str, next_step: str) -> 
             f"it has {format_count(accounts, 'account')} and {format_count(messages, 'message')}; no body is missing"
         )
     if LATER_CHANGES[0] in result.not_restored:
-        print_text("mail and accounts from after that moment are kept; all other later changes are undone")
+        print_text("of later changes, only new mail and new accounts are kept")
     if result.is_verifying:
         print_text("the running server will read all bodies once, and `sora-admin health --detailed` names any damage")

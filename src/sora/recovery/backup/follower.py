@@ -90,6 +90,8 @@ def _read_page(page: list[tuple[str, int, float]], last: JournalPosition) -> lis
 class BackupFollower(BackgroundWorker):
     """Copies each segment with its bodies, and a base when the place needs one."""
 
+    has_own_health = True
+
     def __init__(self, store: PostgresStore, place: FollowedPlace, *, reactor: Reactor, interval: float) -> None:
         super().__init__("backup", clock=reactor, interval=min(interval, INTERVAL_MAX), backoff_max=_PAUSE_MAX)
         self._store = store

@@ -119,15 +119,17 @@ async def estimate_loss(
         loss = (
             f"the backups would be lost ({where}), and {loss}" if loss else f"all mail would be lost, because {where}"
         )
-        step = "set backup.place to a bucket or a mount of another host, or copy the backups there regularly"
+        step = "set backup.place to a bucket or a mount of another host and restart the server, or copy the backups"
         clauses = [f"warning: {_OPENING}{loss}"]
     else:
         condition = ", provided that its disk survives" * (distances[best] is PlaceDistance.UNKNOWN)
+        if facts.progress is not None and facts.progress.place == best and facts.progress.problem is not None:
+            condition = ", provided that it can still be read"
         loss = loss or f"{_describe_lag(facts.lags[best], now)} with a restore from {best}{condition}"
         step, clauses = None, [f"{_OPENING}{loss}"]
-        if setup.followed_place is not None and setup.followed_place not in facts.lags:
-            step = f"run {format_command('backup')}"
-            clauses.append(f"{setup.followed_place} has no backup yet")
+    if setup.followed_place is not None and setup.followed_place not in facts.lags:
+        step = f"run {format_command('backup')}, because the server copies only to a place that has a backup"
+        clauses += [f"{setup.followed_place} has no backup yet"] * (best is not None)
     troubles = list(_list_troubles(facts, format_command))
     clauses += [text for text, _ in troubles]
     if facts.last is not None and now - facts.last.moment <= BACKUP_AGE_MAX:
@@ -202,7 +204,10 @@ def _find_remedy(place: str, problem: str) -> str:
         return f"run `systemctl edit sora`, add `{setting}` under `[Service]`, and run `systemctl restart sora`"
     if os.strerror(errno.EACCES) in problem:
         return "let the server's account read the secrets of [backup] and own the place, and restart the server"
-    return "correct that; the server then goes on by itself, but needs a restart for other settings or secrets"
+    return (
+        "correct that, and restart the server if its settings or secrets have changed; if the backups are gone for"
+        " good, run `sora-admin backup --new-place`"
+    )
 
 
 def _describe_lag(seconds: float, now: datetime) -> str:

@@ -23,7 +23,7 @@ from sora.recovery.backup.copying import (
 )
 from sora.recovery.backup.inventory import ObjectInventory, find_object_key, read_dump, read_present_objects
 from sora.recovery.database import DatabaseContents, count_contents, find_messages
-from sora.recovery.journal.listing import list_journal
+from sora.recovery.journal.listing import list_bases, list_journal
 from sora.recovery.journal.names import BaseName, SegmentName
 from sora.recovery.journal.replay import JournalDamaged, JournalReader
 from sora.recovery.restore.host import RestoreHost
@@ -71,6 +71,14 @@ def make_copier(host: RestoreHost, salt_key: bytes) -> ObjectCopier:
     return ObjectCopier(salt_key, list(host.configuration.storage.sealing.decode_keys().values()), host.reactor)
 
 
+async def check_mail_directory(host: RestoreHost, chosen: ChosenBackup | None) -> list[str]:
+    """Do as `RestoreHost.check_mail_directory`. A place with a journal also has the bodies after its backup."""
+    source = None if chosen is None else chosen.source
+    return host.check_mail_directory(
+        had_objects=bool(source and source.backup.objects and not await list_bases(source.repository.objects))
+    )
+
+
 def list_reported_damages(reading: ObjectReading) -> list[ContentDamage]:
     """Leave out the missing contents that the server may have deleted before a backup could copy them."""
     return [damage for damage in reading.damages if damage.content.is_required or damage.kind != MISSING]
@@ -106,7 +114,7 @@ class RestoreRun:
 
     async def restore_bodies(self) -> BackupRestoreResult:
         """Read all objects of the backup and after it in the object store, and copy back missing and damaged ones."""
-        emptiness = self._host.check_mail_directory(had_objects=bool(self._source.backup.objects))
+        emptiness = await check_mail_directory(self._host, self._chosen)
         await read_dump(self._repository, self._source.backup, inventory := ObjectInventory())
         warnings = [*self._chosen.warnings, *emptiness, *await self._add_later_objects(inventory)]
         damages = await self._verify_objects(inventory, self._host.open_stored_objects())

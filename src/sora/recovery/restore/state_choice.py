@@ -112,7 +112,9 @@ async def choose_backup(repository: BackupRepository, at: datetime | None, now: 
         return ChosenBackup(ReadableBackup(repository, backup, facts), _explain(later), _explain(others) + misdated)
     if listing.backups and not candidates and not failures:
         first = listing.backups[0].moment
-        raise BackupFailed(f"there is no backup of that time: the first one is of {first:%Y-%m-%d %H:%M:%S %Z}")
+        extent = await describe_copied_journal(repository)
+        text = f"there is no backup of that time: the first one is of {first:%Y-%m-%d %H:%M:%S %Z}"
+        raise BackupFailed(text if extent is None else f"{text} ({extent})")
     if unavailable:
         raise ObjectStoreUnavailable("; ".join(_explain(failures)))
     failures |= {backup.name: backup.reason for backup in listing.unreadable}

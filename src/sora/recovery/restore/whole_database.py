@@ -29,6 +29,7 @@ from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.from_backup import (
     BackupRestoreResult,
     RestoreRun,
+    check_mail_directory,
     list_reported_damages,
     make_copier,
     report_damages,
@@ -102,7 +103,7 @@ class DatabaseRestore:
         A restore that was interrupted after the loading is continued.
         """
         host, chosen, wishes = self._host, self._chosen, self._wishes
-        emptiness = host.check_mail_directory(had_objects=bool(chosen and chosen.source.backup.objects))
+        emptiness = await check_mail_directory(host, chosen)
         await self._open_stores(await host.start_database())
         facts = await self._wait_until_unused()
         loaded = None if wishes.replace or not facts.is_sora else await self._ask(database.read_loaded_moment)
