@@ -47,6 +47,9 @@ _COUNT_CONTENTS: Final = """
 SELECT (SELECT count(*) FROM accounts WHERE id > 0),
        (SELECT coalesce(sum(messages), 0) FROM mailboxes WHERE account_id > 0), (SELECT count(*) FROM bodies)
 """
+_COUNT_UNSAVED: Final = """
+SELECT count(*) FROM messages WHERE save_date > greatest(to_timestamp(%s), (SELECT max(moment) FROM backups))
+"""
 _HAS_CELL: Final = "SELECT to_regclass('own_cell') IS NOT NULL"
 _CELL: Final = "SELECT name FROM own_cell"
 _HISTORY: Final = """
@@ -211,6 +214,11 @@ def count_saved_since(settings: DatabaseSettings, moment: datetime) -> int:
     return int(
         _query(settings, "SELECT count(*) FROM messages WHERE least(save_date, internal_date) > %s", moment)[0][0]
     )
+
+
+def count_unsaved(settings: DatabaseSettings, since: float) -> int:
+    """Return how many messages were stored after a moment and after the last backup. Raises `BackupFailed`."""
+    return int(_query(settings, _COUNT_UNSAVED, since)[0][0])
 
 
 def find_messages(settings: DatabaseSettings, bodies: list[int]) -> list[AffectedMessage]:

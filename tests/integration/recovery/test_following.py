@@ -3,6 +3,7 @@
 import shutil
 from datetime import datetime, timedelta
 from typing import Any
+from unittest import mock
 
 from twisted.internet import reactor
 from twisted.internet.defer import fail
@@ -17,7 +18,8 @@ from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.journal.names import OWNER_KEY
 from sora.recovery.restore import whole_database
 from sora.recovery.restore.from_backup import RestoreRun
-from sora.recovery.restore.state_choice import choose_backup
+from sora.recovery.restore.state_choice import LATEST, choose_backup
+from sora.recovery.restore.take_over import TakeOver
 from sora.recovery.restore.verification import BodyVerifier
 from sora.storage.interfaces.backups import BackupRecord, FollowingProgress
 from sora.storage.seal import SealingKeyMissing
@@ -83,7 +85,7 @@ class LostHostTests(FollowingCase):
         await self.expunge("old")
         await self.follow()
         await self.lose_host()
-        result = await self.restore(is_place_followed=True)
+        result = await self.restore(is_own_place=True)
         self.assertEqual((result.losses, result.contents.messages), ([], 2))
         self.assert_mail("ann inbox staged", "ann inbox uploaded")
         self.assertIn(b"uploaded", await self.objects.get(self.find_key("uploaded")))
@@ -123,6 +125,10 @@ class RestoreFromPlaceTests(FollowingCase):
         await self.deliver("second", is_uploaded=True)
         await self.follow()
         await self.lose_host()
+        patch = self.patch(TakeOver, "run", lambda *_, **__: fail(Temporary("interrupted")))
+        with self.assertRaisesRegex(Temporary, "interrupted"):
+            await self.restore(at=moment)
+        patch.restore()
         self.assertEqual((await self.restore(at=moment)).losses, [])
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second")
 
@@ -158,7 +164,7 @@ class RestoreFromPlaceTests(FollowingCase):
 
         self.patch(whole_database, "is_writer_alive", is_alive)
         with self.assertRaisesRegex(BackupFailed, "another server still copies"):
-            await self.restore(is_place_followed=True)
+            await self.restore(is_own_place=True)
 
     async def test_bodies_from_after_the_backup_are_copied_back(self) -> None:
         await self.deliver("later", is_uploaded=True)
@@ -186,6 +192,41 @@ class RestoreFromPlaceTests(FollowingCase):
         self.sql("UPDATE stuck_items SET due_at = now()")
         await job.step()
         self.assertEqual(await self.store.stuck_items.summarize(), [])
+
+
+class FormerHostTests(FollowingCase):
+    """A successor has taken the place over, and has got the message `there`. The former host is back."""
+
+    async def fill_installation(self) -> None:
+        await super().fill_installation()
+        await self.follow()
+        former, objects = self.name, self.directory / "objects"
+        shutil.copytree(objects, self.directory / "former")
+        await self.lose_host()
+        await self.restore(is_own_place=True)
+        await self.deliver("there")
+        await self.follow()
+        await self.store.stop()
+        shutil.rmtree(objects)
+        (self.directory / "former").rename(objects)
+        await self.use_database(former)
+
+    async def restore(self, **wishes: Any) -> Any:
+        with mock.patch.object(whole_database, "is_writer_alive", mock.AsyncMock(return_value=False)):
+            return await super().restore(**wishes)
+
+    async def test_restore_brings_in_the_state_of_the_successor_and_takes_the_place_back(self) -> None:
+        with self.assertRaisesRegex(BackupFailed, "have different mail"):
+            await self.restore(replace=True, is_own_place=True, at=LATEST)
+        await self.restore(replace=True, is_own_place=True)
+        self.assert_mail("ann inbox old", "ann inbox there")
+        await self.follow()
+        self.assertTrue((await self.read_progress()).is_current)
+
+    async def test_restore_is_refused_while_the_former_host_has_mail_of_its_own(self) -> None:
+        await self.deliver("here")
+        with self.assertRaisesRegex(BackupFailed, r"never got \(1\)"):
+            await self.restore(replace=True, is_own_place=True)
 
 
 class FollowerTests(FollowingCase):
@@ -280,7 +321,7 @@ class FollowerTests(FollowingCase):
             await self.deliver(subject)
             await self.follow()
         await self.lose_host()
-        await self.restore(at=backup + timedelta(microseconds=1), with_later_mail=False, is_place_followed=True)
+        await self.restore(at=backup + timedelta(microseconds=1), with_later_mail=False, is_own_place=True)
         await self.deliver("new")
         await self.follow()
         await self.follow()
@@ -289,16 +330,29 @@ class FollowerTests(FollowingCase):
         self.assert_mail("ann inbox old", "ann inbox new")
 
     async def test_former_host_neither_copies_nor_backs_up_until_it_takes_the_place_back(self) -> None:
-        await self.follow()
-        await claim_place(self.open_directory("successor"), self.copies)
+        await self.follow(job := self.make_follower())
+        await self.copies.put(f"journal/log/000000000/500-{'a' * 12}_start_1", b"")
+        await claim_place(await self.open_store(self.create_database()), self.open_directory("successor"), self.copies)
         await self.deliver("stale")
-        with self.assertRaisesRegex(Temporary, "has taken it over"):
+        with self.assertRaisesRegex(Temporary, "has taken this place over"):
             await self.follow()
-        with self.assertRaisesRegex(BackupFailed, "has taken it over"):
+        with self.assertRaisesRegex(BackupFailed, "has taken this place over"):
             await self.back_up()
-        await claim_place(self.stored, self.copies)
-        await self.follow()
-        self.assertTrue((await self.read_progress()).is_current)
+        await claim_place(self.store, self.stored, self.copies)
+        await self.deliver("later")
+        await self.follow(job)
+        await self.lose_host()
+        await self.restore()
+        self.assert_mail("ann inbox old", "ann inbox stale", "ann inbox later")
+
+    async def test_server_stops_copying_when_its_clone_has_written_to_the_place(self) -> None:
+        await self.follow(job := self.make_follower())
+        number = (await self.list_copies()).head.position.number + 1
+        await self.copies.put(f"journal/log/000000000/{number:03}-{'f' * 12}_start_1", b"")
+        for subject in ("same number", "higher number"):
+            await self.deliver(subject)
+            with self.assertRaisesRegex(Temporary, "has written there"):
+                await self.follow(job)
 
     async def test_server_that_has_lost_its_object_store_stays_the_owner(self) -> None:
         await self.follow()
@@ -310,11 +364,15 @@ class FollowerTests(FollowingCase):
         await self.follow(job := self.make_follower())
         await self.deliver("later", is_uploaded=True)
         get, key = self.stored.get, self.find_key("later")
-        self.patch(self.stored, "get", lambda one: fail(ObjectStoreUnavailable()) if one == key else get(one))
+        patch = self.patch(self.stored, "get", lambda one: fail(ObjectStoreUnavailable()) if one == key else get(one))
         with self.assertRaises(Temporary):
             await self.follow(job)
         await self.follow(job)
         self.assertEqual(((progress := await self.read_progress()).lacking, progress.is_current), (1, True))
+        patch.restore()
+        job._next_survey = 0.0
+        await job.step()
+        self.assertIn(b"later", await self.copies.get(key))
 
     async def test_place_that_has_lost_its_backups_is_a_problem(self) -> None:
         await self.follow(job := self.make_follower())

@@ -66,7 +66,8 @@ class LossEstimateTests(unittest.SynchronousTestCase):
     def test_new_place_without_a_backup_is_named_beside_the_old_one_on_the_same_disk(self) -> None:
         self.back_up(DIRECTORY)
         self.distance = PlaceDistance.SAME_DISK
-        self.assert_estimate(f"{BUCKET} has no backup yet", step="run `sora-admin backup`")
+        self.assertIn(f"{BUCKET} has no backup yet", self.estimate().sentence)
+        self.assertIn("run `sora-admin backup`", self.estimate().next_step)
 
     def test_followed_bucket_loses_seconds(self) -> None:
         self.back_up()
@@ -134,7 +135,7 @@ class LossEstimateTests(unittest.SynchronousTestCase):
     def test_bodies_that_were_not_copied_need_attention(self) -> None:
         self.back_up()
         self.follow(lacking=2)
-        self.assert_estimate("could not be copied (2)", needs_attention=True, step="sora-admin check")
+        self.assert_estimate("could not be copied (2)", needs_attention=True, step="copies them")
 
     def test_old_backup_needs_attention_although_the_place_follows(self) -> None:
         self.back_up(hours_ago=49)
@@ -166,13 +167,6 @@ class LossEstimateTests(unittest.SynchronousTestCase):
         self.settings, self.store.journal.lag = REMOTE_MAIL, 3.0
         self.assert_estimate("its keys would be lost, and the last 3 s of mail", step="backup --to")
         self.store.journal.record = JournalRecord()
-        self.assert_estimate("all mail would be lost", step="run `sora-admin backup`")
-        self.settings = ""
         self.assert_estimate("all mail would be lost", step="backup --to")
-
-    def test_new_place_without_a_backup_is_named_beside_the_old_one_on_the_same_disk(self) -> None:
-        self.back_up(DIRECTORY)
-        self.distance = PlaceDistance.SAME_DISK
-        self.assert_estimate(f"{BUCKET} has no backup yet", step="run `sora-admin backup`")
         self.settings += '[database]\nhosts = ["db.example.org"]'
         self.assert_estimate("no mail would be lost", step="backup --to")

@@ -104,7 +104,6 @@ async def _make_backup(
     from sora.app.wiring.backups import BUCKET_SCHEME
     from sora.app.wiring.storage import open_for_administration
     from sora.recovery.backup.create import VERIFY_DAYS, BackupRun, BackupSource, run_alone
-    from sora.recovery.backup.ownership import claim_place
     from sora.recovery.database import pin_primary, read_history
     from sora.recovery.errors import BackupFailed
     from sora.recovery.restore.from_backup import report_damages
@@ -144,8 +143,8 @@ async def _make_backup(
         repository.confirm_lease = confirm_lease
         try:
             await repository.open(create=True)
-            if new_place and source.is_followed:
-                await claim_place(objects, repository.objects)
+            if new_place:
+                await run.take_place_back(storage.store)
             outcome = await run.run()
         except (StorageFull, BucketFull):
             raise StorageFull(

@@ -230,7 +230,7 @@ def _restore_everything(request: RestoreRequest, *, replace: bool, is_rehearsal:
             replace=replace,
             with_later_mail=request.with_later_mail,
             is_rehearsal=is_rehearsal,
-            is_place_followed=backups.is_followed(configuration),
+            is_own_place=backups.is_own_place(configuration),
         )
         try:
             result = await DatabaseRestore(backups.make_host(), choice, wishes).restore_everything()
@@ -300,7 +300,7 @@ def _restore_host(request: RestoreRequest, *, replace: bool, asks: bool) -> None
             replace=replace,
             may_survive=True,
             with_later_mail=request.with_later_mail,
-            is_place_followed=backups.is_followed(configuration),
+            is_own_place=backups.is_own_place(configuration),
         )
         result = await DatabaseRestore(backups.make_host(configuration), choice, wishes).restore_everything()
         await prepare_nightly_backups(configuration, backups.reactor, backups.closers)

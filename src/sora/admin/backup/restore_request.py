@@ -1,5 +1,6 @@
 """What all kinds of `sora-admin restore` share: their options, and the opened place of the backups."""
 
+import os
 from collections.abc import Awaitable, Callable
 from datetime import datetime
 from pathlib import Path
@@ -50,12 +51,12 @@ class OpenBackups:
                 raise
             raise BackupFailed(f"{error}; there are backups in {nearby}: name that with --from") from None
 
-    def is_followed(self, configuration: "Configuration") -> bool:
-        """Return whether a server with a configuration would copy its journal to this place."""
-        from sora.app.wiring.backups import normalize_place
-
-        followed = configuration.followed_place
-        return followed is not None and (self.place is None or normalize_place(self.place) == followed)
+    def is_own_place(self, configuration: "Configuration") -> bool:
+        """Return whether this is the place that a configuration names for its own backups."""
+        if (own := configuration.backup.place) is None or self.place is None:
+            return own is not None
+        places = (choose_place(configuration, one, "--from") for one in (own, self.place))
+        return len({os.path.realpath(one) if one.startswith("/") else one for one in places}) == 1
 
     async def choose(self) -> "ChosenBackup":
         from sora.recovery.restore.state_choice import LATEST, choose_backup

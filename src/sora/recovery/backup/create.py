@@ -30,7 +30,7 @@ from sora.recovery.backup.database_dump import DumpReader
 from sora.recovery.backup.expiry import BackupExpiry, ExpiryRun
 from sora.recovery.backup.inventory import DumpFacts, ObjectInventory, read_dump
 from sora.recovery.backup.journal_check import JournalCheck
-from sora.recovery.backup.ownership import check_owner
+from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place, identify_store
 from sora.recovery.backup.repository import Backup, BackupListing, BackupRepository, ListingCursor, read_chunk
 from sora.recovery.database import read_facts, read_history
 from sora.recovery.errors import BackupFailed
@@ -38,6 +38,7 @@ from sora.storage.held_lease import hold_lease
 from sora.storage.interfaces.leases import LeaseLost, LeaseStore
 from sora.storage.interfaces.objects import BucketFull, ObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.store import PostgresStore
 
 T = TypeVar("T")
 
@@ -140,6 +141,15 @@ class BackupRun:
             outcome.deleted += expired.backups
             outcome.warnings += expired.warnings
         return outcome
+
+    async def take_place_back(self, store: PostgresStore) -> None:
+        """Become the owner of the place, if another server of this database is. Raises `BackupFailed`."""
+        await self._check_database(await self._repository.list_backups())
+        try:
+            await check_owner(self._source.objects, self._repository.objects)
+        except PlaceTaken:
+            await identify_store(self._source.objects, anew=True)
+            await claim_place(store, self._source.objects, self._repository.objects)
 
     async def _expire_backups(self, keep: float, made: Backup | None, known: list[Backup]) -> BackupExpiry:
         now = made.moment if made else (await self._run(read_facts, self._source.database)).now

@@ -20,7 +20,7 @@ from sora.aio import Reactor
 from sora.core.errors import Busy, SoraError, StorageFull, Temporary
 from sora.jobs.worker import BackgroundWorker
 from sora.recovery.backup.copying import ObjectCopier
-from sora.recovery.backup.journal_copy import JournalCopy
+from sora.recovery.backup.journal_copy import CopyTroubles, JournalCopy
 from sora.recovery.backup.ownership import confirm_owner
 from sora.recovery.backup.repository import Backup, BackupRepository, ListingCursor
 from sora.recovery.errors import BackupFailed
@@ -33,7 +33,6 @@ from sora.recovery.journal.names import (
     JournalPosition,
     SegmentName,
     make_number_prefix,
-    parse_number,
     parse_segment_key,
 )
 from sora.recovery.journal.replay import JournalDamaged
@@ -104,7 +103,7 @@ class BackupFollower(BackgroundWorker):
         """The backups of this database that the place had at the last survey."""
         self._base: Deferred[None] | None = None
         self._damaged_keys: set[str] = set()
-        self._unreadable_keys: set[str] = set()
+        self._troubles = CopyTroubles()
 
     async def step(self) -> bool:
         """Run one round, and record how it has ended."""
@@ -139,16 +138,19 @@ class BackupFollower(BackgroundWorker):
             if lease is None:
                 return
             copy = await self._make_copy(repository)
-            if is_survey or now >= self._next_sign_of_life:
-                await confirm_owner(place.source, repository.objects)
+            first = None if is_survey else JournalPosition.parse(target.copied_position or "").number
+            await confirm_owner(self._store, place.source, repository.objects, first=first)
             showing = aio.start(self._show_long_round(repository.objects))
             try:
                 is_whole = is_current or await self._copy_journal(copy, repository.objects, target, is_survey=is_survey)
             finally:
                 showing.cancel()
             reached = target if is_whole else None
-            await self._store.backups.record_round(place.name, place.node, reached=reached, lacking=copy.lacking_count)
+            count = self._troubles.lacking_count
+            await self._store.backups.record_round(place.name, place.node, reached=reached, lacking=count)
+            self._troubles.lacking_count -= count
             if is_survey:
+                await copy.retry_unreadable()
                 self._next_survey = now + _SURVEY_INTERVAL
             if now >= self._next_sign_of_life:
                 await give_sign_of_life(repository.objects, self._period)
@@ -179,9 +181,7 @@ class BackupFollower(BackgroundWorker):
 
     async def _make_copy(self, repository: BackupRepository) -> JournalCopy:
         copier = ObjectCopier(await self._store.accounts.read_salt_key(), self._place.sealing_keys, self._reactor)
-        return JournalCopy(
-            self._place.source, repository, copier, self._store.checks, self._reactor, self._unreadable_keys
-        )
+        return JournalCopy(self._place.source, repository, copier, self._store.checks, self._reactor, self._troubles)
 
     async def _copy_journal(
         self, copy: JournalCopy, copies: ObjectStore, target: FollowingTarget, *, is_survey: bool
@@ -195,10 +195,6 @@ class BackupFollower(BackgroundWorker):
                 self.wake()
             return is_whole
         present, offered = await list_bases(copies), await list_bases(self._place.source)
-        if await self._skip_other_numbers(
-            copies, present.keys() - offered.keys(), max(start, min(offered, default=start)), wanted
-        ):
-            return False
         own = [base for position, base in sorted(offered.items()) if start <= position <= wanted]
         common = max((position for position in present if position in offered and position <= wanted), default=None)
         is_whole = common is not None and await self._copy_segments(copy, copies, common, wanted)
@@ -209,7 +205,7 @@ class BackupFollower(BackgroundWorker):
             return is_copied and await self._copy_segments(copy, copies, newest.position, wanted)
         if self._base is None and newest.moment >= max(base.moment for base in present.values()) + _BASE_AGE_MIN:
             # A large base takes long, and the segments must not wait for one that only shortens a restore.
-            self._base = aio.start(self._copy_further_base(attrs.evolve(copy), newest))
+            self._base = aio.start(self._copy_further_base(copy, newest))
             self._base.addBoth(self._finish_base)
         return True
 
@@ -244,25 +240,6 @@ class BackupFollower(BackgroundWorker):
                 break
             reached = set(heapq.nlargest(_PREDECESSORS_MAX, reached, key=lambda position: position.number))
         return wanted in reached
-
-    async def _skip_other_numbers(
-        self, copies: ObjectStore, bases: set[JournalPosition], lowest: JournalPosition, wanted: JournalPosition
-    ) -> bool:
-        """Return True if this database must first begin a timeline after the journal that a former owner has left.
-
-        Only the place has the `bases`. Those below `lowest` may be this database's own.
-        """
-        numbers = [base.number for base in bases if base >= lowest]
-        async for page in iterate_object_pages(
-            copies, LOG_PREFIX, after=make_number_prefix(LOG_PREFIX, wanted.number + 1)
-        ):
-            key = page[-1][0]
-            # Another node may have copied later segments meanwhile.
-            if (number := parse_number(key)) is not None and await self._place.source.read_size(key) is None:
-                numbers.append(number)
-        if numbers:
-            await self._store.journal.skip_numbers(max(numbers))
-        return bool(numbers)
 
     async def _copy_entries(self, copy: JournalCopy, names: list[Name]) -> list[Name]:
         """Copy those of some bases or segments that are not damaged, and return them."""

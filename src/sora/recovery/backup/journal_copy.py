@@ -29,6 +29,16 @@ _COPIES_AT_ONCE: Final = 8
 
 
 @attrs.define
+class CopyTroubles:
+    """What one process could not copy."""
+
+    unreadable: dict[str, NeededObject] = attrs.Factory(dict)
+    """Each of these objects fails only one round, so that it holds up no later mail."""
+    lacking_count: int = 0
+    """Bodies that the database needs, and that are missing, damaged or unreadable, as far as that is not recorded."""
+
+
+@attrs.define
 class JournalCopy:
     """Methods raise `JournalDamaged` for an object of the source, and the errors of all three stores."""
 
@@ -38,10 +48,16 @@ class JournalCopy:
     _copier: ObjectCopier
     _checks: CheckStore
     _reactor: Reactor
-    _unreadable_keys: set[str]
-    """The objects that have failed a round. They get only one more attempt, so that they hold up no later mail."""
-    lacking_count: int = 0
-    """The bodies that the database needs, and that are missing, damaged or unreadable in the source."""
+    _troubles: CopyTroubles
+
+    async def retry_unreadable(self) -> None:
+        """Copy those of the unreadable objects that can be read now."""
+        for key, needed in list(self._troubles.unreadable.items()):
+            reading = await self._copier.read_object(self._source, needed)
+            if reading.is_right:
+                await self._repository.objects.put(key, reading.data or b"")
+            if not reading.is_unavailable:
+                del self._troubles.unreadable[key]
 
     async def copy_entries(self, keys: Sequence[str]) -> None:
         """Copy a base or some segments, with the objects that they name."""
@@ -90,12 +106,12 @@ class JournalCopy:
         if await target.read_size(needed.key) is not None:
             return
         reading = await self._copier.copy_object(needed, self._source, target, is_new=True)
-        if reading.is_unavailable and needed.key not in self._unreadable_keys:
-            self._unreadable_keys.add(needed.key)
+        if reading.is_unavailable and needed.key not in self._troubles.unreadable:
+            self._troubles.unreadable[needed.key] = needed
             raise ObjectStoreUnavailable(str(reading.damages[0]))
         if reading.damages and reading.data is not None:
             await self._repository.add_doubts([target.find_file(needed.key)])
         # An object is deleted only after a later segment has recorded that nothing needs it.
         missing = [damage.content.key for damage in reading.losses if damage.kind in (MISSING, UNAVAILABLE)]
         still_needed = await self._checks.find_known_keys(missing) if missing else set()
-        self.lacking_count += len(reading.losses) - len(missing) + len(still_needed)
+        self._troubles.lacking_count += len(reading.losses) - len(missing) + len(still_needed)

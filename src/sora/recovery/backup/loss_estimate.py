@@ -125,6 +125,8 @@ async def estimate_loss(
         condition = ", provided that its disk survives" * (distances[best] is PlaceDistance.UNKNOWN)
         if facts.progress is not None and facts.progress.place == best and facts.progress.problem is not None:
             condition = ", provided that it can still be read"
+        if facts.progress is not None and facts.progress.lacking:
+            condition += ", apart from some bodies"
         loss = loss or f"{_describe_lag(facts.lags[best], now)} with a restore from {best}{condition}"
         step, clauses = None, [f"{_OPENING}{loss}"]
     if setup.followed_place is not None and setup.followed_place not in facts.lags:
@@ -187,7 +189,7 @@ def _list_troubles(facts: _BackupFacts, format_command: Callable[[str], str]) ->
         yield f"{place} is {lag:,.0f} s behind, because {reason}", step
     if progress is not None and progress.lacking:
         text = f"bodies that are missing or damaged on the server could not be copied ({progress.lacking:,})"
-        yield text, f"{format_command('check')} names their messages"
+        yield text, f"{format_command('backup')} copies them, or names their messages"
     if last is not None and facts.now - last.moment > BACKUP_AGE_MAX:
         text = f"the last backup is of {_format_moment(last.moment)}, so the host's files in it are old"
         yield (

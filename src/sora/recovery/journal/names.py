@@ -4,8 +4,8 @@
     journal/bases/NUMBER-TOKEN_MOMENT        a base, which the segments after that position continue
     journal/parts/NUMBER-RANDOM              further rows of a large segment or base, which names its parts
     journal/keys/ID-WRAPPER                  the key of the secret rows, encrypted with a key of the operator
-    journal/alive                            the writer's sign of life; the only object that is overwritten
-    journal/owner                            the id by which a place of backups knows this object store
+    journal/alive                            the writer's sign of life; it is overwritten
+    journal/owner                            the claim to a place of backups (`backup/ownership.py`)
 
 Numbers rise across all timelines. Each has a slash before its last three digits, so that directories stay small.
 Moments are milliseconds since 1970. They serve only to choose a point by `--at`, and to let old points expire.

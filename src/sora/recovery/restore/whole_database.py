@@ -15,16 +15,17 @@ import attrs
 import psycopg2
 
 from sora import aio
-from sora.core.errors import SoraError
+from sora.core.errors import Corrupt, SoraError
 from sora.recovery import database
 from sora.recovery.backup.copying import MISSING, UNAVAILABLE, ContentDamage, ListedObject, compare_listings
 from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
-from sora.recovery.backup.ownership import claim_place, identify_store
+from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place, identify_store
 from sora.recovery.database import DatabaseFacts, pin_primary
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
 from sora.recovery.journal.fence import JournalFence, JournalMissing, is_writer_alive
 from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
+from sora.recovery.journal.replay import JournalReader
 from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.from_backup import (
     BackupRestoreResult,
@@ -49,6 +50,7 @@ from sora.storage.interfaces.account_parts import SECRETS
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.overlay import OverlayObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
+from sora.storage.postgres.store import PostgresStore
 
 T = TypeVar("T")
 _UNUSED_CHECKS: Final = 20
@@ -56,6 +58,11 @@ _UNUSED_INTERVAL: Final = 0.1
 _NO_SECRETS: Final = (
     "nobody has a password, because the key of the journal's secrets is missing. A backup of this database has it, and"
     " so does the object store, if this host has the former `backup.key` or sealing key"
+)
+_TWO_HISTORIES: Final = (
+    "another server has taken the place of the backups over, so the place and this object store have different mail."
+    " `restore --replace` without --at takes that of the place; if this database is lost, add --without-later-mail."
+    " To go on from this object store instead, unset backup.place for the restore"
 )
 _CELL_STEPS: Final = "run `sora-admin cells sync` and `sora-admin import-s3` before you start its nodes"
 
@@ -72,8 +79,8 @@ class RestoreWishes:
     """Whether such a database otherwise stays, if it is the one that was backed up."""
     with_later_mail: bool = True
     is_rehearsal: bool = False
-    is_place_followed: bool = False
-    """Whether the restored server will copy its journal to the place of the backup."""
+    is_own_place: bool = False
+    """Whether the restored server will use the place of the backup for its own backups."""
 
 
 class DatabaseRestore:
@@ -119,16 +126,21 @@ class DatabaseRestore:
         await self._check_target(facts, is_loaded=loaded is not None)
         objects = host.read_bodies_in(self._stored)
         is_original = bool(chosen and facts.accounts and await self._is_original(chosen.source))
+        is_returning = False
         if not wishes.is_rehearsal:
             await require_no_writer(host, objects)
             await self._require_no_follower(objects)
+            is_returning = loaded is None and await self._is_returning(objects, facts)
             if facts.is_sora and loaded is None and (wishes.at == LATEST or not facts.accounts):
                 await self._complete_journal()
         is_replacing = bool(facts.accounts) and loaded is None
-        source = await self._choose_source(objects, is_replacing=is_replacing, is_original=is_original)
+        source = await self._choose_source(
+            objects, is_replacing=is_replacing or is_returning, is_original=is_original and not is_returning
+        )
         if loaded is not None and loaded != source.moment and chosen is not None and loaded == chosen.source.moment:
             source = chosen.source
-        if loaded not in (None, source.moment):
+        latest = None if is_original and loaded is None else await self._find_later_copy(source, objects)
+        if loaded not in (None, source.moment, latest and latest.moment):
             raise BackupFailed(
                 "another restore of this database is not finished: repeat that command, or add --replace"
             )
@@ -138,13 +150,12 @@ class DatabaseRestore:
             raise BackupFailed("; ".join([*chosen.skipped, step]))
         # On a new host, an empty directory is no surprise.
         warnings = emptiness if facts.accounts else []
-        if loaded is None:
-            latest = None if is_original else await self._find_later_copy(source, objects)
+        if loaded != source.moment:
             if latest is not None:
                 # The later mail can be merged only from the object store, so the latest state goes there first.
-                first, saving = await self._replace_database(latest, has_accounts=bool(facts.accounts))
+                first, saving = (latest, []) if loaded else await self._replace_database(latest, is_replacing)
                 warnings += [*saving, *(await self._finish(first, LaterMail.POSTPONED)).warnings]
-            source, saving = await self._replace_database(source, has_accounts=bool(facts.accounts or latest))
+            source, saving = await self._replace_database(source, is_replacing or latest is not None)
             warnings += saving
         later_mail = LaterMail.POSTPONED if advice else LaterMail.EXPECTED
         result = await self._finish(source, later_mail if wishes.with_later_mail else LaterMail.DECLINED)
@@ -159,7 +170,7 @@ class DatabaseRestore:
             return None
         return await (await self._make_choice(None, gives_up_damage=False)).open_copied_point(after=source)
 
-    async def _replace_database(self, source: SavedState, *, has_accounts: bool) -> tuple[SavedState, list[str]]:
+    async def _replace_database(self, source: SavedState, has_accounts: bool) -> tuple[SavedState, list[str]]:
         """Load a state. Returns the one that was loaded, and a warning if the former database could not be saved."""
         is_rehearsal = self._wishes.is_rehearsal
         warnings = await self._save_replaced_database(source) if has_accounts and not is_rehearsal else []
@@ -227,7 +238,7 @@ class DatabaseRestore:
     async def _require_no_follower(self, objects: ObjectStore) -> None:
         """Raise `BackupFailed` if the server of the backups still runs with another object store, as before a move."""
         host, chosen = self._host, self._chosen
-        if chosen is None or not self._wishes.is_place_followed or await self._has_copied_journal(objects):
+        if chosen is None or not self._wishes.is_own_place or await self._has_copied_journal(objects):
             return
 
         def tell(seconds: float) -> None:
@@ -238,6 +249,35 @@ class DatabaseRestore:
                 "another server still copies its mail to this place, and what it takes from now on would be missing"
                 " here. Stop it first. For a test, use `--rehearse`, or a configuration with another backup.place"
             )
+
+    async def _is_returning(self, objects: ObjectStore, facts: DatabaseFacts) -> bool:
+        """Return whether this host had the database before the server that owns the place now.
+
+        Raises `BackupFailed` unless it is clear that the place's state is wanted, and that no mail is dropped for it.
+        """
+        if self._chosen is None or not self._wishes.is_own_place:
+            return False
+        copies, wishes = self._chosen.source.repository.objects, self._wishes
+        with suppress(PlaceTaken):
+            await check_owner(self._stored, copies)
+            return False
+        if (head := (own := await list_journal(objects)).head) is None:
+            return False
+        with suppress(Corrupt):
+            if (await JournalReader(objects, self._host.reactor).read_entry(head.key))[
+                0
+            ].database != self._chosen.source.database:
+                return False
+        if wishes.at is not None or not wishes.replace or (wishes.with_later_mail and not facts.accounts):
+            raise BackupFailed(_TWO_HISTORIES)
+        copied = (await list_journal(copies, first=min(own.segments).number)).segments
+        parted = max((one.moment for one in own.segments.values() if one.position in copied), default=0.0)
+        if wishes.with_later_mail and (unsaved := await self._ask(database.count_unsaved, parted)):
+            raise BackupFailed(
+                f"this database has messages that the other server never got ({unsaved:,}). Export them"
+                " with `sora-admin export-maildir`, and repeat the command with --without-later-mail"
+            )
+        return True
 
     async def _has_copied_journal(self, objects: ObjectStore) -> bool:
         """Return whether the object store has all of the journal that the place has."""
@@ -340,7 +380,7 @@ class DatabaseRestore:
             if self._wishes.is_rehearsal:
                 await self._ask(database.end_rehearsed_restore)
             else:
-                warnings += await self._claim_place()
+                warnings += await self._claim_place(store)
                 site = host.make_site(store, host.read_bodies_in(self._stored))
                 run = TakeOver(host, site, options or RebuildOptions(folder="Recovered"), later_mail)
                 run.bodies = host.read_bodies_in(self._offer_all_objects())
@@ -377,14 +417,15 @@ class DatabaseRestore:
             is_verifying=is_verifying,
         )
 
-    async def _claim_place(self) -> list[str]:
-        """Take the place over from the former server, if the restored one will copy there. Returns a warning."""
+    async def _claim_place(self, store: PostgresStore) -> list[str]:
+        """Take the place over from the former server, if the restored one will use it. Returns a warning."""
         await identify_store(self._stored)
-        if self._chosen is not None and self._wishes.is_place_followed:
-            try:
-                await claim_place(self._stored, self._chosen.source.repository.objects)
-            except SoraError as error:
-                return [f"the place cannot be written: {error}. Correct that, and run `sora-admin backup --new-place`"]
+        if self._chosen is None or not self._wishes.is_own_place:
+            return []
+        try:
+            await claim_place(store, self._stored, self._chosen.source.repository.objects)
+        except SoraError as error:
+            return [f"the place cannot be written: {error}. Correct that, and run `sora-admin backup --new-place`"]
         return []
 
     def _offer_all_objects(self) -> ObjectStore:

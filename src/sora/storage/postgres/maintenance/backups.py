@@ -71,6 +71,10 @@ class PostgresBackups(SqlStore):
     async def read_progress(self) -> FollowingProgress | None:
         return next((FollowingProgress(*row) for row in await self._database.fetch(_PROGRESS)), None)
 
+    async def forget_progress(self) -> None:
+        """Let the next round of copying compare the journals from their bases."""
+        await self._database.change("UPDATE backup_progress SET position = NULL", mailboxes=())
+
     async def read_target(self, place: str) -> FollowingTarget | None:
         """Return what a place should have; None if the journal has no segment."""
         rows = await self._database.fetch(_TARGET, {"place": clean_text(place)})

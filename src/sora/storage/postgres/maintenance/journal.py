@@ -111,7 +111,9 @@ UPDATE journal_watch SET base_timeline = %(timeline)s, base_at = now(), base_siz
  WHERE (SELECT timeline FROM journal_position) = %(timeline)s
 """
 _SKIP_NUMBERS: Final = """
-UPDATE journal_position SET number = greatest(number, %(number)s); INSERT INTO journal_notes (relation) VALUES ('*')
+INSERT INTO journal_position DEFAULT VALUES ON CONFLICT DO NOTHING;
+UPDATE journal_position SET number = greatest(number, %(number)s);
+INSERT INTO journal_notes (relation) VALUES ('*')
 """
 _ADD_BARRIER: Final = "INSERT INTO journal_notes (relation) SELECT %(name)s WHERE EXISTS (SELECT FROM journal_notes)"
 _HAS_BARRIER: Final = SqlStatement("SELECT EXISTS (SELECT FROM journal_notes WHERE relation IN (%(name)s, '*'))")
