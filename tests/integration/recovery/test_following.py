@@ -16,7 +16,7 @@ from sora.recovery.errors import BackupFailed
 from sora.recovery.journal import content
 from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.journal.names import OWNER_KEY
-from sora.recovery.restore import whole_database
+from sora.recovery.restore import place_handover
 from sora.recovery.restore.from_backup import RestoreRun
 from sora.recovery.restore.state_choice import LATEST, choose_backup
 from sora.recovery.restore.take_over import TakeOver
@@ -155,6 +155,15 @@ class RestoreFromPlaceTests(FollowingCase):
         self.assertEqual((await self.restore()).losses, [])
         self.assert_mail("ann inbox old", "ann inbox first", "ann inbox second")
 
+    async def test_object_store_that_is_an_older_copy_gets_the_later_state_from_the_place(self) -> None:
+        await self.follow()
+        await self.deliver("later")
+        await self.follow()
+        await self.stored.delete([(await self.list_journal()).head.key])
+        await self.lose_database()
+        await self.restore(is_own_place=True)
+        self.assert_mail("ann inbox old", "ann inbox later")
+
     async def test_restore_on_another_host_is_refused_while_the_server_still_follows(self) -> None:
         await self.follow()
         await self.lose_host()
@@ -162,7 +171,7 @@ class RestoreFromPlaceTests(FollowingCase):
         async def is_alive(objects: Any, *_: Any) -> bool:
             return await objects.get("journal/alive") is not None
 
-        self.patch(whole_database, "is_writer_alive", is_alive)
+        self.patch(place_handover, "is_writer_alive", is_alive)
         with self.assertRaisesRegex(BackupFailed, "another server still copies"):
             await self.restore(is_own_place=True)
 
@@ -212,7 +221,7 @@ class FormerHostTests(FollowingCase):
         await self.use_database(former)
 
     async def restore(self, **wishes: Any) -> Any:
-        with mock.patch.object(whole_database, "is_writer_alive", mock.AsyncMock(return_value=False)):
+        with mock.patch.object(place_handover, "is_writer_alive", mock.AsyncMock(return_value=False)):
             return await super().restore(**wishes)
 
     async def test_restore_brings_in_the_state_of_the_successor_and_takes_the_place_back(self) -> None:

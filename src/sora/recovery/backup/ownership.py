@@ -22,7 +22,8 @@ from sora.storage.postgres.store import PostgresStore
 class PlaceTaken(BackupFailed):
     """A place of backups has another owner."""
 
-    def __init__(self) -> None:
+    def __init__(self, *, has_same_token: bool) -> None:
+        self.has_same_token = has_same_token
         super().__init__(
             "another server has taken this place over, or has written there. If that one is the real server now, stop"
             " this one. Otherwise see that it is stopped or has another place, and run `sora-admin backup --new-place`"
@@ -73,13 +74,13 @@ async def check_owner(stored: ObjectStore, copies: ObjectStore, *, first: int | 
     if (claim := await _read_claim(copies)) is None or (own := await _read_claim(stored)) is None:
         return False
     if own[1] != claim[1]:
-        raise PlaceTaken
+        raise PlaceTaken(has_same_token=False)
     number, key = await _find_newest_segment(copies, first)
     if number > claim[0] and await stored.read_size(key) is None:
         # The object store lets its segments expire earlier than the place does.
         for oldest, _, _ in await stored.list_keys(prefix=LOG_PREFIX, limit=1):
             if (parse_number(oldest) or 0) <= number:
-                raise PlaceTaken
+                raise PlaceTaken(has_same_token=True)
     return True
 
 

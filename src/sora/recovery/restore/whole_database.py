@@ -15,17 +15,16 @@ import attrs
 import psycopg2
 
 from sora import aio
-from sora.core.errors import Corrupt, SoraError
+from sora.core.errors import SoraError
 from sora.recovery import database
 from sora.recovery.backup.copying import MISSING, UNAVAILABLE, ContentDamage, ListedObject, compare_listings
 from sora.recovery.backup.inventory import ObjectInventory, read_present_objects
-from sora.recovery.backup.ownership import PlaceTaken, check_owner, claim_place, identify_store
+from sora.recovery.backup.ownership import identify_store
 from sora.recovery.database import DatabaseFacts, pin_primary
 from sora.recovery.errors import BackupFailed
 from sora.recovery.import_report import RebuildOptions, RebuildTotals
-from sora.recovery.journal.fence import JournalFence, JournalMissing, is_writer_alive
-from sora.recovery.journal.listing import JournalListing, list_bases, list_journal
-from sora.recovery.journal.replay import JournalReader
+from sora.recovery.journal.fence import JournalFence, JournalMissing
+from sora.recovery.journal.listing import JournalListing, list_journal
 from sora.recovery.restore.database_load import LoadPurpose
 from sora.recovery.restore.from_backup import (
     BackupRestoreResult,
@@ -36,6 +35,7 @@ from sora.recovery.restore.from_backup import (
     report_damages,
 )
 from sora.recovery.restore.host import RestoreHost
+from sora.recovery.restore.place_handover import TWO_HISTORIES, PlaceHandover
 from sora.recovery.restore.saved_states import (
     JournalState,
     SavedState,
@@ -50,7 +50,6 @@ from sora.storage.interfaces.account_parts import SECRETS
 from sora.storage.interfaces.objects import ObjectStore
 from sora.storage.overlay import OverlayObjectStore
 from sora.storage.postgres.connection.settings import DatabaseSettings
-from sora.storage.postgres.store import PostgresStore
 
 T = TypeVar("T")
 _UNUSED_CHECKS: Final = 20
@@ -58,11 +57,6 @@ _UNUSED_INTERVAL: Final = 0.1
 _NO_SECRETS: Final = (
     "nobody has a password, because the key of the journal's secrets is missing. A backup of this database has it, and"
     " so does the object store, if this host has the former `backup.key` or sealing key"
-)
-_TWO_HISTORIES: Final = (
-    "another server has taken the place of the backups over, so the place and this object store have different mail."
-    " `restore --replace` without --at takes that of the place; if this database is lost, add --without-later-mail."
-    " To go on from this object store instead, unset backup.place for the restore"
 )
 _CELL_STEPS: Final = "run `sora-admin cells sync` and `sora-admin import-s3` before you start its nodes"
 
@@ -129,8 +123,9 @@ class DatabaseRestore:
         is_returning = False
         if not wishes.is_rehearsal:
             await require_no_writer(host, objects)
-            await self._require_no_follower(objects)
-            is_returning = loaded is None and await self._is_returning(objects, facts)
+            if (handover := self._handover) is not None:
+                await handover.require_no_follower()
+                is_returning = loaded is None and await self._is_returning(handover, facts)
             if facts.is_sora and loaded is None and (wishes.at == LATEST or not facts.accounts):
                 await self._complete_journal()
         is_replacing = bool(facts.accounts) and loaded is None
@@ -139,7 +134,7 @@ class DatabaseRestore:
         )
         if loaded is not None and loaded != source.moment and chosen is not None and loaded == chosen.source.moment:
             source = chosen.source
-        latest = None if is_original and loaded is None else await self._find_later_copy(source, objects)
+        latest = None if is_original and loaded is None else await self._find_later_copy(source)
         if loaded not in (None, source.moment, latest and latest.moment):
             raise BackupFailed(
                 "another restore of this database is not finished: repeat that command, or add --replace"
@@ -161,12 +156,15 @@ class DatabaseRestore:
         result = await self._finish(source, later_mail if wishes.with_later_mail else LaterMail.DECLINED)
         return attrs.evolve(result, warnings=[*warnings, *result.warnings, *advice])
 
-    async def _find_later_copy(self, source: SavedState, objects: ObjectStore) -> JournalState | None:
+    async def _find_later_copy(self, source: SavedState) -> JournalState | None:
         """Return the last point in the place, if only that has the mail after an earlier moment."""
         wishes = self._wishes
         if wishes.at in (None, LATEST) or wishes.is_rehearsal or not wishes.with_later_mail:
             return None
-        if await self._has_copied_journal(objects):
+        if (
+            self._chosen is None
+            or not await PlaceHandover(self._host, self._chosen.source, self._stored).is_place_ahead()
+        ):
             return None
         return await (await self._make_choice(None, gives_up_damage=False)).open_copied_point(after=source)
 
@@ -235,56 +233,29 @@ class DatabaseRestore:
         if wishes.is_rehearsal and (complaints := list_rehearsal_complaints(configuration)):
             raise BackupFailed("; ".join(complaints))
 
-    async def _require_no_follower(self, objects: ObjectStore) -> None:
-        """Raise `BackupFailed` if the server of the backups still runs with another object store, as before a move."""
-        host, chosen = self._host, self._chosen
-        if chosen is None or not self._wishes.is_own_place or await self._has_copied_journal(objects):
-            return
+    @property
+    def _handover(self) -> PlaceHandover | None:
+        """None unless the restored server will use the place of the backup."""
+        if self._chosen is None or not self._wishes.is_own_place:
+            return None
+        return PlaceHandover(self._host, self._chosen.source, self._stored)
 
-        def tell(seconds: float) -> None:
-            host.tell(f"the server of these backups runs, or has not stopped cleanly: watching for {seconds:.0f} s")
-
-        if await is_writer_alive(chosen.source.repository.objects, host.reactor, tell):
-            raise BackupFailed(
-                "another server still copies its mail to this place, and what it takes from now on would be missing"
-                " here. Stop it first. For a test, use `--rehearse`, or a configuration with another backup.place"
-            )
-
-    async def _is_returning(self, objects: ObjectStore, facts: DatabaseFacts) -> bool:
+    async def _is_returning(self, handover: PlaceHandover, facts: DatabaseFacts) -> bool:
         """Return whether this host had the database before the server that owns the place now.
 
         Raises `BackupFailed` unless it is clear that the place's state is wanted, and that no mail is dropped for it.
         """
-        if self._chosen is None or not self._wishes.is_own_place:
+        wishes = self._wishes
+        if (parting := await handover.find_parting(has_accounts=bool(facts.accounts))) is None:
             return False
-        copies, wishes = self._chosen.source.repository.objects, self._wishes
-        with suppress(PlaceTaken):
-            await check_owner(self._stored, copies)
-            return False
-        if (head := (own := await list_journal(objects)).head) is None:
-            return False
-        with suppress(Corrupt):
-            if (await JournalReader(objects, self._host.reactor).read_entry(head.key))[
-                0
-            ].database != self._chosen.source.database:
-                return False
         if wishes.at is not None or not wishes.replace or (wishes.with_later_mail and not facts.accounts):
-            raise BackupFailed(_TWO_HISTORIES)
-        copied = (await list_journal(copies, first=min(own.segments).number)).segments
-        parted = max((one.moment for one in own.segments.values() if one.position in copied), default=0.0)
-        if wishes.with_later_mail and (unsaved := await self._ask(database.count_unsaved, parted)):
+            raise BackupFailed(TWO_HISTORIES)
+        if wishes.with_later_mail and (unsaved := await self._ask(database.count_unsaved, parting)):
             raise BackupFailed(
                 f"this database has messages that the other server never got ({unsaved:,}). Export them"
                 " with `sora-admin export-maildir`, and repeat the command with --without-later-mail"
             )
         return True
-
-    async def _has_copied_journal(self, objects: ObjectStore) -> bool:
-        """Return whether the object store has all of the journal that the place has."""
-        if self._chosen is None or not (bases := await list_bases(copies := self._chosen.source.repository.objects)):
-            return True
-        head = (await list_journal(copies, first=max(bases).number)).head
-        return head is None or await objects.read_size(head.key) is not None
 
     async def _make_choice(self, at: datetime | None, *, gives_up_damage: bool) -> StateChoice:
         present = await self._ask(database.read_salt_key)
@@ -380,7 +351,8 @@ class DatabaseRestore:
             if self._wishes.is_rehearsal:
                 await self._ask(database.end_rehearsed_restore)
             else:
-                warnings += await self._claim_place(store)
+                await identify_store(self._stored)
+                warnings += await self._handover.claim_place(store) if self._handover else []
                 site = host.make_site(store, host.read_bodies_in(self._stored))
                 run = TakeOver(host, site, options or RebuildOptions(folder="Recovered"), later_mail)
                 run.bodies = host.read_bodies_in(self._offer_all_objects())
@@ -416,17 +388,6 @@ class DatabaseRestore:
             contents=await self._ask(database.count_contents),
             is_verifying=is_verifying,
         )
-
-    async def _claim_place(self, store: PostgresStore) -> list[str]:
-        """Take the place over from the former server, if the restored one will use it. Returns a warning."""
-        await identify_store(self._stored)
-        if self._chosen is None or not self._wishes.is_own_place:
-            return []
-        try:
-            await claim_place(store, self._stored, self._chosen.source.repository.objects)
-        except SoraError as error:
-            return [f"the place cannot be written: {error}. Correct that, and run `sora-admin backup --new-place`"]
-        return []
 
     def _offer_all_objects(self) -> ObjectStore:
         """Return the object store, with the place of the backups behind it for what it lacks."""
