@@ -8,7 +8,7 @@ from operator import attrgetter
 from twisted.internet.defer import Deferred
 from twisted.internet.task import deferLater
 
-from sora.storage.interfaces import batched_ledger
+from sora.storage import batched_ledger
 from sora.storage.interfaces.model import MailboxByName, NewMessage
 from sora.storage.postgres.feed.database_feed import PostgresFeed
 from sora.storage.postgres.store import PostgresStore

@@ -1,4 +1,4 @@
-"""Searches in memory: `storage.interfaces.evaluate` gets the facts about each message."""
+"""Searches in memory: `mail.searching.evaluate` gets the facts about each message."""
 
 from array import array
 from collections.abc import Sequence
@@ -7,7 +7,7 @@ import attrs
 
 from sora.core import criteria as keys
 from sora.core.uidset import UidSet
-from sora.storage.interfaces.evaluate import MessageFacts, evaluate_criteria
+from sora.mail.searching.evaluate import MessageFacts, evaluate_criteria
 from sora.storage.interfaces.model import SearchResult
 from tests.memory.state import StoredMessage
 

@@ -73,7 +73,7 @@ class MemoryTextIndexes:
             octets = "\n".join(
                 (text.body_text, text.header_text, *filter(None, [text.fields.get("FILES")]), "")
             ).encode("utf-8", "replace")
-            # The same text that `storage.interfaces.evaluate` searches.
+            # The same text that `mail.searching.evaluate` searches.
             octets += fold_text(message.trace.decode("utf-8", "replace")).encode("utf-8")
             found.append(IndexedText(message.uid, octets if text.text_complete and len(octets) <= octets_max else None))
         return found

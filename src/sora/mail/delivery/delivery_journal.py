@@ -10,7 +10,7 @@ from twisted.internet.interfaces import IReactorTime
 
 from sora.core.errors import SoraError
 from sora.mail.filing_decision import DeliveryEnvelope, DeliveryOutcome, DeliveryTarget
-from sora.storage.interfaces.batched_ledger import BatchedLedger
+from sora.storage.batched_ledger import BatchedLedger
 from sora.storage.interfaces.deliveries import Delivery, DeliveryFate, DeliveryStore
 from sora.storage.interfaces.model import InsertedMessage
 

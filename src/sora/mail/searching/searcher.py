@@ -41,6 +41,7 @@ from sora.mail.part_reader import BackgroundRunner, run_at_once
 from sora.mail.searching import in_view
 from sora.mail.searching.answers import SearchAnswerCache, SearchQuestion, is_lasting
 from sora.mail.searching.columns import MatchMasks, SearchColumnCache, find_column_name
+from sora.mail.searching.evaluate import MessageFacts, evaluate_criteria
 from sora.mail.searching.in_packs import PackedTextSearch, StepMatches
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.shared_search_cache import MailboxEdition, SharedSearchCache
@@ -50,7 +51,6 @@ from sora.mime.dates import parse_date
 from sora.mime.describe import add_file_names, make_header_texts
 from sora.mime.parse import parse_message
 from sora.mime.structure import write_envelope
-from sora.storage.interfaces.evaluate import MessageFacts, evaluate_criteria
 from sora.storage.interfaces.mail_store import BodyReader, MessageStore
 from sora.storage.interfaces.model import FetchWant, SearchResult
 

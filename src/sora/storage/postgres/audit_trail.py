@@ -9,6 +9,7 @@ import attrs
 
 from sora.aio import returns_deferred
 from sora.core.ids import MailboxId
+from sora.storage.batched_ledger import BatchedLedger
 from sora.storage.interfaces.audit_trail import (
     AuditEvent,
     AuditQuery,
@@ -16,7 +17,6 @@ from sora.storage.interfaces.audit_trail import (
     make_message_event,
     make_sign_in_event,
 )
-from sora.storage.interfaces.batched_ledger import BatchedLedger
 from sora.storage.interfaces.masters import MasterUse
 from sora.storage.interfaces.model import Actor
 from sora.storage.postgres.connection.binary import BinaryStatement, make_text_array

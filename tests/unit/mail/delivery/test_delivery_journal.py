@@ -10,7 +10,7 @@ from sora.core.errors import DatabaseUnavailable
 from sora.mail.delivery.delivery_journal import DeliveryJournal, find_queue_id
 from sora.observe import metrics
 from sora.observe.meters import read_value
-from sora.storage.interfaces.batched_ledger import BATCH_MAX, STOP_TIMEOUT, WAITING_MAX, BatchedLedger
+from sora.storage.batched_ledger import BATCH_MAX, STOP_TIMEOUT, WAITING_MAX, BatchedLedger
 from sora.storage.interfaces.deliveries import DeliveryFate, DeliveryQuery, TracedDelivery
 from sora.storage.interfaces.model import NewMailbox
 from tests.unit.mail.delivery.deliver_case import MAIL, DeliverCase

@@ -11,9 +11,9 @@ from sora.core.errors import BodyUnavailable
 from sora.core.flags import FLAGGED, SEEN
 from sora.core.mailbox.view import ExpungePolicy, SessionView
 from sora.core.uidset import STAR, UidSet
+from sora.mail.searching.evaluate import MessageFacts, evaluate_criteria
 from sora.mail.searching.indexed import IndexedTextSearch
 from sora.mail.searching.searcher import Searcher, decode_whole_text
-from sora.storage.interfaces.evaluate import MessageFacts, evaluate_criteria
 from tests.contract.mail import message, new_body
 from tests.unit.mail.fixture import MailFixture
 
